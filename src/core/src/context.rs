@@ -2,8 +2,9 @@
 //! roster and the outbox for effects.
 //!
 //! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`,
-//! `changed`, `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
+//! `fitness`, `changed`, `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
 
+mod fitness;
 mod scope;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,6 +16,7 @@ use collective_db::{ChangeId, LogicalClock, NewChange, Put, Requester};
 use collective_nodes::secrets::PublicKey;
 use collective_planner::refusals::unknown_member;
 use collective_protocols::epoch::EpochMessage;
+use collective_protocols::fitness::Fault;
 use collective_protocols::lease::Stamp;
 use collective_protocols::message::{Delivery, Message};
 use collective_protocols::record::Record;
@@ -23,13 +25,11 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, Now, time_text};
 
+use crate::context::fitness::OwnFitness;
 pub(crate) use crate::context::scope::Scope;
 use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
 use crate::life_cycle::LifeCycle;
-
-/// How long a member's store may reject writes before its nodes fail over. A disk is often full only briefly.
-pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
 
 /// Up to this size, the changes of one batch share a save. A full disk refuses a save as a whole.
 const SHARED_BYTES_MAX: usize = 16 << 10;
@@ -59,6 +59,8 @@ pub(crate) struct Context {
     pub(crate) files: [u8; 8],
     /// Whether this member has each item of the local setup.
     pub(crate) setup: BTreeMap<String, bool>,
+    /// Whether this member can work, and why not.
+    pub(crate) fitness: OwnFitness,
     /// The roster in force.
     pub(crate) roster: Roster,
     /// Whether this member is seated in its site but not in the collective, so that the site works alone (R20).
@@ -143,11 +145,8 @@ pub(crate) struct Outbox {
     last_ticket: Ticket,
     /// The index in the effects and the size of this batch's last save, if it contains only document changes.
     open_save: Option<(usize, usize)>,
-    /// Why the store rejects writes; none if it accepts them.
-    pub(crate) disk_trouble: Option<String>,
-    /// The saves that the store refused and has not stored since, and when it began to refuse.
+    /// The saves that the store refused and has not stored since.
     refused: BTreeSet<Ticket>,
-    refuses_since: Option<Instant>,
     /// Recent events, for `collective events`.
     pub(crate) log: EventLog,
     last_number: u64,
@@ -297,30 +296,23 @@ impl Context {
 
     /// Records that a save is durable. Space is reserved for small saves, so larger ones may still fail.
     pub(crate) fn on_durable(&mut self, ticket: Ticket) {
-        self.out.refused.remove(&ticket);
-        if self.out.refused.is_empty() && self.out.refuses_since.take().is_some() {
-            self.out.disk_trouble = None;
+        if self.out.refused.remove(&ticket) && self.out.refused.is_empty() {
+            self.fitness.set(Fault::DiskFull, None);
             self.changed.members.insert(self.me);
         }
     }
 
-    /// Returns since when the store rejects writes; none if it accepts them.
-    pub(crate) fn refuses_since(&self) -> Option<Instant> {
-        self.out.refuses_since
-    }
-
-    /// Returns whether the store has been rejecting writes for some time, so that the local data may be stale.
+    /// Returns whether this member has been unable to store for some time, so that its data may be stale.
     pub(crate) fn stores_nothing(&self) -> bool {
-        self.out.refuses_since.is_some_and(|since| self.now.boot.since(since) >= REFUSES_FOR)
+        self.fitness.refuses_writes() && self.fitness.is_unfit()
     }
 
     /// Handles a failed save. The daemon tries the save again, but requests about invitations are answered now, as
     /// indeterminate, because the disk may stay full. The invitation may still be saved later.
     pub(crate) fn on_not_saved(&mut self, ticket: Ticket, reason: &str) {
         let Some(after) = self.out.saves.get_mut(&ticket) else { return };
-        self.out.disk_trouble = Some(reason.to_owned());
+        self.fitness.set(Fault::DiskFull, Some(reason.to_owned()));
         self.out.refused.insert(ticket);
-        self.out.refuses_since.get_or_insert(self.now.boot);
         self.changed.members.insert(self.me);
         let invitations: Vec<_> = after.extract_if(.., |after| matches!(after, AfterSave::Invited(..))).collect();
         for after in invitations {

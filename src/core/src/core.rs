@@ -188,6 +188,7 @@ impl Core {
                 public_key,
                 files: [0; 8],
                 setup: Default::default(),
+                fitness: Default::default(),
                 roster,
                 is_autonomous: false,
                 removed: initial.removed,

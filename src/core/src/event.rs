@@ -373,7 +373,7 @@ pub enum Effect {
         id: InvocationId,
     },
     /// Start a service, and stop it at the deadline, even if the daemon hangs or dies. Report both as
-    /// [`Event::Service`].
+    /// [`Event::Service`]. If the deadline has passed, only stop it.
     Serve {
         /// The id to report.
         id: InvocationId,
@@ -551,7 +551,7 @@ pub enum ServiceNews {
     Warning(String),
     /// The service has run for long enough that its earlier failures no longer count.
     Stable,
-    /// Its start or a health check has failed for this reason. It is being stopped.
+    /// Its start or a health check has failed for this reason, or its stop hook cannot start. It is being stopped.
     Failed(String),
     /// Its hook has stopped it. The error is why the hook could not be run, or could not stop it.
     Ended(Result<(), String>),

@@ -16,6 +16,7 @@ pub(crate) mod candidates;
 mod claim_expiry;
 mod claims;
 pub(crate) mod failback;
+mod giving_way;
 pub(crate) mod managers;
 mod name_check;
 mod quorum_regained;
@@ -25,12 +26,14 @@ pub(crate) mod states;
 mod virtual_ips;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::Standing;
 use collective_nodes::attributes::Source;
 use collective_planner::placement::coverage::{Allowed, Coverage};
 use collective_planner::placement::election::{Candidates, Expressions};
+use collective_planner::placement::impairments::Impairments;
 use collective_planner::placement::manager_records::{lease_id, leased_node, record_of};
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
@@ -45,6 +48,7 @@ use crate::leases::Leases;
 use crate::ownership::assignments::AssignmentWrites;
 use crate::ownership::claims::{ClaimState, Claims, claims_at_once};
 use crate::ownership::failback::FailBacks;
+use crate::ownership::giving_way::GivingWay;
 use crate::ownership::name_check::NameCheck;
 use crate::ownership::quorum_regained::{Due, QuorumRecovery};
 use crate::ownership::services::Services;
@@ -70,6 +74,9 @@ pub(crate) struct Ownership {
     awaited: BTreeSet<NodeName>,
     /// The members that could manage nodes at the last check.
     available: BTreeSet<MemberId>,
+    /// Those members that are not fit.
+    impairments: Arc<Impairments>,
+    giving_way: GivingWay,
     replan: bool,
     /// Whether all reviews are suspended for a while, because quorum is flapping.
     is_resting: bool,
@@ -112,6 +119,8 @@ impl Ownership {
             busy: BTreeSet::new(),
             awaited: BTreeSet::new(),
             available: BTreeSet::new(),
+            impairments: Arc::default(),
+            giving_way: GivingWay::default(),
             replan: false,
             is_resting: false,
             electorate: None,
@@ -226,6 +235,7 @@ impl Ownership {
             self.fail_backs.mark_changed(cx.now.boot);
         }
         self.update_available(cx, peers, leases);
+        self.update_impairments(cx, peers);
         let lease = cx.roster.timing.lease();
         self.returning.on_return(lease, cx.now.boot);
         self.is_resting = self.returning.rests_until(cx.now.boot).is_some();
@@ -258,6 +268,8 @@ impl Ownership {
         self.give_up_lapsed(cx, leases);
         self.write_assignments(cx, data);
         self.fail_back(cx, data);
+        self.request_releases(cx, leases);
+        self.offer_by_record(cx, leases, data);
         self.advance_claims(cx, peers, leases, data);
         self.record_confirmed(cx, leases, data);
     }
@@ -313,7 +325,11 @@ impl Ownership {
         let desired = verdict.as_ref().and_then(|verdict| verdict.desired.as_ref());
         let id = lease_id(data.documents.values(), node);
         let is_seated = leases.standing_for(cx, id) == Standing::Seated;
-        let here = desired.filter(|desired| is_seated && Some(*desired) == cx.name.as_ref());
+        if is_seated {
+            self.review_holder(cx, leases, id, desired);
+        }
+        let may_hold = is_seated && !self.giving_way.requested.contains(id);
+        let here = desired.filter(|desired| may_hold && Some(*desired) == cx.name.as_ref());
         match (here, self.claims.get(node)) {
             (Some(me), None) => {
                 // R10: the k-th ranked member waits k x T/8.
@@ -332,7 +348,7 @@ impl Ownership {
             // A running action finishes before its node is handed over.
             (None, Some(_)) if exists && self.busy.contains(node) => {}
             // Break before make: the node stays until its services have stopped.
-            (None, Some(ClaimState::Acting { .. })) if self.services.leave(node) => {}
+            (None, Some(ClaimState::Acting { .. })) if self.services.leave(cx, node) => {}
             (None, Some(_)) => self.give_up(cx, leases, node),
             _ => {}
         }
@@ -355,7 +371,7 @@ impl Ownership {
             // The next chunk.
             return Some(cx.now.boot);
         }
-        let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx)];
+        let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx), self.giving_way.next_due()];
         let services = self.services.next_due(cx.now.boot);
         let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), services];
         claims.into_iter().chain(due).flatten().chain(self.assignments.next_due(cx.now.boot)).min()

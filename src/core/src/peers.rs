@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use collective_api::EventKind;
 use collective_protocols::facts::{Facts, PeerRecord};
+use collective_protocols::fitness::Condition;
 use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{Delivery, Message};
@@ -19,7 +20,7 @@ use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::quorum::Standing;
 use collective_types::time::Instant;
 
-use crate::context::{About, AfterSave, Context};
+use crate::context::{About, AfterSave, Context, Scope};
 use crate::event::Effect;
 use crate::peers::networks::Networks;
 use crate::peers::publish::Published;
@@ -31,8 +32,8 @@ pub(crate) struct Peers {
     pub(crate) swim: Swim,
     /// The facts that each member published by gossip, and when they arrived.
     pub(crate) facts: BTreeMap<MemberId, (Facts, Instant)>,
-    /// The members whose stores reject writes, and when they first reported that.
-    refusing: BTreeMap<MemberId, Instant>,
+    /// The conditions of the members that are not healthy, by their own reports.
+    pub(crate) conditions: BTreeMap<MemberId, Condition>,
     /// The members that have no quorum, and when they first said so in their current run.
     isolated: BTreeMap<MemberId, Instant>,
     /// The members that this one suspects of being down, with the suspected incarnation.
@@ -51,7 +52,7 @@ impl Peers {
         Self {
             swim,
             facts: BTreeMap::new(),
-            refusing: BTreeMap::new(),
+            conditions: BTreeMap::new(),
             isolated: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             known,
@@ -94,10 +95,11 @@ impl Peers {
         if facts.version > cx.roster.version {
             cx.ask_roster(id);
         }
-        if facts.stores_nothing {
-            self.refusing.entry(id).or_insert(cx.now.boot);
+        let condition = Condition::of(&facts);
+        if condition == Condition::HEALTHY {
+            self.conditions.remove(&id);
         } else {
-            self.refusing.remove(&id);
+            self.conditions.insert(id, condition);
         }
         let has_restarted = self.facts.get(&id).is_some_and(|(before, _)| before.session != facts.session);
         if has_restarted || facts.standing != Standing::Isolated {
@@ -185,9 +187,20 @@ impl Peers {
         Some(cx.now.boot.since(since))
     }
 
-    /// Returns when a member first reported that its store rejects writes, if it still does.
-    pub(crate) fn refuses_since(&self, cx: &Context, id: MemberId) -> Option<Instant> {
-        if id == cx.me { cx.refuses_since() } else { self.refusing.get(&id).copied() }
+    /// Returns whether a member can work, and why not, by its own report.
+    pub(crate) fn condition<'a>(&'a self, cx: &'a Context, id: MemberId) -> &'a Condition {
+        static HEALTHY: Condition = Condition::HEALTHY;
+        if id == cx.me { cx.fitness.condition() } else { self.conditions.get(&id).unwrap_or(&HEALTHY) }
+    }
+
+    /// Returns whether the live members whose conditions pass a test include all quorums of a scope.
+    pub(crate) fn have_quorum(&self, cx: &Context, scope: &Scope, passes: impl Fn(&Condition) -> bool) -> bool {
+        cx.suffice(scope, |id| self.is_up(cx, id) && passes(self.condition(cx, id)))
+    }
+
+    /// Returns whether a member is believed to run. A mere suspicion does not count, because load can cause one.
+    pub(crate) fn is_up(&self, cx: &Context, id: MemberId) -> bool {
+        id == cx.me || matches!(self.state_of(id), Some(Liveness::Alive | Liveness::Suspect))
     }
 
     /// Returns whether a member runs from an old copy of its disk, by its own report (R9).

@@ -23,6 +23,7 @@ mod runner;
 mod script;
 mod services;
 pub(crate) mod shipped;
+pub(crate) mod shortage;
 mod sources;
 mod stop_files;
 mod template;

@@ -5,8 +5,10 @@
 mod address_check;
 mod addresses;
 mod batching;
+mod boot_watch;
 mod delegate;
 mod discovery;
+mod fault_watch;
 mod history;
 mod hooks;
 mod joining;
@@ -179,6 +181,7 @@ pub(super) struct EventLoop {
     trouble: MachineTrouble,
     address_check: AddressCheck,
     boot_polls: setup::BootPolls,
+    fault_watch: fault_watch::FaultWatch,
     discovery: Discovery,
     listen: SocketAddr,
     last_request: RequestId,
@@ -328,6 +331,7 @@ impl EventLoop {
             trouble: MachineTrouble::default(),
             address_check: AddressCheck::default(),
             boot_polls: setup::BootPolls::default(),
+            fault_watch: fault_watch::FaultWatch::new(),
             discovery: Discovery::default(),
             listen: address,
             last_request: RequestId::default(),
@@ -399,6 +403,7 @@ impl EventLoop {
                 () = sleep_until_some(self.save_again) => self.try_saves_again(),
                 () = tokio::time::sleep_until(self.history_watch.due) => self.backfill_history(),
                 () = tokio::time::sleep_until(self.route_watch.due) => self.note_routes(),
+                () = tokio::time::sleep_until(self.fault_watch.due) => self.check_faults(),
                 () = sleep_until_some(self.batching.writes_due) => {}
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),

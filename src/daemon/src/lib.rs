@@ -23,6 +23,7 @@ mod consoles;
 mod demo;
 mod discovery;
 mod event_loop;
+mod faults;
 mod file_scan;
 mod handler;
 mod host_certificates;
@@ -122,6 +123,8 @@ async fn serve(
     }
     let state = State::open(config, machine.as_ref())?;
     log_derived_name(config, &state);
+    machine.faults.start_probes(&config.state_dir).context("cannot start a thread")?;
+    tokio::spawn(faults::keep_blocking_thread());
     // The message contains its cause already, which the error chain would repeat.
     let sockets = AdminSockets::bind(&config.runtime_dir).map_err(|error| anyhow::anyhow!("{error}"))?;
     let mut sockets = sockets.with_counts(counts).with_plain_on(Handle::current());

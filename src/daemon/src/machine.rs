@@ -23,6 +23,7 @@ use collective_core::event::{Effect, Event, Invocation, InvocationId, Service as
 use collective_core::hooks::Source;
 use collective_db::{ReadHistory, ShardId};
 use collective_net::{Identity, NetConfig, Switch};
+use collective_protocols::fitness::Faults;
 use collective_store::{
     AuditLog, AuditRetention, History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread,
 };
@@ -35,6 +36,7 @@ pub use self::interfaces::Interface;
 use super::audit_events::AuditBuffer;
 use super::clock;
 use super::consoles::Consoles;
+use super::faults::LocalFaults;
 use super::file_scan::{self, Found};
 use super::invocations::Commands;
 use super::monitoring::Monitors;
@@ -110,6 +112,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
     /// Returns the result of the last scan of the files outside the database.
     fn found(&self) -> Found {
         Found::default()
+    }
+
+    /// Returns the faults that this machine has now. It is called several times a second, and must not block.
+    #[doc(hidden)]
+    fn faults(&self) -> Faults {
+        Faults::new()
     }
 
     /// Opens the persistent storage. It is locked until the returned value is dropped.
@@ -313,6 +321,7 @@ pub(super) struct Host {
     /// Kept across sessions, so that the addresses stay and no other program can take them.
     sockets: Mutex<Vec<UdpSocket>>,
     audit: OnceLock<Arc<AuditBuffer>>,
+    pub(super) faults: Arc<LocalFaults>,
     /// The configured address, while this machine does not have it.
     missing: Arc<Mutex<Option<IpAddr>>>,
     /// The result of the last scan of the files outside the database.
@@ -433,6 +442,10 @@ impl Machine for Host {
     fn found(&self) -> Found {
         let found = self.found.get().map(|found| found.lock().unwrap_or_else(PoisonError::into_inner).clone());
         found.unwrap_or_default()
+    }
+
+    fn faults(&self) -> Faults {
+        self.faults.current()
     }
 
     fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Storage>> {

@@ -11,6 +11,7 @@ pub mod elastic;
 pub mod election;
 pub mod eligibility;
 pub mod forecast;
+pub mod impairments;
 pub mod manager_records;
 pub mod managers;
 pub mod member_name;

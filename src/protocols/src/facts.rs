@@ -13,6 +13,8 @@ use collective_types::quorum::Standing;
 use collective_types::roster::{MEMBERS_MAX, Version};
 use minicbor::{Decode, Encode};
 
+use crate::fitness::KEY_PREFIX;
+
 /// The default port of a member.
 pub const PORT: u16 = 7461;
 /// The maximum number of addresses stored of one member.
@@ -60,7 +62,7 @@ pub struct Facts {
     /// The hash over its hooks and its own actions; zeros if it reports none.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
-    /// It also holds the marks of each [`Capability`], and of the voters that it does not reach.
+    /// It also holds the marks of each [`Capability`], of the voters that it does not reach, and of its faults.
     pub setup: BTreeMap<String, bool>,
     /// The hash over all its document digests.
     pub root: [u8; 8],
@@ -79,7 +81,7 @@ pub struct Facts {
     pub suspicions: BTreeMap<MemberId, u64>,
 }
 
-/// A feature that members of release 0.5 lack. Members check each other's capabilities, never their versions.
+/// A feature that members of older releases lack. Members check each other's capabilities, never their versions.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -88,15 +90,18 @@ pub enum Capability {
     Rollouts,
     /// It serves each node its assigned revision, and so knows staged overlays.
     Revisions,
+    /// It considers the fitness of candidates in elections.
+    Fitness,
 }
 
 impl Capability {
-    const ALL: [Self; 2] = [Self::Rollouts, Self::Revisions];
+    const ALL: [Self; 3] = [Self::Rollouts, Self::Revisions, Self::Fitness];
 
     const fn key(self) -> &'static str {
         match self {
             Self::Rollouts => "can-rollouts",
             Self::Revisions => "can-revisions",
+            Self::Fitness => "can-fitness",
         }
     }
 }
@@ -131,7 +136,8 @@ impl Facts {
     /// Returns the items of the local setup, without the marks.
     #[doc(hidden)]
     pub fn local_setup(&self) -> impl Iterator<Item = (&String, &bool)> {
-        let items = self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX));
+        let items =
+            self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX) && !item.starts_with(KEY_PREFIX));
         items.filter(|(item, _)| Capability::ALL.iter().all(|capability| capability.key() != *item))
     }
 }

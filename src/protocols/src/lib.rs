@@ -15,6 +15,8 @@
 
 pub mod epoch;
 pub mod facts;
+#[doc(hidden)]
+pub mod fitness;
 pub mod invite;
 #[doc(hidden)]
 pub mod key_mismatch;

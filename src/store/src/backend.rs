@@ -12,6 +12,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
 use super::dir::{self};
+use crate::latency::timed;
 
 /// The minimum free space for growing a file, regardless of the size of the increase.
 const STEP_BYTES: u64 = 128 * 1024;
@@ -36,7 +37,7 @@ impl StorageBackend for DiskFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, offset)
+        timed(|| self.0.read_exact_at(out, offset))
     }
 
     /// Reserves space before the file grows. A full disk is detected here, where the transaction can still be aborted.
@@ -66,7 +67,7 @@ impl StorageBackend for DiskFile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(data, offset)
+        timed(|| self.0.write_all_at(data, offset))
     }
 }
 

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::io::Errno;
 
+use crate::latency::timed;
+
 /// The mode of the state directory. Other users cannot even list it.
 const DIR_MODE: u32 = 0o700;
 /// The mode of every file in it.
@@ -266,7 +268,7 @@ pub(super) fn read_private(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>
 
 /// Makes the content of a file durable.
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
-    file.sync_data()?;
+    timed(|| file.sync_data())?;
     #[cfg(test)]
     super::power_loss::on_sync(file)?;
     Ok(())
@@ -274,7 +276,7 @@ pub(super) fn sync_data(file: &File) -> io::Result<()> {
 
 /// Makes a file durable with its owner and mode, or a directory with its names.
 pub(super) fn sync_all(file: &File) -> io::Result<()> {
-    file.sync_all()?;
+    timed(|| file.sync_all())?;
     #[cfg(test)]
     super::power_loss::on_sync(file)?;
     Ok(())

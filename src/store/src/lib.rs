@@ -19,6 +19,8 @@ mod format;
 mod history;
 mod identity;
 mod journal;
+#[doc(hidden)]
+pub mod latency;
 mod memory;
 mod metadata_copy;
 mod mounts;

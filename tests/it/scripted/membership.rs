@@ -1,11 +1,7 @@
 //! Tests the commands that show, await and change the state of members.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
-use std::thread;
-
 use collective_api::operation::PREFLIGHT_CAPABILITY;
-use collective_api::{ActionResult, Forecast, Health, Invited, Profiles, QuorumReport, Ran, Show, TokenText};
+use collective_api::{ActionResult, Forecast, Health, Invited, QuorumReport, Ran, Show, TokenText};
 use collective_types::roster::Role;
 
 use super::*;
@@ -190,32 +186,4 @@ fn a_drain_waits_for_a_running_action_and_names_it_once() {
     });
     assert_eq!(member.run("member drain mgt1").stderr.matches("waiting for an update").count(), 1);
     assert_eq!(member.received("running").len(), 3);
-}
-
-#[test]
-fn the_check_asks_only_the_boot_services_of_live_members_for_missing_loaders() {
-    for (state, reports) in [("alive", true), ("down", false)] {
-        let service = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = service.local_addr().expect("an address");
-        let serving = thread::spawn(move || {
-            let (mut stream, _) = service.accept().expect("a connection");
-            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-            let body = json!({ "member": "mgt2", "files": {}, "missing_loaders": ["no iPXE"] }).to_string();
-            let _ = write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        });
-        let mut status = healthy(2);
-        status.data.nodes = 1;
-        status.members[1].state = state.to_owned();
-        let profiles =
-            Profiles { servers: [(status.members[1].name.clone(), vec![address])].into(), ..Profiles::default() };
-        let member = ScriptedMember::start(move |request| match request {
-            Request::Profiles => Some(Response::Profiles(profiles.clone())),
-            _ => describe(&status, request).or_else(|| Some(refusal(ErrorCode::Permission))),
-        });
-        assert_eq!(member.run("check").stdout.contains("mgt2: no iPXE"), reports, "{state}");
-        if !reports {
-            TcpStream::connect(address).expect("the service still waits for its connection");
-        }
-        serving.join().expect("no panic");
-    }
 }

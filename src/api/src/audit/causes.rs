@@ -3,7 +3,7 @@
 use crate::{Health, Status};
 
 /// The codes of the health checks that cause others, the most fundamental one first.
-const CAUSES: [&str; 13] = [
+const CAUSES: [&str; 16] = [
     "removed",
     "superseded",
     "no-address",
@@ -17,6 +17,9 @@ const CAUSES: [&str; 13] = [
     "no-direct-way",
     "member-store",
     "old-disk",
+    "disk-slow",
+    "programs",
+    "bmc-network",
 ];
 
 impl Health {

@@ -1,12 +1,9 @@
 //! `collective check`: a Nagios plugin that reports the health of the collective in one line.
 
 use collective_api::{Health, call};
-use collective_nodes::schema::bmc_password::PENDING_NODES;
-use collective_types::name::NodeName;
 use serde::Serialize;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::format::fold_for_people;
 use crate::health::{Verdict, evaluate_health};
 use crate::polling::is_transient;
 use crate::text::Text;
@@ -25,9 +22,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         Ok(mut status) => {
             if status.data.nodes > 0 {
                 status.health.extend(services(cx));
-                status.health.extend(pending_passwords(cx));
-                let missing = missing_loaders(cx, &status.members);
-                status.health.extend(missing);
             }
             evaluate_health(&status)
         }
@@ -60,34 +54,4 @@ fn services(cx: &mut Context<'_, '_>) -> Vec<Health> {
         // The user may not read nodes.
         Err(_) => Vec::new(),
     }
-}
-
-/// Returns a warning for each boot loader that a node needs, and that a boot service lacks.
-fn missing_loaders(cx: &mut Context<'_, '_>, members: &[collective_api::MemberStatus]) -> Vec<Health> {
-    let Some(mut profiles) = cx.call_optional(call::Profiles, ANSWER_TIMEOUT) else { return Vec::new() };
-    // A member that is down would only delay the check.
-    profiles.servers.retain(|name, _| members.iter().any(|member| member.name == *name && member.is_alive()));
-    let mut found = Vec::new();
-    for (member, answer) in super::os::availability::poll_servers(cx, &profiles) {
-        found.extend(answer.into_iter().flat_map(|(_, status)| status.missing_loaders).map(|advice| Health {
-            code: "boot-loader-missing".to_owned(),
-            severity: "warning".to_owned(),
-            message: format!("{member}: {advice}"),
-            hint: String::new(),
-        }));
-    }
-    found
-}
-
-/// Returns a warning that names the nodes with an unfinished BMC password change.
-fn pending_passwords(cx: &mut Context<'_, '_>) -> Option<Health> {
-    let request = call::ListNodes { nodes: Some(PENDING_NODES.to_owned()), stale: true };
-    let nodes = cx.call_optional(request, ANSWER_TIMEOUT).filter(|found| !found.nodes.is_empty())?.nodes;
-    let nodes = fold_for_people(nodes.iter().map(NodeName::as_str));
-    Some(Health {
-        code: "bmc-password-pending".to_owned(),
-        severity: "warning".to_owned(),
-        message: format!("a BMC password change is unfinished on {nodes}"),
-        hint: format!("collective log {PENDING_NODES}"),
-    })
 }

@@ -24,6 +24,7 @@ const PROBE: &str = "--probe";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
 const READ_LOG: &str = "--log";
+const RELEASE: &str = "--release";
 const STOP: &str = "--stop";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions in progress.
 const WHEN_IDLE: &str = "when-idle";
@@ -111,6 +112,8 @@ pub(crate) enum RemoteCall {
     Stop(u64),
     /// Claim these nodes before others, because a command waits for them. There is no response.
     ClaimFirst(Vec<NodeName>),
+    /// Release the nodes with these IDs, for which this member is no longer elected. There is no response.
+    Release(Vec<NodeName>),
 }
 
 impl Task {
@@ -185,6 +188,11 @@ pub(crate) fn claim_first(nodes: &[NodeName]) -> RemoteCommand {
     command(CLAIM_FIRST, nodes.iter().map(NodeName::to_string).collect(), None, Duration::ZERO)
 }
 
+/// Returns the request to release the nodes with these IDs. For an older member, it is an action that has timed out.
+pub(crate) fn release(ids: &[NodeName]) -> RemoteCommand {
+    command(RELEASE, Vec::new(), ids.iter().cloned(), Duration::ZERO)
+}
+
 /// Returns the command to ping a BMC.
 pub(crate) fn ping_bmc(ping: BmcPing, within: Duration) -> RemoteCommand {
     command(PING_BMC, [vec![ping.action], ping.arguments].concat(), Some(ping.node), within)
@@ -229,6 +237,7 @@ impl From<RemoteCommand> for RemoteCall {
         let task = match (&*action, first.parse(), MemberName::new(first)) {
             (KEEP, ..) => return Self::Keep(arguments, within),
             (CLAIM_FIRST, ..) => return Self::ClaimFirst(arguments.iter().filter_map(|it| it.parse().ok()).collect()),
+            (RELEASE, ..) => return Self::Release(nodes),
             (STOP, Ok(call), _) => return Self::Stop(call),
             (PROBE, Ok(call), _) => return Self::Probe(call),
             (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),

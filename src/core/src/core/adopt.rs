@@ -90,6 +90,7 @@ impl Core {
             self.lose_calls(id);
         }
         let roster = &self.cx.roster;
+        self.peers.conditions.retain(|id, _| roster.member(*id).is_some());
         self.peers.facts.retain(|id, _| roster.member(*id).is_some());
         self.leases.seated.retain(|id, _| roster.member(*id).is_some());
         self.leases.site.seated.retain(|id| roster.member(*id).is_some());

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use collective_api::{DiscoveredMachine, Refusal, Request, Sighting};
 use collective_db::Requester;
+use collective_protocols::fitness::Faults;
 use collective_protocols::key_mismatch::KeyMismatch;
 use collective_types::invite_token::InviteToken;
 use collective_types::name::NodeName;
@@ -72,6 +73,8 @@ pub enum Input {
     Discovered(Vec<DiscoveredMachine>),
     /// This member has seen a machine for the first time.
     Sighted(Box<Sighting>),
+    /// All faults that the driver detects on this host now.
+    Faults(Faults),
 }
 
 impl From<Event> for Input {
@@ -123,6 +126,10 @@ impl Core {
             Input::AuditReveal { request, nodes, by } => self.on_audit_reveal(&request, nodes, &by),
             Input::Discovered(machines) => self.cx.discovered = machines.into(),
             Input::Sighted(sighting) => self.on_sighted(&sighting),
+            Input::Faults(faults) => {
+                self.cx.fitness.on_reported(faults);
+                self.batch.mark_all_dirty();
+            }
         }
         Output::None
     }

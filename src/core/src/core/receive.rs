@@ -105,6 +105,7 @@ impl Core {
             RemoteCall::PingBmc(ping) => actions.on_ping_call(cx, data, from, id, ping),
             RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
             RemoteCall::ClaimFirst(nodes) => self.ownership.claim_first(nodes),
+            RemoteCall::Release(ids) => self.ownership.on_release_request(cx, data, ids),
             RemoteCall::Probe(call) => actions.on_probe(cx, from, id, call),
             RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
             RemoteCall::Ask(question, within) => {

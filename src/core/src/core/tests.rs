@@ -28,6 +28,7 @@ use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
 use collective_planner::placement::election;
 use collective_planner::planning::PlanTask;
+use collective_protocols::fitness::Fault;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::record::Record;
 use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
@@ -63,6 +64,10 @@ struct Lone {
     withdrawn: Vec<InvocationId>,
     /// How many services were started.
     services: usize,
+    /// The invocation of the last one.
+    last_service: InvocationId,
+    /// The exit status of its BMC pings.
+    ping_status: i32,
     /// Additional classes that the daemon reports for actions, such as [`Work::LIGHT`].
     class: Vec<String>,
     /// The work that the member has run for itself rather than for a node.
@@ -131,6 +136,8 @@ impl Lone {
             ended: Vec::new(),
             withdrawn: Vec::new(),
             services: 0,
+            last_service: InvocationId::default(),
+            ping_status: 0,
             class: Vec::new(),
             duties: Vec::new(),
             needs_audit_records: false,
@@ -156,7 +163,11 @@ impl Lone {
             match effect {
                 Effect::Save { ticket, records } => self.saves.push_back((ticket, records)),
                 Effect::Run { id, job, .. } if !job.work.is_for_node() => {
-                    let status = Some(i32::from(self.needs_audit_records && matches!(job.work, Work::Classify { .. })));
+                    let status = Some(match job.work {
+                        Work::Classify { .. } => i32::from(self.needs_audit_records),
+                        Work::PingBmc { .. } => self.ping_status,
+                        _ => 0,
+                    });
                     self.duties.push(job.work);
                     let (output, stderr) = (self.class.clone(), Vec::new());
                     let result = ActionResult {
@@ -176,7 +187,10 @@ impl Lone {
                     self.jobs.push(id);
                 }
                 Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
-                Effect::Serve { .. } => self.services += 1,
+                Effect::Serve { id, .. } => {
+                    self.services += 1;
+                    self.last_service = id;
+                }
                 Effect::Withdraw { id } => self.withdrawn.push(id),
                 Effect::Send { .. } | Effect::Publish(_) => self.sent.push(effect),
                 Effect::Plan { job, .. } if self.is_planner_stalled => self.unplanned.push(job),

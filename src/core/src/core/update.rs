@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use collective_api::{EventKind, Refusal, Standing};
+use collective_protocols::fitness::{Condition, Fault, Fitness};
 use collective_protocols::lease::LeaseRelease;
 use collective_protocols::message::Message;
 use collective_types::safeguards::RESYNC_FIRST;
@@ -32,6 +33,8 @@ impl Core {
         // This comes first, so that the nodes of the jobs that it ends are no longer busy below.
         let Self { cx, leases, data, ownership, states, actions, .. } = self;
         actions.update_second_opinions(cx, leases, data, ownership, states);
+        actions.probe_unreached_bmcs(cx, leases, data, ownership);
+        self.update_fitness();
         if self.cx.removed.is_none() {
             self.peers.probe(&mut self.cx);
             self.detect_rollback();
@@ -98,6 +101,24 @@ impl Core {
         self.update_data();
         self.data.compact(&mut self.cx);
         self.schedule_wake();
+    }
+
+    /// Derives whether this member can work, and ends the commands that would wait for its disk in vain.
+    fn update_fitness(&mut self) {
+        let cx = &mut self.cx;
+        cx.fitness.set(Fault::BmcsUnreachable, self.actions.unreached_bmcs());
+        cx.fitness.set(Fault::BmcsSilent, self.actions.silent_bmcs());
+        cx.fitness.set(Fault::ServiceStuck, self.ownership.stuck_services());
+        // An unsettled member may be on the same storage, and have finished its last slow sync a moment earlier.
+        let is_sound = |other: &Condition| !other.has_disk_fault() && other.fitness != Fitness::Unsettled;
+        let is_dispensable =
+            cx.fitness.condition().has_disk_fault() && self.peers.have_quorum(cx, &cx.local_scope(), is_sound);
+        cx.fitness.update(cx.now.boot, is_dispensable);
+        if cx.stores_nothing() {
+            // Such a write may hold the write lock, for which the other members wait.
+            self.data.writes.abort_if(cx, |_| true);
+            self.data.barrier.release_answers(cx);
+        }
     }
 
     /// Stores that the collective has started a boot of nodes.

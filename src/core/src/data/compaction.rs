@@ -64,7 +64,7 @@ impl Data {
         let busy =
             filling.filter(|(_, since)| cx.now.boot.since(*since) < cx.roster.timing.lease()).map(|(shard, _)| shard);
         let Some(shard) = written.iter().copied().filter(|shard| Some(*shard) != busy).find(is_due) else { return };
-        if cx.out.disk_trouble.is_none() {
+        if !cx.fitness.refuses_writes() {
             *is_encoding = true;
             cx.out.push(Effect::EncodeSnapshot(Box::new(self.documents.begin_snapshot(shard))));
         }
@@ -74,7 +74,7 @@ impl Data {
     pub(crate) fn on_snapshot_encoded(&mut self, cx: &mut Context, encoded: EncodedSnapshot) {
         self.compaction.is_encoding = false;
         let shard = encoded.shard();
-        if cx.out.disk_trouble.is_none()
+        if !cx.fitness.refuses_writes()
             && let Some(snapshot) = self.documents.finish_snapshot(encoded)
         {
             self.compaction.stored_at.insert(shard, cx.now.boot);

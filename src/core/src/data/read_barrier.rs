@@ -168,7 +168,7 @@ impl Data {
     /// Returns whether a barrier is passed.
     pub(crate) fn has_passed(&self, cx: &Context, round: Round, scope: &Scope) -> bool {
         READ_BARRIER.requires(cx.suffice(scope, |member| self.has_passed_with(cx, round, member)))
-            || BARRIER_FAILS_CLOSED.prefers(false, || cx.out.disk_trouble.is_some())
+            || BARRIER_FAILS_CLOSED.prefers(false, || cx.fitness.refuses_writes())
     }
 
     /// R12: returns whether this member has all that its site had acknowledged when it regained that quorum.
@@ -189,7 +189,7 @@ impl Data {
             let progress = self.barrier.voters.get(&member);
             progress.is_none_or(|progress| progress.missing.is_empty() || progress.passed() >= round)
         };
-        cx.out.disk_trouble.is_some() && !cx.suffice(scope, may_pass)
+        cx.fitness.refuses_writes() && !cx.suffice(scope, may_pass)
     }
 
     /// Notes which rounds are passed with each voter.
@@ -237,7 +237,7 @@ impl Data {
                 progress.asked = round;
                 cx.send(voter, Message::Sync(SyncMessage::Barrier { round: round.0, since: progress.mark, may_wait }));
             }
-            if is_retry && cx.out.disk_trouble.is_none() {
+            if is_retry && !cx.fitness.refuses_writes() {
                 let missing: Vec<_> = progress.missing.iter().map(|(_, id)| *id).collect();
                 self.fetch_missing(cx, voter, &missing);
             }
@@ -255,7 +255,7 @@ impl Data {
         let answer = Tips { round, mark: self.barrier.mark, latest: self.documents.values().latest(), tips };
         self.barrier.held_back.push((from, answer));
         // An answer is held back only if a save is about to complete and release it.
-        if !may_wait || cx.out.saves.is_empty() || cx.out.disk_trouble.is_some() {
+        if !may_wait || cx.out.saves.is_empty() || cx.fitness.refuses_writes() {
             self.barrier.release_answers(cx);
         }
     }

@@ -493,9 +493,9 @@ impl Data {
 
 /// Checks that this member's store takes writes.
 pub(crate) fn check_own_store(cx: &Context) -> Result<(), Refusal> {
-    let Some(reason) = &cx.out.disk_trouble else { return Ok(()) };
-    let hint = "free space on the disk that holds the state directory, then try again";
-    Err(Refusal::new(ErrorCode::Failure, format!("the database cannot be written: {reason}"), hint))
+    let Some(reason) = cx.fitness.write_obstacle() else { return Ok(()) };
+    let message = format!("the database cannot be written: {reason}");
+    Err(Refusal::new(ErrorCode::Failure, message, cx.fitness.disk_hint()))
 }
 
 fn count_puts(batches: &VecDeque<RequestedBatch>) -> usize {
@@ -504,7 +504,7 @@ fn count_puts(batches: &VecDeque<RequestedBatch>) -> usize {
 
 fn indeterminate(cx: &Context, write: &PendingWrite) -> Refusal {
     let missing = count_puts(&write.rest);
-    let message = match &cx.out.disk_trouble {
+    let message = match cx.fitness.write_obstacle() {
         Some(reason) => format!("not confirmed (indeterminate): the database cannot be written: {reason}"),
         None if missing > 0 => format!(
             "only {} of {} values were written, and a majority has not confirmed all of them (indeterminate)",

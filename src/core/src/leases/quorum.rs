@@ -42,7 +42,7 @@ impl Leases {
     pub(crate) fn carrying(&self, cx: &Context, peers: &Peers) -> BTreeSet<MemberId> {
         let mut carrying = self.holder.carrying(&cx.roster, cx.now.boot);
         carrying.retain(|id| !matches!(peers.state_of(*id), Some(Liveness::Left | Liveness::Down)));
-        carrying.retain(|id| peers.refuses_since(cx, *id).is_none());
+        carrying.retain(|id| !peers.condition(cx, *id).refuses_writes);
         carrying
     }
 
@@ -111,7 +111,9 @@ impl Leases {
         let live = || cx.roster.voters_by_name().iter().filter(|id| self.is_live(cx, peers, **id));
         // A voter that grants nothing does not know when a learner is ready.
         let grants = |id: &&MemberId| !self.has_old_disk(cx, peers, **id);
-        let lowest = live().find(grants).or_else(|| live().next())?;
+        // One that refuses writes can neither change the roster nor distribute keys.
+        let storing = live().filter(grants).find(|id| !peers.condition(cx, **id).refuses_writes);
+        let lowest = storing.or_else(|| live().find(grants)).or_else(|| live().next())?;
         cx.roster.member(*lowest).map(|member| &member.name)
     }
 

@@ -36,7 +36,7 @@ impl Leases {
         let mut reach = self.reach(cx, peers);
         let mut carrying = self.carrying(cx, peers);
         // Gossip is the only source of information about an unreachable voter.
-        carrying.extend(reach.missed_by(cx.me).filter(|id| peers.refuses_since(cx, *id).is_none()));
+        carrying.extend(reach.missed_by(cx.me).filter(|id| !peers.condition(cx, *id).refuses_writes));
         reach.failed = &reach.voters - &carrying;
         reach
     }

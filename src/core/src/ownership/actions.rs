@@ -17,6 +17,7 @@ mod routing;
 mod running;
 mod second_opinion;
 mod starting;
+mod unreached_bmcs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,6 +42,7 @@ use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::second_opinion::SecondOpinions;
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
+use crate::ownership::actions::unreached_bmcs::UnreachedBmcs;
 use crate::ownership::states::{Found, States};
 use crate::peers::Peers;
 
@@ -66,6 +68,7 @@ pub(crate) struct Actions {
     /// The pending requests for permission to start on more nodes, each with its batch.
     permissions: Calls<u64>,
     second_opinions: SecondOpinions,
+    unreached: UnreachedBmcs,
     unsent: Unsent,
     attempts: Attempts,
     /// Whether no further step of a job starts here.
@@ -317,6 +320,13 @@ impl Actions {
         let is_unreached = result.error.take_if(|error| error.code == ErrorCode::BmcUnreached).is_some();
         self.note_power_on(id, &mut result);
         self.note_end(cx, id, &result);
+        if result.status == Some(0)
+            && let Some(running) = self.invocations.get(&id)
+            && running.weight == Weight::Light
+            && let Some(ping) = self.ping_for(id, &running.name)
+        {
+            self.unreached.on_answer(ping);
+        }
         if is_unreached {
             self.second_opinions.begin(cx, id, result);
         } else {
@@ -464,7 +474,7 @@ impl Actions {
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let batches = self.batches.values().flat_map(|batch| [Some(batch.until), batch.strays.due()]).flatten();
         let keeping = self.keeping.iter().map(|call| call.purpose.until);
-        let probes = [self.elsewhere.probe_due(), self.permissions.probe_due()];
+        let probes = [self.elsewhere.probe_due(), self.permissions.probe_due(), self.unreached.next_due()];
         let others = [self.early_due(), self.ends_due, self.second_opinions.next_due(), self.has_more.then_some(now)];
         batches.chain(keeping).chain(probes.into_iter().chain(others).flatten()).min()
     }

@@ -1,5 +1,6 @@
 //! Tracks which members are available to manage nodes, and runs the manager election (`election.rs`) with that input.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::Standing;
@@ -14,7 +15,7 @@ use collective_types::name::NodeName;
 use collective_types::safeguards::ABILITY_EXPIRES;
 use collective_types::time::Instant;
 
-use crate::context::{Context, REFUSES_FOR, Scope};
+use crate::context::Context;
 use crate::data::Data;
 use crate::leases::Leases;
 use crate::ownership::{Ownership, add_all};
@@ -53,18 +54,6 @@ impl Ownership {
     /// Returns until when a member is assumed to be able to manage nodes, unless it is heard from again. This is only a
     /// hint, since the voters decide.
     fn available_until(&self, cx: &Context, peers: &Peers, leases: &Leases, id: MemberId) -> Option<Instant> {
-        let until = self.reachable_until(cx, peers, leases, id)?;
-        // A member with a full disk would act on outdated values, and could not reclaim its nodes after a crash. It
-        // becomes unavailable only if a majority can still store the records of their next managers.
-        match peers.refuses_since(cx, id) {
-            Some(since) if can_store(cx, peers) => {
-                Some(until.min(since + REFUSES_FOR)).filter(|until| *until > cx.now.boot)
-            }
-            _ => Some(until),
-        }
-    }
-
-    fn reachable_until(&self, cx: &Context, peers: &Peers, leases: &Leases, id: MemberId) -> Option<Instant> {
         let now = cx.now.boot;
         let far = now + Duration::from_secs(3_600);
         if id == cx.me {
@@ -112,7 +101,8 @@ impl Ownership {
                 };
                 (member.name.clone(), candidate)
             })
-            .collect()
+            .collect::<Candidates>()
+            .with_impairments(Arc::clone(&self.impairments))
     }
 
     /// Elects the manager of one node.
@@ -149,13 +139,6 @@ impl Ownership {
     pub(crate) fn election_snapshot(&self, cx: &Context, data: &Data) -> ElectionSnapshot {
         ElectionSnapshot { roster: cx.roster.clone(), candidates: self.electorate(cx, data) }
     }
-}
-
-/// Returns whether a quorum can store what is written.
-pub(crate) fn can_store(cx: &Context, peers: &Peers) -> bool {
-    let is_live = |id: MemberId| id == cx.me || matches!(peers.state_of(id), Some(Liveness::Alive));
-    let scope = if cx.is_autonomous { cx.local_scope() } else { Scope::default() };
-    cx.suffice(&scope, |id| is_live(id) && peers.refuses_since(cx, id).is_none())
 }
 
 /// Returns whether a member is draining: it hands over its nodes.

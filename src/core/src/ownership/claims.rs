@@ -224,6 +224,11 @@ impl Ownership {
         since: Instant,
     ) {
         let now = cx.now.boot;
+        // The claim could not be recorded, and would only keep other members from the node.
+        if cx.fitness.refuses_writes() {
+            self.claims.insert(node.clone(), ClaimState::Waiting { since, at: now + cx.roster.timing.lease() / 4 });
+            return;
+        }
         let id = self.claims.id(node).clone();
         if let Some((holder, _, expiry)) = leases.voter.holder(&id, now)
             && holder != cx.me

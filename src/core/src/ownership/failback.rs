@@ -78,6 +78,11 @@ impl FailBacks {
         self.mark_changed(now);
     }
 
+    /// Restarts the time for which a member has been available.
+    pub(super) fn on_repaired(&mut self, id: MemberId, now: Instant) {
+        self.available_since.entry(id).and_modify(|since| *since = now);
+    }
+
     /// Records that the nodes may not be spread evenly any more.
     pub(crate) fn mark_changed(&mut self, now: Instant) {
         self.is_even = false;
@@ -162,6 +167,7 @@ impl Ownership {
         let homes = homes.filter(|(node, home)| {
             may_move(node)
                 && self.fail_backs.is_stable(cx, home)
+                && cx.roster.by_name(home).is_some_and(|home| !self.impairments.members.contains_key(&home.id))
                 && !FailureHistory::of(cx, data, node).contains(cx, home)
         });
         let mut going: Vec<_> = homes.take(count).map(|(node, home)| (node.clone(), home.clone())).collect();

@@ -6,13 +6,14 @@
 //! failure history. Later managers skip the members in that history for an exponential backoff, so a service that fails
 //! everywhere does not flap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_db::internal_keys::SERVICE_FAILURES;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::Source;
 use collective_planner::placement::election::{Expressions, Reason};
+use collective_protocols::fitness::Fitness;
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
@@ -107,14 +108,18 @@ impl Ownership {
             return None;
         }
         let history = FailureHistory::of(cx, data, node);
+        // The election may pass over a member that lacks other BMCs, but is the only one to reach this node.
+        let usable: BTreeSet<_> =
+            electorate.available().filter(|name| electorate.fitness(name) != Fitness::Unfit).collect();
         let mut others: Vec<_> = election
             .ranked
             .into_iter()
-            .filter(|ranked| ranked.ruled_out.is_none() && Some(&ranked.member) != cx.name.as_ref())
+            .filter(|ranked| usable.contains(&ranked.member) && Some(&ranked.member) != cx.name.as_ref())
             .map(|ranked| ranked.member)
             .collect();
-        // Members without failures come first, in the order of their rank; then the one with the oldest failure.
-        others.sort_by_key(|member| history.get(cx, member).map(|failures| failures.at_ms));
+        // Among equally fit members, those without failures come first, by rank; then the one with the oldest failure.
+        others
+            .sort_by_key(|member| (electorate.fitness(member), history.get(cx, member).map(|failures| failures.at_ms)));
         let (backing_off, eligible) = others
             .into_iter()
             .partition(|member| history.get(cx, member).is_some_and(|failures| failures.is_backing_off(cx.now.wall.0)));

@@ -18,6 +18,7 @@ use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes;
 use collective_nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
 use collective_planner::attributes::state_records::family;
+use collective_planner::lookups::some_of;
 use collective_types::manager_record::FencingToken;
 use collective_types::name::NodeName;
 use collective_types::safeguards::SERVICES_STOP_FIRST;
@@ -72,6 +73,10 @@ struct NodeServices {
     again_at: BTreeMap<String, Instant>,
     /// Whether the node is released once all have stopped.
     is_leaving: bool,
+    /// Whether it leaves because this member is unfit. Nobody has then accepted the risk of a failed stop.
+    needs_confirmed_stop: bool,
+    /// Whether a stop has failed, and the node stays until a retry succeeds.
+    is_stuck: bool,
     /// How often each has failed in a row.
     failures: BTreeMap<String, u32>,
     /// The names and values of those whose stop failed. They may still be running here.
@@ -107,6 +112,10 @@ impl NodeServices {
         self.unstopped.is_empty() && self.failures.get(name).is_some_and(|failures| *failures >= FAILURES_MAX)
     }
 
+    fn must_retry_stop(&self) -> bool {
+        self.needs_confirmed_stop && !self.unstopped.is_empty()
+    }
+
     fn is_healthy(&self) -> bool {
         self.wanted.keys().all(|name| self.running.get(name).is_some_and(|running| running.phase == Phase::Stable))
     }
@@ -133,9 +142,11 @@ struct Running {
 
 impl Services {
     /// Begins to stop the services of a node that goes to another member. Returns false if none runs.
-    pub(super) fn leave(&mut self, node: &NodeName) -> bool {
-        let of_node = self.by_node.get_mut(node).filter(|of_node| of_node.is_leaving || !of_node.running.is_empty());
-        of_node.map(|of_node| of_node.is_leaving = true).is_some()
+    pub(super) fn leave(&mut self, cx: &Context, node: &NodeName) -> bool {
+        let Some(of_node) = self.by_node.get_mut(node) else { return false };
+        of_node.needs_confirmed_stop |= cx.fitness.is_unfit();
+        of_node.is_leaving |= !of_node.running.is_empty() || of_node.must_retry_stop();
+        of_node.is_leaving
     }
 
     pub(super) fn is_leaving(&self, node: &NodeName) -> bool {
@@ -278,13 +289,46 @@ impl Ownership {
             // After a stop that failed, the node stays for a while: only its manager can store and announce that.
             let is_in_doubt = !of_node.unstopped.is_empty();
             let is_reported = !is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
-            if of_node.is_leaving && of_node.running.is_empty() && is_reported {
+            if of_node.is_leaving && of_node.must_retry_stop() {
+                self.retry_stops(cx, &node, &mut of_node);
+                self.services.by_node.insert(node, of_node);
+            } else if of_node.is_leaving && of_node.running.is_empty() && is_reported {
                 self.release_stopped(cx, leases, data, &node, is_in_doubt);
             } else if of_node.is_leaving || !(of_node.wanted.is_empty() && of_node.running.is_empty()) {
                 self.start_services(cx, leases, &node, &mut of_node);
                 self.services.by_node.insert(node, of_node);
             }
         }
+    }
+
+    /// Runs the stop hooks that have failed again. A service whose deadline has passed is only stopped.
+    fn retry_stops(&self, cx: &mut Context, node: &NodeName, of_node: &mut NodeServices) {
+        of_node.is_stuck = true;
+        let token = self.token(node).map(|token| token.to_string()).unwrap_or_default();
+        for (name, value) in &of_node.unstopped {
+            if of_node.running.contains_key(name) || of_node.again_at.get(name).is_some_and(|at| *at > cx.now.boot) {
+                continue;
+            }
+            let id = InvocationId(cx.next_number());
+            of_node
+                .running
+                .insert(name.clone(), Running { id, value: value.clone(), until: None, phase: Phase::Started });
+            let service =
+                Service { node: node.clone(), name: name.clone(), value: value.clone(), token: token.clone() };
+            cx.out.push(Effect::Serve { id, service, until: cx.now.boot });
+        }
+    }
+
+    /// Returns whether a node stays here only because its service cannot be stopped.
+    pub(crate) fn is_stuck(&self, node: &NodeName) -> bool {
+        self.services.by_node.get(node).is_some_and(|of_node| of_node.is_stuck)
+    }
+
+    /// Names those nodes; none if there are none.
+    pub(crate) fn stuck_services(&self) -> Option<String> {
+        let stuck = self.services.by_node.iter().filter(|(_, of_node)| of_node.is_stuck);
+        let nodes: Vec<_> = stuck.map(|(node, _)| node.clone()).collect();
+        (!nodes.is_empty()).then(|| some_of(&nodes))
     }
 
     fn start_services(&self, cx: &mut Context, leases: &Leases, node: &NodeName, of_node: &mut NodeServices) {
@@ -376,6 +420,8 @@ impl Ownership {
                     self.services.recovered.insert(node.clone());
                 }
             }
+            // The daemon cannot start the stop hook, and keeps trying.
+            ServiceNews::Failed(_) if of_node.is_leaving => of_node.is_stuck = true,
             ServiceNews::Failed(why) => {
                 note(Some(Found::new("failed", &why)));
                 let (phase, pause) = match running.phase {

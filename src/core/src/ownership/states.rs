@@ -50,8 +50,7 @@ impl Found {
         let (printed, status) = (text_of(false), result.status.and_then(|status| usize::try_from(status).ok()));
         if let Some(error) = &result.error {
             let is_about_member =
-                [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Indeterminate, ErrorCode::Failure]
-                    .contains(&error.code);
+                [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Indeterminate].contains(&error.code);
             return (!is_about_member).then(|| Self::new(STATE_UNKNOWN, &error.message));
         }
         let verdict =

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use collective_api::Standing;
 use collective_protocols::facts::{self, Facts};
+use collective_protocols::fitness::Condition;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_protocols::swim::LARGE_CLUSTER;
@@ -38,6 +39,7 @@ pub(crate) struct OwnFacts {
 pub(crate) struct Published {
     pub(crate) facts: Facts,
     unreached: BTreeSet<MemberId>,
+    condition: Condition,
     of_view: u64,
     /// When the view was published.
     at: Instant,
@@ -79,7 +81,7 @@ impl Peers {
             incarnation: cx.stamp.incarnation,
             session: Some(cx.session),
             leaving: cx.stopping.is_some(),
-            stores_nothing: cx.refuses_since().is_some(),
+            stores_nothing: cx.fitness.refuses_writes(),
             has_old_disk: own.has_old_disk,
             files: cx.files,
             setup: cx.setup.clone(),
@@ -91,12 +93,14 @@ impl Peers {
             sees,
             suspicions: self.suspicions.clone(),
         };
+        let condition = cx.fitness.condition().clone();
+        condition.announce(&mut facts);
         facts.announce_capabilities();
         facts.announce_unreached(&self.unreached);
         if self.published.as_ref().is_none_or(|published| published.facts != facts) {
             cx.out.push(Effect::Publish(facts.clone()));
         }
-        self.published = Some(Published { facts, unreached: self.unreached.clone(), of_view, at, root_at });
+        self.published = Some(Published { facts, unreached: self.unreached.clone(), condition, of_view, at, root_at });
     }
 
     /// Returns when there is something to publish.
@@ -124,7 +128,7 @@ impl Peers {
             && facts.names == cx.names
             && facts.manages == own.manages
             && facts.leaving == cx.stopping.is_some()
-            && facts.stores_nothing == cx.refuses_since().is_some()
+            && published.condition == *cx.fitness.condition()
             && facts.has_old_disk == own.has_old_disk
             && facts.files == cx.files
             && facts.local_setup().eq(&cx.setup)

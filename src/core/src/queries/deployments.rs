@@ -15,7 +15,7 @@ impl CoreView<'_> {
         BootVersion {
             schema: Default::default(),
             member: self.cx.name_of(self.cx.me),
-            stale: !self.leases.has_any_seat(),
+            stale: !self.leases.has_any_seat() || self.cx.stores_nothing(),
             version: format!("{}-{}", HEXLOWER.encode(&self.data.documents.root()), self.cx.roster.version),
         }
     }
@@ -28,7 +28,8 @@ impl CoreView<'_> {
             Some(ticket) => served_for_ticket(data, node, &ticket.0)?,
             None => data.boots(node, |name| data.is_diskless(name)).and_then(|name| served_as(data, node, &name)),
         };
-        let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated;
+        let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated
+            || self.cx.stores_nothing();
         let nothing = BootSettings { stale, candidates, ..BootSettings::default() };
         let Some((mut profile, revision)) = served else { return Ok(nothing) };
         let is_installer = profile.kind == ProfileKind::Install;

@@ -32,12 +32,7 @@ impl CoreView<'_> {
         }
         self.check_stage(needs)?;
         if self.is_autonomous(self.cx.now.boot) && self.cx.stores_nothing() {
-            let message = "this member's disk is full, so it cannot serve its site";
-            return Err(Refusal::new(
-                ErrorCode::TryAgain,
-                message,
-                "free space on the disk that holds the state directory",
-            ));
+            return Err(self.cx.fitness.disk_refusal("it cannot serve its site"));
         }
         // R5: quorum is checked at this moment. The result of the last update may be older than the lease.
         if !self.is_quorate(self.cx.now.boot) {
@@ -61,9 +56,7 @@ impl CoreView<'_> {
             });
         }
         if needs == Needs::Quorum && self.cx.stores_nothing() {
-            let message = "this member's disk is full, so its data may be out of date";
-            let hint = "use another member, or read the local copy with --stale; check the free space with df -h";
-            return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
+            return Err(self.cx.fitness.disk_refusal("its data may be out of date, and can only be read with --stale"));
         }
         if self.leases.standing != Standing::Seated || self.cx.stopping.is_some() {
             return Err(Refusal::new(
@@ -79,20 +72,16 @@ impl CoreView<'_> {
     /// were not heard yet count as able to: quorum is checked elsewhere.
     ///
     /// # Errors
-    /// A refusal when too many voters have a full disk.
+    /// A refusal when too many voters refuse writes.
     pub(crate) fn check_others_store(&self) -> Result<(), Refusal> {
         let voters = self.cx.roster.voters();
-        let full = voters.iter().filter(|id| **id != self.cx.me && self.peers.refuses_since(self.cx, **id).is_some());
+        let full = voters.iter().filter(|id| **id != self.cx.me && self.peers.condition(self.cx, **id).refuses_writes);
         let full: Vec<_> = full.map(|id| self.cx.name_of(*id).to_string()).collect();
         if voters.len() - full.len() >= majority(voters.len()) || self.cx.is_autonomous {
             return Ok(());
         }
-        let message = format!("cannot write because these voters have a full disk: {}", full.join(", "));
-        Err(Refusal::new(
-            ErrorCode::Failure,
-            message,
-            "free disk space on those members (check with df -h), then try again",
-        ))
+        let message = format!("cannot write because these voters have a full or hung disk: {}", full.join(", "));
+        Err(Refusal::new(ErrorCode::Failure, message, "for the cause on each of them: collective status"))
     }
 
     /// Refuses a name that differs from a member's only in letter case, because people would confuse the two.

@@ -4,6 +4,7 @@
 mod clock_skew;
 pub(crate) mod duplicate_addresses;
 mod even_votes;
+mod faults;
 mod health;
 mod imbalance;
 mod jobs;

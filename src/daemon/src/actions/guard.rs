@@ -206,10 +206,16 @@ pub fn keep_watch(daemon: u32) {
             .collect();
         kill(late.iter().filter_map(|id| watched.invocations.remove_entry(id)));
         watched.services.retain(|file, deadline| {
-            let is_late = now >= *deadline + STOP_AFTER;
-            stopping
-                .extend(is_late.then(|| file.clone()).map(|file| std::thread::spawn(move || stop_files::stop(&file))));
-            !is_late
+            if now < *deadline + STOP_AFTER {
+                return true;
+            }
+            let file = file.clone();
+            // If the host has no thread left, the next round tries again.
+            let Ok(thread) = std::thread::Builder::new().spawn(move || stop_files::try_stop(&file)) else {
+                return true;
+            };
+            stopping.push(thread);
+            false
         });
         stopping.retain(|thread| !thread.is_finished());
     }

@@ -24,11 +24,13 @@ use super::deadline::{Control, Watchdog};
 use super::guard::Guard;
 use super::orphans;
 use super::output::{Lines, Output};
-use super::{Invocation, Mask, Outcome, Status, Stop, Stream};
+use super::{Invocation, Mask, Outcome, Status, Stop, Stream, shortage};
 
 /// How often a start is retried while the executable is still open for writing, and the pause before each retry.
 const BUSY_TRIES: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
+/// How long a start that failed for lack of resources is held back, because its caller retries it.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(250);
 /// How long to wait for remaining output after all processes of the invocation were killed.
 const DRAIN: Duration = Duration::from_millis(200);
 /// How much lower the priority of an invocation is than that of the daemon, as `nice` counts. A daemon without
@@ -65,7 +67,7 @@ pub(super) async fn supervise(
     // deadline: the one from before the invocation waited may have passed, and then the guard would kill the
     // invocation.
     if let Err(error) = watch.until(None, current.deadline) {
-        return Outcome::not_started(format!("cannot start the watchdog process: {error}"), None);
+        return failed_start(&error, format!("cannot start the watchdog process: {error}")).await;
     }
     let began = clock::now();
     let started = Running::start(&invocation, &id, control).await;
@@ -80,9 +82,20 @@ pub(super) async fn supervise(
             } else {
                 ""
             };
-            Outcome::not_started(format!("{program}: {error}{hint}"), None)
+            failed_start(&error, format!("{program}: {error}{hint}")).await
         }
     }
+}
+
+/// Returns the outcome of a start that has failed. If the host is at fault, the invocation counts as cancelled, so that it
+/// is retried here or on the next manager.
+async fn failed_start(error: &io::Error, reason: String) -> Outcome {
+    if !shortage::is_cause_of(error) {
+        return Outcome::not_started(reason, None);
+    }
+    shortage::set(Some(error.to_string()));
+    tokio::time::sleep(SHORTAGE_PAUSE).await;
+    Outcome::not_started(reason, Some(Stop::Cancelled))
 }
 
 /// Releases the start permit after a pause. A slow spawn indicates CPU load, so it delays the next one: more processes

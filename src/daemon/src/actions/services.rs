@@ -2,7 +2,7 @@
 //! one of them fails.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use super::hooks::ServiceHook;
 use super::process::supervise;
 use super::runner::extend;
 use super::stop_files::{self, StopCommand};
-use super::{Authority, Hooks, Invocation, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOUT, clock, environment};
+use super::{Authority, Hooks, Invocation, OUTPUT_BYTES_MAX, Runner, Status, Stop, Stops, TIMEOUT, clock, environment};
 
 /// How long a health check may run.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,6 +26,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// How often a hook without health checks is read again. It may be replaced by one that has them.
 const REREAD_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause before a stop hook that could not start is tried again.
+const STOP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The beginning of a line with which a successful hook reports a problem.
 const WARNING: &str = "warning: ";
 
@@ -50,6 +52,8 @@ enum HookResult {
     Failed(String),
     /// The hook was ended because the service must stop, or because the lease was renewed late.
     Interrupted,
+    /// The host lacks the resources to start the hook.
+    NotStarted(String),
 }
 
 impl ServiceRunner {
@@ -136,8 +140,13 @@ impl ServiceRunner {
         let stop = StopCommand { argv, env };
         let file = self.stops.file_of(&service.node, &service.name);
         // An earlier daemon may have left it running.
-        run_stop(file.clone()).await?;
+        run_stop(&file, &report).await?;
         let keep = || stop.keep(&file).map_err(|error| format!("cannot write {}: {error}", file.display()));
+        // This is how the core retries a stop that has failed.
+        if authority.deadline <= clock::now() {
+            keep()?;
+            return run_stop(&file, &report).await;
+        }
         self.set_guard_deadline(&file, authority.deadline).await?;
         keep()?;
         // Renewals reach the guard while the hook runs, too.
@@ -162,10 +171,15 @@ impl ServiceRunner {
                 }
             },
             HookResult::Failed(why) => report(ServiceNews::Failed(why)),
+            // There is nothing to stop, and waiting for a stop hook would keep the node from failing over.
+            HookResult::NotStarted(why) => {
+                let _ = std::fs::remove_file(&file);
+                return Err(why);
+            }
             HookResult::Passed(_) | HookResult::Interrupted => {}
         }
         // A partial start is rolled back, too.
-        kept.and(run_stop(file.clone()).await)
+        kept.and(run_stop(&file, &report).await)
     }
 
     /// Reports that a service has started, and checks its health until a check fails. Returns the reason.
@@ -202,7 +216,7 @@ impl ServiceRunner {
             };
             match self.call(check, "health check", &mut control).await {
                 HookResult::Failed(why) => return why,
-                HookResult::Interrupted => {}
+                HookResult::Interrupted | HookResult::NotStarted(_) => {}
                 HookResult::Passed(latest) => {
                     is_healthy = clock::now() >= stable_at;
                     if latest != warning {
@@ -260,7 +274,11 @@ impl ServiceRunner {
             }
         };
         let outcome = supervise(invocation, control, self.guard.as_deref(), None, on_line).await;
+        let is_wanted = control.borrow().cancelled.is_none();
         match outcome.stopped {
+            Some(Stop::Cancelled) if is_wanted && matches!(outcome.status, Status::NotStarted(_)) => {
+                HookResult::NotStarted(outcome.status.to_string())
+            }
             Some(Stop::Timeout) => HookResult::Failed(format!("its {step} timed out")),
             Some(Stop::Deadline | Stop::Cancelled) => HookResult::Interrupted,
             None if outcome.is_success() => HookResult::Passed(warning),
@@ -295,6 +313,19 @@ impl ServiceRunner {
     }
 }
 
-async fn run_stop(file: PathBuf) -> Result<(), String> {
-    spawn_blocking(move || stop_files::stop(&file)).await.map_err(|error| error.to_string())?
+/// Runs a stop hook, and waits for as long as the host cannot start it. R15: the node stays with this member meanwhile.
+async fn run_stop(file: &Path, report: &impl Fn(ServiceNews)) -> Result<(), String> {
+    let mut is_reported = false;
+    loop {
+        let file = file.to_owned();
+        match spawn_blocking(move || stop_files::stop(&file)).await.map_err(|error| error.to_string())? {
+            Err(error) if error.is_shortage() => {
+                if !std::mem::replace(&mut is_reported, true) {
+                    report(ServiceNews::Failed(error.to_string()));
+                }
+                tokio::time::sleep(STOP_RETRY_INTERVAL).await;
+            }
+            stopped => return stopped.map_err(|error| error.to_string()),
+        }
+    }
 }

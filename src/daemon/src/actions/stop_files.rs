@@ -19,7 +19,7 @@ use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
-use super::{TIMEOUT, clock, permissions};
+use super::{TIMEOUT, clock, permissions, shortage};
 
 /// The flag with which the daemon's program only stops the services that are left in a runtime directory.
 pub const STOP_FLAG: &str = "--stop-services";
@@ -92,31 +92,51 @@ impl StopCommand {
     }
 }
 
+/// Why a service may still run.
+#[derive(Debug, thiserror::Error)]
+#[error("it could not be stopped: {0}")]
+pub(super) struct StopError(#[from] io::Error);
+
+impl StopError {
+    /// Returns whether the hook has not run, and may start later.
+    pub(super) fn is_shortage(&self) -> bool {
+        shortage::is_cause_of(&self.0)
+    }
+}
+
 /// Stops the service of a file and removes the file, unless that is already done. This blocks.
 ///
-/// # Errors
-/// Why the service may still run.
-pub(super) fn stop(file: &Path) -> Result<(), String> {
-    let failed = |error: io::Error| format!("it could not be stopped: {error}");
+/// After an error the file stays, so that no other process takes the service for stopped.
+pub(super) fn try_stop(file: &Path) -> Result<(), StopError> {
     let opened = match File::open(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened.map_err(failed)?,
+        opened => opened?,
     };
     // Whoever holds the lock is stopping it, and then removes the file.
-    opened.lock().map_err(failed)?;
-    if opened.metadata().map_err(failed)?.nlink() == 0 {
+    opened.lock()?;
+    if opened.metadata()?.nlink() == 0 {
         return Ok(());
     }
-    let stopped = permissions::file(file).map_err(|reason| io::Error::other(format!("{} {reason}", file.display())));
-    let command = stopped.and_then(|_| Ok(serde_json::from_reader::<_, StopCommand>(io::BufReader::new(&opened))?));
-    let stopped = command.and_then(|command| command.run(file.parent().unwrap_or(file)));
-    stopped.and(std::fs::remove_file(file)).map_err(failed)
+    permissions::file(file).map_err(|reason| io::Error::other(format!("{} {reason}", file.display())))?;
+    let command: StopCommand = serde_json::from_reader(io::BufReader::new(&opened)).map_err(io::Error::from)?;
+    command.run(file.parent().unwrap_or(file))?;
+    Ok(std::fs::remove_file(file)?)
+}
+
+/// Like [`try_stop`], for a caller that reports the error. A hook that has failed is not run again.
+pub(super) fn stop(file: &Path) -> Result<(), StopError> {
+    let stopped = try_stop(file);
+    if stopped.as_ref().is_err_and(|error| !error.is_shortage()) {
+        // The error of the hook matters more than this one.
+        let _ = std::fs::remove_file(file);
+    }
+    stopped
 }
 
 /// Stops the services of several files in parallel, and returns the errors. This blocks.
 pub(super) fn stop_each(files: impl IntoIterator<Item = PathBuf>) -> Vec<String> {
     let threads: Vec<_> = files.into_iter().map(|file| std::thread::spawn(move || stop(&file))).collect();
-    threads.into_iter().filter_map(|thread| thread.join().ok()?.err()).collect()
+    threads.into_iter().filter_map(|thread| thread.join().ok()?.err()).map(|error| error.to_string()).collect()
 }
 
 #[cfg(test)]

@@ -536,7 +536,7 @@ async fn readyz(State(api): State<Api>, caller: Caller, uri: Uri) -> HttpRespons
             (
                 "data",
                 match status.standing {
-                    Standing::Seated if !stores(&status) => Err("cannot write: a disk is full".to_owned()),
+                    Standing::Seated if !stores(&status) => Err("cannot write: a disk is full or hung".to_owned()),
                     Standing::Seated => Ok("ok".to_owned()),
                     Standing::Rejoining => Err("resyncing".to_owned()),
                     Standing::Isolated => Err("isolated".to_owned()),

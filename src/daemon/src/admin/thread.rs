@@ -26,6 +26,7 @@ impl ServerThread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = Builder::new().name("admin".to_owned()).spawn(move || {
+            runtime.spawn(crate::faults::keep_blocking_thread());
             runtime.block_on(async {
                 tokio::select! {
                     biased;

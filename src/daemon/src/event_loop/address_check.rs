@@ -1,4 +1,4 @@
-//! Adds the health check for duplicate addresses to status responses.
+//! Adds the health checks for duplicate addresses and unfinished BMC password changes to status responses.
 //!
 //! The check scans all nodes, so its result is cached until the data changes. Large databases are scanned outside the
 //! event loop, and at limited intervals.
@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use collective_api::{Health, Response};
+use collective_core::core::AddressScan;
 use collective_core::core::Answer;
 use collective_core::view::CoreView;
 use tokio::sync::{oneshot, watch};
@@ -60,12 +61,16 @@ impl AddressCheck {
         let scan = core.address_scan();
         if nodes <= INLINE_NODES_MAX {
             self.last_scan = Some((digest, now));
-            self.alerts.send_replace(scan.run());
+            self.alerts.send_replace(run(&scan));
             return false;
         }
         self.last_scan = Some((digest, now + PAUSE_PER_NODE * u32::try_from(nodes).unwrap_or(u32::MAX)));
         let alerts = self.alerts.clone();
-        tokio::task::spawn_blocking(move || drop(alerts.send_replace(scan.run())));
+        tokio::task::spawn_blocking(move || drop(alerts.send_replace(run(&scan))));
         true
     }
+}
+
+fn run(scan: &AddressScan) -> Vec<Health> {
+    scan.run().into_iter().chain(scan.pending_passwords()).collect()
 }

@@ -9,7 +9,7 @@ use collective_types::time::Instant;
 use super::EventLoop;
 
 /// After this time without a poll, the boot service counts as stopped. A restart takes less.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// How long polls must go on before they count. Some commands send the same request once.
 const POLLING_MIN: Duration = Duration::from_secs(2);
 

@@ -15,6 +15,7 @@ use collective_nodes::attributes::{Scan, Scanned, Source};
 use collective_nodes::machines::ignores_monitor;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, MONITOR, SERVICE};
+use collective_protocols::fitness::Fitness;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
@@ -38,7 +39,7 @@ impl ReadSnapshot {
             if known.is_empty() && (each || !known.is_armed) {
                 return;
             }
-            let manager = self.manager_name(node);
+            let manager = self.polling_manager(node);
             if each {
                 machines.nodes.push(known.into_status(node, manager));
             } else {
@@ -51,6 +52,11 @@ impl ReadSnapshot {
         }
         let jobs = if nodes.is_none() && !each { self.open_jobs() } else { Vec::new() };
         Ok(Machines { summary: MachineSummary { jobs, ..summary.finish(Named::All) }, ..machines })
+    }
+
+    /// Returns the manager of a node if it can run monitors and store their results. Otherwise the states are stale.
+    pub(crate) fn polling_manager(&self, node: &NodeName) -> Option<&MemberName> {
+        self.manager_name(node).filter(|name| self.election.candidates.fitness(name) != Fitness::Unfit)
     }
 
     pub(crate) fn manager_name(&self, node: &NodeName) -> Option<&MemberName> {

@@ -39,8 +39,10 @@ impl ReadSnapshot {
             let standing = self.standing_for(node);
             // The last known manager of a node behind a partition may have lost it.
             let manager = if standing == Standing::Seated { self.manager_name(node) } else { None };
+            let is_polled = manager.is_some() && self.polling_manager(node).is_some();
             let condition = match standing {
-                Standing::Seated if is_managed => condition(&known),
+                Standing::Seated if is_polled => condition(&known),
+                Standing::Seated if is_managed => Condition::Unknown,
                 Standing::Seated if lacks_manager => Condition::Unmanaged,
                 Standing::Seated => Condition::Unmonitored,
                 Standing::Isolated | Standing::Rejoining => Condition::Unknown,
@@ -59,7 +61,7 @@ impl ReadSnapshot {
                 deployment: deployment.as_ref().map(Deployment::phase),
                 lost_manager: if lacks_manager { last_manager(values) } else { None },
             });
-            summary.add(node, known, manager.is_some());
+            summary.add(node, known, is_polled);
             deployments.extend(deployment);
         }
         let racks = racks.into_iter().map(|(place, nodes)| {

@@ -14,6 +14,7 @@ use crate::placement::election::{
     self, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, list_of,
 };
 use crate::placement::eligibility::{may_be_pinned, members_of};
+use crate::placement::impairments::fittest;
 use crate::placement::manager_records::{lease_id, record_of};
 use crate::placement::shared_bmc::shared_bmc;
 
@@ -80,6 +81,13 @@ pub fn verdict(
         fail_back: value("collective.failback").map(FailBack::from_attribute).unwrap_or_default(),
         holder: HOLDER_KEEPS_NODE.prefers(handed_to.or_else(held_by).or_else(recorded).filter(is_allowed), || None),
         despite: record.as_ref().and_then(|record| record.despite.as_ref()).map(MemberName::as_str),
+    };
+    let narrowed;
+    let electorate = if electorate.impairments().apply_to(site.map(|site| &site.name)) {
+        narrowed = fittest(electorate, &election::elect(&input, electorate, expressions));
+        &narrowed
+    } else {
+        electorate
     };
     match shared_bmc(values, &lineage, node) {
         // Nodes that share a BMC are ranked under its name, so that they get the same manager.

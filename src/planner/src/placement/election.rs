@@ -33,6 +33,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use collective_nodes::noderange;
+use collective_protocols::fitness::Fitness;
 use collective_types::identity::{ClusterId, MemberId, RosterHash};
 pub use collective_types::manager_record::{By, FencingToken, ManagerRecord, RecordError, highest};
 use collective_types::name::{MemberName, NodeName, SiteName};
@@ -41,6 +42,7 @@ use collective_types::safeguards::SKIP_UNKNOWN_CANDIDATES;
 use ring::digest;
 
 use crate::placement::eligibility::narrow;
+use crate::placement::impairments::Impairments;
 
 /// How candidates are ranked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -133,6 +135,7 @@ pub struct Candidate {
 pub struct Candidates {
     members: BTreeMap<MemberName, Candidate>,
     ids: BTreeMap<MemberId, MemberName>,
+    impairments: Arc<Impairments>,
     names: Arc<BTreeSet<MemberName>>,
 }
 
@@ -141,7 +144,7 @@ impl FromIterator<(MemberName, Candidate)> for Candidates {
         let candidates: BTreeMap<_, _> = candidates.into_iter().collect();
         let names = Arc::new(candidates.keys().cloned().collect());
         let ids: BTreeMap<_, _> = candidates.iter().map(|(name, candidate)| (candidate.id, name.clone())).collect();
-        Self { members: candidates, ids, names }
+        Self { members: candidates, ids, names, impairments: Arc::default() }
     }
 }
 
@@ -161,6 +164,21 @@ impl Candidates {
         if let Some(candidate) = self.ids.get(&id).and_then(|name| self.members.get_mut(name)) {
             candidate.available = available;
         }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_impairments(self, impairments: Arc<Impairments>) -> Self {
+        Self { impairments, ..self }
+    }
+
+    pub(crate) fn impairments(&self) -> &Impairments {
+        &self.impairments
+    }
+
+    #[doc(hidden)]
+    pub fn fitness(&self, name: &MemberName) -> Fitness {
+        self.candidate(name).map(|candidate| self.impairments.fitness(candidate.id)).unwrap_or_default()
     }
 
     /// Returns the members that can manage nodes now.
@@ -214,10 +232,11 @@ struct ExpandedCandidates {
 const EXPRESSIONS_MAX: usize = 4_096;
 
 impl Expressions {
-    /// Returns the candidates of an expression that can manage nodes now.
+    /// Returns the candidates of an expression that can manage nodes now, and are fit to get more.
     pub fn available(&mut self, text: &str, electorate: &Candidates) -> Vec<MemberName> {
         let candidates = self.candidates(text, electorate);
-        candidates.members.iter().filter(|member| electorate.exclusion(member).is_none()).cloned().collect()
+        let available = candidates.members.iter().filter(|member| electorate.exclusion(member).is_none());
+        available.filter(|member| electorate.fitness(member) == Fitness::Fit).cloned().collect()
     }
 
     /// Returns a list of candidates without the members that may not manage a node of this owner; none if nobody is

@@ -28,6 +28,12 @@ impl ReadSnapshot {
             };
             election.candidates.set_available(member.id, false);
         }
+        // Such a member may be elected as a last resort, but actions would fail there.
+        for (id, fitness) in &self.election.candidates.impairments().members {
+            if !fitness.is_dependable() {
+                election.candidates.set_available(*id, false);
+            }
+        }
         // The nodes outside of sites also lose the candidates that no longer reach a majority of the voters.
         let without_quorum = self.votes_then.as_ref().map(|then| then.without_quorum.clone()).unwrap_or_default();
         let mut outside_sites = election.clone();

@@ -10,6 +10,7 @@ use collective_types::roster::{MEMBERS_MAX, Version};
 use data_encoding::HEXLOWER;
 
 use crate::facts::{Facts, kept_names};
+use crate::fitness::KEY_PREFIX;
 
 /// Bytes in the longest value. A value near 64 KiB would block all later keys of its member forever.
 pub const VALUE_BYTES_MAX: usize = 512;
@@ -66,9 +67,11 @@ impl Facts {
             keys.push(("files", HEXLOWER.encode(&self.files)));
         }
         if !self.setup.is_empty() {
-            let items: Vec<_> = self.setup.iter().map(|(item, has)| format!("{item}={}", u8::from(*has))).collect();
+            let items = self.setup.iter().filter(|(item, _)| !item.starts_with(KEY_PREFIX));
+            let items: Vec<_> = items.map(|(item, has)| format!("{item}={}", u8::from(*has))).collect();
             keys.push((SETUP, join_within_limit(&items)));
         }
+        keys.extend(self.condition_keys().map(|(key, value)| (key, truncate_value(value))));
         if self.has_old_disk {
             keys.push((OLD_DISK, "1".to_owned()));
         }
@@ -111,7 +114,10 @@ impl Facts {
                 "software" => value.clone_into(&mut facts.software),
                 "standing" => facts.standing = read_standing(value),
                 "state" => (facts.leaving, facts.stores_nothing) = (value == LEAVING, value == STORES_NOTHING),
-                SETUP => facts.setup = read_setup(value),
+                SETUP => facts.setup.extend(read_setup(value)),
+                _ if key.starts_with(KEY_PREFIX) => {
+                    facts.setup.insert(format!("{key} {value}"), true);
+                }
                 OLD_DISK => facts.has_old_disk = value == "1",
                 "wire" => facts.wire = read_wire(value).unwrap_or_default(),
                 INCARNATION => {
@@ -131,12 +137,18 @@ impl Facts {
         whole.then_some(facts)
     }
 
+    /// Returns the items of the member's condition. Each has a key of its own, because their details are long.
+    fn condition_keys(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.setup.keys().filter(|item| item.starts_with(KEY_PREFIX)).filter_map(|item| item.split_once(' '))
+    }
+
     /// Returns the keys among `published` that no longer hold.
     pub fn withdrawn<'a>(&self, published: impl Iterator<Item = &'a str>) -> Vec<String> {
         let standing: BTreeSet<_> = self.suspicions.keys().map(|id| suspicion_key(*id)).collect();
         let is_over = |key: &&str| match *key {
             OLD_DISK => !self.has_old_disk,
             SETUP => self.setup.is_empty(),
+            key if key.starts_with(KEY_PREFIX) => self.condition_keys().all(|(current, _)| current != key),
             key => key.starts_with(SUSPICION) && !standing.contains(key),
         };
         published.filter(is_over).map(str::to_owned).collect()

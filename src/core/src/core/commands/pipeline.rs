@@ -338,9 +338,7 @@ impl CoreView<'_> {
     /// Returns whether a read barrier is passed, or the refusal if it never will be.
     pub(super) fn has_passed(&self, round: Round, scope: &Scope) -> Result<bool, Refusal> {
         if self.data.is_barrier_blocked(self.cx, round, scope) {
-            let message = "this member's disk is full, so it lacks the latest changes; nothing was done";
-            let hint = "use another member; check the free space with df -h";
-            return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
+            return Err(self.cx.fitness.disk_refusal("it lacks the latest changes; nothing was done"));
         }
         Ok(self.leases.changing_over.is_none() && self.data.has_passed(self.cx, round, scope))
     }

@@ -63,9 +63,9 @@ fn clearing_the_mark_of_a_failover_does_not_overwrite_a_handover() {
 fn clearing_the_mark_of_a_failover_is_retried_once_in_a_lease() {
     let mut lone = manager("collective.managercandidates=mgt1");
     mark_failover(&mut lone, None);
-    lone.core.cx.out.disk_trouble = Some("no space left on device".to_owned());
+    lone.core.cx.fitness.set(Fault::DiskFull, Some("no space left on device".to_owned()));
     lone.finish_saves();
-    lone.core.cx.out.disk_trouble = None;
+    lone.core.cx.fitness.set(Fault::DiskFull, None);
     lone.define("n2");
     lone.finish_saves();
     assert_eq!(record(&lone).despite, Some(name(2)));

@@ -4,6 +4,7 @@ mod actions;
 mod data_keys;
 mod failback;
 mod failover;
+mod fitness;
 mod key_mismatches;
 mod links;
 mod lock_queue;
@@ -78,6 +79,8 @@ struct Mesh {
     muted: BTreeSet<u8>,
     /// Whether the disk of m1 stops when it is to store a new roster.
     stalls_new_rosters: bool,
+    /// The members whose disks complete no save.
+    hung_disks: BTreeSet<u8>,
     published: BTreeMap<u8, Facts>,
     /// The members that have proposed a roster.
     proposers: BTreeSet<u8>,
@@ -165,7 +168,10 @@ impl Mesh {
             let mut effects = Vec::new();
             for (number, member) in &mut self.running {
                 let stalls = self.stalls_new_rosters && *number == 1;
-                while !(stalls && member.core.membership.is_adopting(&member.core.cx)) && member.finish_save() {}
+                while !self.hung_disks.contains(number)
+                    && !(stalls && member.core.membership.is_adopting(&member.core.cx))
+                    && member.finish_save()
+                {}
                 effects.extend(member.sent.drain(..).map(|effect| (*number, effect)));
             }
             if effects.is_empty() {

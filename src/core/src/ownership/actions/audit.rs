@@ -19,6 +19,7 @@ use super::{ActionInputs, Actions, Batch, Lane, Weight};
 use crate::calls::encoding::{self, Task};
 use crate::calls::{self, Arrived};
 use crate::context::{Context, Scope};
+use crate::data::Data;
 use crate::data::read_barrier::Round;
 use crate::event::{InvocationId, Work};
 
@@ -59,6 +60,21 @@ pub(super) enum AuditStage {
     Unneeded,
 }
 
+impl AuditStage {
+    /// Returns whether a member with a faulty disk should stop waiting for the read barrier.
+    pub(super) fn lacks_changes(&self, cx: &Context, data: &Data) -> bool {
+        match self {
+            Self::Writing { barrier, scope, until, .. } => {
+                let is_overdue = cx.now.boot >= *until && !data.has_passed(cx, *barrier, scope);
+                is_overdue || data.is_barrier_blocked(cx, *barrier, scope)
+            }
+            // The changes that blocked an earlier barrier would block the next one too.
+            Self::Needed => data.is_barrier_blocked(cx, data.barrier.next_round(), &cx.local_scope()),
+            _ => false,
+        }
+    }
+}
+
 /// The purpose of an invocation that does not run on a node.
 #[derive(Debug)]
 pub(super) enum Duty {
@@ -70,6 +86,8 @@ pub(super) enum Duty {
     KeepEnds,
     /// Pings the BMC that an invocation of this member did not reach.
     Ping(InvocationId),
+    /// Pings the BMC of this node, to find out whether this member reaches it again.
+    Probe(NodeName),
     /// Serves another member's call.
     Call(MemberId, u64),
 }
@@ -143,6 +161,7 @@ impl Actions {
             // If this member's disk fails, the others may still be a majority.
             Duty::Keep(_) | Duty::KeepEnds => {}
             Duty::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
+            Duty::Probe(node) => self.unreached.on_own_result(&node, &result),
             Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
         }
     }
@@ -182,26 +201,13 @@ impl Actions {
                 *audit_stage = AuditStage::Kept(id.clone());
                 true
             }
-            AuditStage::Writing { barrier, scope, .. } if inputs.data.is_barrier_blocked(cx, *barrier, scope) => {
-                let why = "the manager's disk is full, so it lacks the latest changes; nothing was done";
-                self.fail_queued(
-                    cx,
-                    key,
-                    &Refusal::new(
-                        ErrorCode::TryAgain,
-                        why,
-                        "try again in a few seconds, after the node has failed over",
-                    ),
-                );
-                self.batches.entry(key).and_modify(|batch| batch.audit_stage = AuditStage::Open);
-                false
-            }
+
             AuditStage::Writing { until, .. } if cx.now.boot >= *until => {
                 let why = "the action was not started because a majority of the members did not store its audit record";
                 self.fail_queued(
                     cx,
                     key,
-                    &Refusal::new(ErrorCode::NoQuorum, why, "check the members: collective members"),
+                    &Refusal::new(ErrorCode::NoQuorum, why, "check the members and their disks: collective status"),
                 );
                 self.batches.entry(key).and_modify(|batch| batch.audit_stage = AuditStage::Open);
                 false

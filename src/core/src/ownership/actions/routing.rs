@@ -276,6 +276,7 @@ impl Actions {
                 self.on_audit_response(cx, from, response);
                 self.on_permission(cx, from, response);
                 self.second_opinions.on_response(cx, from, response);
+                self.unreached.on_response(cx, from, response);
             }
         }
     }

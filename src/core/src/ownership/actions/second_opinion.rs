@@ -32,9 +32,9 @@ use crate::ownership::states::States;
 /// How many standbys are asked.
 const ASKED_MAX: usize = 5;
 /// How long the pings may take. One takes two seconds without an answer.
-const PING_WITHIN: Duration = Duration::from_secs(6);
+pub(super) const PING_WITHIN: Duration = Duration::from_secs(6);
 /// The exit status of a ping without an answer.
-const NO_ANSWER: i32 = 69;
+pub(super) const NO_ANSWER: i32 = 69;
 
 /// The invocations whose results wait for a second opinion. They keep their slots meanwhile, which limits the number of
 /// pings.
@@ -107,7 +107,7 @@ impl Actions {
         self.ping(cx, data, ping, Duty::Call(from, call));
     }
 
-    fn ping(&mut self, cx: &mut Context, data: &Data, ping: BmcPing, duty: Duty) {
+    pub(super) fn ping(&mut self, cx: &mut Context, data: &Data, ping: BmcPing, duty: Duty) {
         let BmcPing { node, action, arguments } = ping;
         let id = InvocationId(cx.next_number());
         let attributes = attributes_for_invocation(data.documents.values(), &node, || data.keyring(cx.me));
@@ -149,6 +149,13 @@ impl Actions {
                     continue;
                 }
             }
+            if let Some(witness) = witness(cx, &inquiry.findings)
+                && let Some(ping) = self.ping_for(id, &node)
+            {
+                self.unreached.add(cx, ping, witness, standbys.is_pinned);
+            } else if !inquiry.findings.values().any(|finding| *finding == Finding::Reaches) {
+                self.unreached.on_silence(cx);
+            }
             let mut result = inquiry.result;
             match decide(&cx.name_of(cx.me), &inquiry.findings, &standbys) {
                 Verdict::MoveTo(successor) => {
@@ -165,6 +172,13 @@ impl Actions {
         }
     }
 
+    /// Returns the ping of the BMC that an invocation has called.
+    pub(super) fn ping_for(&self, id: InvocationId, node: &NodeName) -> Option<BmcPing> {
+        let batch = self.batches.get(&self.invocations.get(&id)?.batch)?;
+        let Task::Run { action, arguments } = batch.task.clone() else { return None };
+        Some(BmcPing { node: node.clone(), action, arguments })
+    }
+
     /// Lets this member and some standbys ping the BMC of an invocation. Returns who was asked; nobody if there is no
     /// standby.
     fn ask_standbys(
@@ -176,13 +190,7 @@ impl Actions {
         standbys: &Standbys,
     ) -> BTreeMap<MemberName, Finding> {
         let mut findings = BTreeMap::new();
-        let task = self
-            .invocations
-            .get(&id)
-            .and_then(|invocation| self.batches.get(&invocation.batch))
-            .map(|batch| batch.task.clone());
-        let Some(Task::Run { action, arguments }) = task else { return findings };
-        let ping = BmcPing { node: node.clone(), action, arguments };
+        let Some(ping) = self.ping_for(id, node) else { return findings };
         for name in standbys.eligible.iter().chain(&standbys.backing_off).take(ASKED_MAX) {
             if let Some(member) = cx.roster.by_name(name).map(|member| member.id) {
                 self.second_opinions.calls.begin(cx, member, encoding::ping_bmc(ping.clone(), PING_WITHIN), id);
@@ -197,8 +205,18 @@ impl Actions {
     }
 }
 
+/// Returns a member that reaches the BMC, unless this one does.
+fn witness(cx: &Context, findings: &BTreeMap<MemberName, Finding>) -> Option<MemberId> {
+    if findings.get(&cx.name_of(cx.me)) == Some(&Finding::Reaches) {
+        return None;
+    }
+    let (name, _) = findings.iter().find(|(_, finding)| **finding == Finding::Reaches)?;
+    cx.roster.by_name(name).map(|member| member.id)
+}
+
 fn decide(me: &MemberName, findings: &BTreeMap<MemberName, Finding>, standbys: &Standbys) -> Verdict {
-    if findings.get(me) != Some(&Finding::NoAnswer) {
+    // A ping that has not ended in time has failed, for example because the name server does not answer.
+    if matches!(findings.get(me), None | Some(Finding::Reaches)) {
         return Verdict::Stay(None);
     }
     let reaches = |member: &&MemberName| findings.get(*member) == Some(&Finding::Reaches);
@@ -210,7 +228,7 @@ fn decide(me: &MemberName, findings: &BTreeMap<MemberName, Finding>, standbys: &
         (None, Some(other)) => format!("{other} reaches it, but the node cannot move there yet"),
         (None, None) => {
             let (silent, unknown): (Vec<_>, Vec<_>) =
-                findings.keys().partition(|member| findings[*member] == Finding::NoAnswer);
+                findings.keys().partition(|member| *member == me || findings[*member] == Finding::NoAnswer);
             let list = |members: &[&MemberName]| members.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(", ");
             let untried =
                 if unknown.is_empty() { String::new() } else { format!("; {} could not try", list(&unknown)) };
@@ -245,7 +263,8 @@ mod tests {
         for (found, is_pinned, expected) in [
             ([NoAnswer, Reaches, Reaches], false, Verdict::MoveTo(c.clone())),
             ([Reaches, Reaches, Reaches], false, Verdict::Stay(None)),
-            ([Pending, Reaches, Reaches], false, Verdict::Stay(None)),
+            ([Pending, Reaches, Reaches], false, Verdict::MoveTo(c.clone())),
+            ([Unknown, NoAnswer, Reaches], false, Verdict::MoveTo(c.clone())),
             ([NoAnswer, NoAnswer, Reaches], true, stay("c reaches it, but collective.manager pins the node to a")),
             ([NoAnswer, Reaches, NoAnswer], false, stay("b reaches it, but the node cannot move there yet")),
             ([NoAnswer, NoAnswer, NoAnswer], false, stay("no member reaches it (tried from a, b, c)")),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_planner::actions::attributes_for_invocation;
+use collective_protocols::fitness::Fault;
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -126,6 +127,12 @@ impl Actions {
     /// queue, so that a request right after a failover need not be repeated.
     pub(super) fn start_queued(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(work) = self.batches.get(&key).and_then(Batch::work) else { return };
+        // Checked first, so that the retries of a waiting client do not fill the audit log.
+        if work != Work::ListActions
+            && let Some(refusal) = self.obstacle(cx, inputs, key)
+        {
+            return self.return_queued(cx, key, &refusal);
+        }
         if !self.has_audit_record(cx, inputs, key) {
             return;
         }
@@ -180,6 +187,32 @@ impl Actions {
         }
     }
 
+    /// Returns the fault of this member that keeps a whole batch from starting.
+    fn obstacle(&self, cx: &Context, inputs: ActionInputs<'_>, key: u64) -> Option<Refusal> {
+        let condition = cx.fitness.condition();
+        let batch = self.batches.get(&key)?;
+        let cause = if condition.has(Fault::CannotStartPrograms) {
+            "cannot start programs"
+        } else if condition.has_disk_fault() && batch.audit_stage.lacks_changes(cx, inputs.data) {
+            "cannot write to its disk, so it lacks the latest changes"
+        } else {
+            return None;
+        };
+        let message = format!("the action was not started because {} {cause}", cx.name_of(cx.me));
+        Some(Refusal::new(ErrorCode::TryAgain, message, "for the cause: collective status"))
+    }
+
+    /// Returns the queued nodes of a batch to the routing, which retries them on their next manager.
+    fn return_queued(&mut self, cx: &Context, key: u64, why: &Refusal) {
+        let Some(batch) = self.batches.get_mut(&key) else { return };
+        let queue = std::mem::take(&mut batch.queue);
+        let unlisted = std::mem::take(&mut batch.unlisted);
+        queue.iter().for_each(|node| self.note_not_begun(cx, key, node, why));
+        for node in queue.into_iter().chain(unlisted) {
+            self.on_result(cx, key, ActionResult::not_run(node, cx.name.clone(), why.clone()));
+        }
+    }
+
     /// Returns whether the action of a batch can start on a node at this moment (R5).
     fn readiness(&self, cx: &Context, inputs: ActionInputs<'_>, key: u64, node: &NodeName) -> Readiness {
         let batch = &self.batches[&key];
@@ -195,6 +228,11 @@ impl Actions {
             }
         }
         let ownership = inputs.ownership;
+        if ownership.is_stuck(node) {
+            let message =
+                format!("{} cannot hand {node} over, because its service cannot be stopped", cx.name_of(cx.me));
+            return Readiness::Refused(Refusal::new(ErrorCode::TryAgain, message, "for the cause: collective status"));
+        }
         if inputs.expects_token(cx, node) || ownership.is_leaving(node) {
             return Readiness::Changing;
         }

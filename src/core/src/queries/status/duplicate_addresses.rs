@@ -1,8 +1,11 @@
-//! The health check for addresses that several nodes have. It scans all nodes, so it runs on a snapshot.
+//! The health checks for duplicate addresses and unfinished BMC password changes. They scan all nodes, so they run on a
+//! snapshot.
 
 use collective_api::Health;
 use collective_db::Values;
 use collective_nodes::addresses::{AddressIndex, AddressReader};
+use collective_nodes::attributes;
+use collective_nodes::schema::bmc_password::{PENDING, PENDING_NODES};
 use collective_planner::lookups::some_of;
 use collective_planner::placement::eligibility::RosterPlacement;
 
@@ -29,6 +32,19 @@ impl CoreView<'_> {
 }
 
 impl AddressScan {
+    /// Returns the alert that names the nodes with an unfinished BMC password change.
+    #[doc(hidden)]
+    pub fn pending_passwords(&self) -> Option<Health> {
+        let is_pending =
+            |node: &&_| attributes::effective(&self.values, node, PENDING).is_some_and(|it| it.value == "true");
+        let nodes: Vec<_> = self.values.nodes().filter(is_pending).cloned().collect();
+        if nodes.is_empty() {
+            return None;
+        }
+        let message = format!("a BMC password change is unfinished on {}", some_of(&nodes));
+        Some(finding("bmc-password-pending", WARNING, message, format!("collective log {PENDING_NODES}")))
+    }
+
     /// Returns one alert for each duplicate address.
     pub fn run(&self) -> Vec<Health> {
         let index = AddressIndex::new(&AddressReader::new(&self.values, &self.placement));

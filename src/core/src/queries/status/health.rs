@@ -13,7 +13,6 @@ use collective_types::quorum::majority;
 use collective_types::roster::Member;
 use collective_types::time::{WallTime, millis, time_text};
 
-use crate::ownership::candidates::can_store;
 use crate::peers::publish::state_of_letter;
 use crate::view::CoreView;
 
@@ -40,15 +39,6 @@ impl CoreView<'_> {
         let votes = self.votes();
         let mut health = of_nodes;
         health.extend(self.health_of_quorum(votes));
-        if let Some(reason) = &self.cx.out.disk_trouble {
-            let message = format!("cannot write to the database: {reason}");
-            health.push(finding(
-                "store",
-                CRITICAL,
-                message,
-                "Free disk space (check with df -h); writes then resume automatically",
-            ));
-        }
         if let Some(lacks) = self.data.refill_lacks(self.cx)
             && !self.leases.holder.has_old_disk(&self.cx.roster)
         {
@@ -70,7 +60,7 @@ impl CoreView<'_> {
             health.push(finding("version-skew", WARNING, advice, hint));
         }
         health.extend(members.iter().filter_map(|member| self.silence(member, votes)));
-        health.extend(self.full_disks());
+        health.extend(self.member_faults(members));
         health.extend(self.unreachable_members(|_| true));
         health.extend(self.dead_networks(|_| true));
         health.extend(self.bmc_network_alert());
@@ -78,7 +68,7 @@ impl CoreView<'_> {
         health.extend(self.awaited_votes(votes));
         health.extend(self.duplicate_identities());
         // A member that cannot store changes differs from the others. The alert above already reports the cause.
-        if self.cx.out.disk_trouble.is_none() {
+        if !self.cx.fitness.condition().has_disk_fault() {
             health.extend(self.differing_data());
         }
         health.extend(self.clock_skew());
@@ -274,31 +264,6 @@ impl CoreView<'_> {
         through.take(WAYS_NAMED).map(|other| other.name.to_string()).collect()
     }
 
-    /// Returns alerts for other members whose stores reject writes.
-    fn full_disks(&self) -> Vec<Health> {
-        let is_full = |member: &&Member| {
-            member.id != self.cx.me && self.is_live(member.id) && self.peers.refuses_since(self.cx, member.id).is_some()
-        };
-        let report = |member: &Member| {
-            let message = format!("{} cannot write to its database", member.name);
-            finding(
-                "member-store",
-                WARNING,
-                message,
-                format!("Check the disk space on {}: collective check; df -h", member.name),
-            )
-        };
-        let mut found: Vec<_> = self.cx.roster.members().filter(is_full).map(report).collect();
-        if !(found.is_empty() || can_store(self.cx, self.peers)) {
-            let message = "writes are blocked: too many voters are down or have a full disk";
-            found.insert(
-                0,
-                finding("store-majority", CRITICAL, message, "Free disk space on those voters (check with df -h)"),
-            );
-        }
-        found
-    }
-
     /// Returns alerts for members that run from an old copy of their disk. Their votes do not count (R9).
     fn old_disks(&self) -> Vec<Health> {
         let twice = self.leases.voter.duplicate_sessions(self.cx.now.boot);
@@ -361,7 +326,10 @@ impl CoreView<'_> {
             let Some((_, at)) = self.peers.facts.get(&id).filter(|(facts, _)| facts.root != root) else { continue };
             // After a write the two differ for a moment. A comparison starts only if that does not resolve itself.
             let differs_for = self.data.comparisons.watch.differs_for(id, now).min(now.since(*at));
-            if differs_for >= DIFFERS_FOR && self.comparisons_with(name) >= 2 {
+            if differs_for >= DIFFERS_FOR
+                && self.comparisons_with(name) >= 2
+                && !self.peers.condition(self.cx, id).has_disk_fault()
+            {
                 let lag = self.lag(id).unwrap_or_default().max(1);
                 let documents = if lag == 1 { "document" } else { "documents" };
                 let message = format!(
@@ -443,7 +411,11 @@ impl CoreView<'_> {
         };
         // Without quorum, the health check for that already has the hint.
         let hint = if votes.quorate {
-            let firewall = if code == "member-down" { ", or check that firewalls allow UDP" } else { "" };
+            let firewall = if code == "member-down" {
+                ", or check that firewalls allow UDP and the MTU is at least 1280"
+            } else {
+                ""
+            };
             let roster = &self.cx.roster;
             let removal = match roster.by_name(name).and_then(|member| roster.sites().of_member(member.id)) {
                 Some(site) if self.leases.unreachable(self.cx, self.peers, site).is_some() => {

@@ -43,7 +43,8 @@ impl CoreView<'_> {
         if !(self.elects() && votes.quorate) || cover.nodes() != self.data.documents.nodes().count() {
             return None;
         }
-        let able = self.able_members();
+        let mut able = self.able_members();
+        able.retain(|id| self.peers.condition(self.cx, *id).fitness.is_dependable());
         let mut reach = self.leases.carrying_reach(self.cx, self.peers).without(lost);
         // The members of a site manage its nodes without the collective's voters.
         reach.unreached.retain(|id, _| self.cx.roster.sites().of_member(*id).is_none());

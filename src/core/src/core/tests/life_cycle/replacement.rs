@@ -103,7 +103,7 @@ fn a_replacement_is_refused_if_its_drain_state_cannot_be_stored() {
         let (mut lone, other) = with_nonvoter();
         lone.store_unchecked(flag(DRAIN_PREFIX));
         let token = lone.try_invite("m2", Role::Voter).expect("the member is down");
-        lone.core.cx.out.disk_trouble = is_disk_full.then(|| "no space left on device".to_owned());
+        lone.core.cx.fitness.set(Fault::DiskFull, is_disk_full.then(|| "no space left on device".to_owned()));
         lone.present(&token);
         // No save finishes in this time.
         for _ in 0..24 {

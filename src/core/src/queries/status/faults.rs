@@ -1,0 +1,209 @@
+//! The health checks for the faults that members report about themselves. Every member shows those of all.
+
+use collective_api::{Health, MemberStatus};
+use collective_db::Entity;
+use collective_db::internal_keys::BOOT_SERVER_PREFIX;
+use collective_protocols::facts::Capability;
+use collective_protocols::fitness::{Condition, Fault, Fitness};
+use collective_types::count::count;
+use collective_types::identity::MemberId;
+use collective_types::roster::Member;
+
+use super::health::{CRITICAL, INFO, WARNING, finding};
+use crate::context::Scope;
+use crate::view::CoreView;
+
+/// How a fault is reported.
+struct Report {
+    code: &'static str,
+    severity: &'static str,
+    /// The words that follow the name of the member.
+    symptom: &'static str,
+    /// The words that follow "On MEMBER,".
+    remedy: &'static str,
+}
+
+const fn report_of(fault: Fault) -> Report {
+    match fault {
+        Fault::DiskFull => Report {
+            code: "member-store",
+            severity: WARNING,
+            symptom: "cannot write to its database",
+            remedy: "free disk space, after which writes resume automatically: df -h",
+        },
+        Fault::DiskHung => Report {
+            code: "member-store",
+            severity: WARNING,
+            symptom: "cannot write to its database, because its disk does not respond",
+            remedy: "repair the storage of the state directory: journalctl -k",
+        },
+        Fault::DiskSlow => Report {
+            code: "disk-slow",
+            severity: WARNING,
+            symptom: "has a slow or hung disk, on which one operation takes more than 5 s",
+            remedy: "check the storage of the state directory: journalctl -k",
+        },
+        Fault::CannotStartPrograms => Report {
+            code: "programs",
+            severity: WARNING,
+            symptom: "cannot start programs",
+            remedy: "check the limits on processes, memory and open files: systemctl status collectived",
+        },
+        Fault::BmcsUnreachable => Report {
+            code: "bmc-network",
+            severity: WARNING,
+            symptom: "cannot reach BMCs that another member reaches",
+            remedy: "repair the BMC network and DNS, or remove the member from the candidates of those nodes",
+        },
+        Fault::BmcsSilent => Report {
+            code: "bmcs-silent",
+            severity: WARNING,
+            symptom: "reaches no BMC any more",
+            remedy: "check the BMC network and DNS",
+        },
+        Fault::ServiceStuck => Report {
+            code: "service-stuck",
+            severity: CRITICAL,
+            symptom: "cannot stop the services of nodes that must fail over",
+            remedy: "repair the fault, after which the stop is retried, or power the server off",
+        },
+        Fault::BootServiceDown => Report {
+            code: "boot-service-down",
+            severity: WARNING,
+            symptom: "has a boot service that does not answer",
+            remedy: "add `boot` to `setup_ignore` if it is retired, or restart it: systemctl restart collective-boot",
+        },
+        Fault::BootRelease => Report {
+            code: "boot-version-skew",
+            severity: WARNING,
+            symptom: "runs a boot service of another release",
+            remedy: "restart it: systemctl restart collective-boot",
+        },
+        Fault::BootLoaderMissing => Report {
+            code: "boot-loader-missing",
+            severity: WARNING,
+            symptom: "lacks a boot loader",
+            remedy: "install it",
+        },
+        Fault::BootPoolFull => Report {
+            code: "boot-pool-full",
+            severity: WARNING,
+            symptom: "has no temporary address left for new machines",
+            remedy: "enlarge `boot_pool`, or adopt the machines: collective discover",
+        },
+        Fault::DamagedBootFiles => Report {
+            code: "boot-file-damaged",
+            severity: WARNING,
+            symptom: "has damaged boot files",
+            remedy: "check the disk; files that no other member has must be stored again",
+        },
+        Fault::DamagedHistory => Report {
+            code: "history-damaged",
+            severity: WARNING,
+            symptom: "has a damaged history",
+            remedy: "check the disk; the history is copied from the other members automatically",
+        },
+        Fault::DamagedAuditLog => Report {
+            code: "audit-log-damaged",
+            severity: WARNING,
+            symptom: "has a damaged audit log",
+            remedy: "check the disk; the records are copied from the other members automatically",
+        },
+        Fault::CertificateExpiring => Report {
+            code: "certificate-expiring",
+            severity: WARNING,
+            symptom: "has an HTTPS certificate that expires soon",
+            remedy: "renew the certificate",
+        },
+        Fault::CertificateUnusable => Report {
+            code: "certificate-unusable",
+            severity: CRITICAL,
+            symptom: "cannot use its HTTPS certificate",
+            remedy: "replace the certificate and its key, or make them readable",
+        },
+    }
+}
+
+impl CoreView<'_> {
+    /// Returns the alerts for the faults of all live members, and for their consequences.
+    pub(super) fn member_faults(&self, members: &[MemberStatus]) -> Vec<Health> {
+        let mut health = Vec::from_iter(self.blocked_writes());
+        for status in members {
+            let Some(member) = self.cx.roster.by_name(&status.name).filter(|member| self.is_live(member.id)) else {
+                continue;
+            };
+            let condition = self.peers.condition(self.cx, member.id);
+            health.extend(condition.faults.iter().map(|(fault, detail)| self.fault_alert(member, *fault, detail)));
+            if self.has_older_boot_service_stopped(member.id) {
+                health.push(self.fault_alert(member, Fault::BootServiceDown, ""));
+            }
+            health.extend(placement_alert(status, condition));
+        }
+        health
+    }
+
+    fn fault_alert(&self, member: &Member, fault: Fault, detail: &str) -> Health {
+        let refuses_writes = fault.is_of_disk() && self.peers.condition(self.cx, member.id).refuses_writes;
+        // A slow disk that is no longer used has the same effects as a hung one.
+        let mut report = report_of(if refuses_writes && fault == Fault::DiskSlow { Fault::DiskHung } else { fault });
+        if refuses_writes && member.id == self.cx.me {
+            report = Report { code: "store", severity: CRITICAL, ..report };
+        } else if fault == Fault::BootServiceDown && !self.has_boot_service_near(member.id) {
+            report.severity = CRITICAL;
+        }
+        let Report { code, severity, symptom, remedy } = report;
+        let name = &member.name;
+        let separator = if detail.is_empty() { "" } else { ": " };
+        finding(code, severity, format!("{name} {symptom}{separator}{detail}"), format!("On {name}, {remedy}"))
+    }
+
+    fn blocked_writes(&self) -> Option<Health> {
+        let mut others = self.peers.conditions.iter();
+        let scope = if self.cx.is_autonomous { self.cx.local_scope() } else { Scope::default() };
+        let is_blocked = others.any(|(id, condition)| condition.refuses_writes && self.is_live(*id))
+            && !self.peers.have_quorum(self.cx, &scope, |condition| !condition.refuses_writes);
+        let message = "writes are blocked: too many voters are down or have a full or hung disk";
+        is_blocked.then(|| finding("store-majority", CRITICAL, message, "Repair the disks of those voters"))
+    }
+
+    /// Returns the addresses that the boot service of a member has published, separated by spaces.
+    #[doc(hidden)]
+    pub fn boot_addresses(&self, id: MemberId) -> Option<&str> {
+        self.data.documents.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{id}"))
+    }
+
+    /// A member before release 0.8 reports no faults, but it does report whether its boot service runs.
+    fn has_older_boot_service_stopped(&self, id: MemberId) -> bool {
+        let Some((facts, _)) = self.peers.facts.get(&id) else { return false };
+        !facts.has(Capability::Fitness) && facts.setup.get("boot") == Some(&false) && self.boot_addresses(id).is_some()
+    }
+
+    /// Returns whether a boot service works in the site of a member, or outside of all sites if it is in none.
+    fn has_boot_service_near(&self, member: MemberId) -> bool {
+        let site_of = |id| self.cx.roster.sites().of_member(id).map(|site| &site.name);
+        self.cx.roster.ids().filter(|id| site_of(*id) == site_of(member) && self.is_live(*id)).any(|id| {
+            self.boot_addresses(id).is_some()
+                && !self.peers.condition(self.cx, id).has(Fault::BootServiceDown)
+                && !self.has_older_boot_service_stopped(id)
+        })
+    }
+}
+
+/// Returns the alert for nodes that stay on a member that cannot act for them, or the reason why a member gets none.
+fn placement_alert(member: &MemberStatus, condition: &Condition) -> Option<Health> {
+    let name = &member.name;
+    let is_disabled = condition.refuses_writes || condition.has(Fault::CannotStartPrograms);
+    let is_repaired = !condition.faults.keys().any(|fault| fault.is_disabling());
+    match condition.fitness {
+        Fitness::Unfit if is_disabled && member.manages > 0 => {
+            let message = format!("{name} cannot do its work, but still manages {}", count(member.manages, "node"));
+            let hint = format!("Repair {name}, or give those nodes a fit candidate: collective managers --by-member");
+            Some(finding("unfit-manager", CRITICAL, message, hint))
+        }
+        Fitness::Unsettled | Fitness::BackingOff if is_repaired => {
+            let message = format!("{name} has recovered from a fault, and gets no further nodes for a while");
+            Some(finding("member-recovering", INFO, message, "This ends automatically; then run: collective rebalance"))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,73 @@
+//! Decides which candidates an election passes over, because a fitter one can manage the node.
+//!
+//! # Invariants
+//!
+//! - A node that would have a manager if all members were fit still has one.
+//! - Only an unfit member loses a node or a pin, and never to a member that may share its fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_protocols::fitness::Fitness;
+use collective_types::identity::MemberId;
+use collective_types::name::SiteName;
+
+use crate::placement::election::{Candidates, ElectionResult};
+
+/// The live members that are not fit, as an input of elections.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Impairments {
+    pub members: BTreeMap<MemberId, Fitness>,
+    /// Those of them that refuse writes, and so work with outdated data.
+    pub not_storing: BTreeSet<MemberId>,
+    /// The sites whose quorums could not store the record of a next manager; `None` stands for the collective.
+    pub without_storage: BTreeSet<Option<SiteName>>,
+    /// Whether a member of a release before 0.8 takes part in elections.
+    pub has_older_member: bool,
+}
+
+impl Impairments {
+    pub fn fitness(&self, id: MemberId) -> Fitness {
+        self.members.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Returns the fitness by which all members elect. If they differed, each might leave a node to the other.
+    fn agreed_fitness(&self, id: MemberId) -> Fitness {
+        if !self.has_older_member {
+            self.fitness(id)
+        } else if self.not_storing.contains(&id) {
+            Fitness::Unfit
+        } else {
+            Fitness::Fit
+        }
+    }
+
+    /// Returns whether fitness matters for the nodes of a site, or of the collective.
+    pub(super) fn apply_to(&self, site: Option<&SiteName>) -> bool {
+        !self.members.is_empty() && !self.without_storage.contains(&site.cloned())
+    }
+}
+
+/// Returns the electorate without the members that are passed over for one node. `election` must have its ranking.
+pub(super) fn fittest(electorate: &Candidates, election: &ElectionResult) -> Candidates {
+    let impairments = electorate.impairments();
+    let mut usable = Vec::new();
+    for ranked in election.ranked.iter().filter(|ranked| ranked.ruled_out.is_none()) {
+        usable.extend(electorate.candidate(&ranked.member).map(|candidate| (ranked, candidate.id)));
+    }
+    let mut narrowed = electorate.clone();
+    let Some(best) = usable.iter().map(|(_, id)| impairments.agreed_fitness(*id)).min() else { return narrowed };
+    for (ranked, id) in usable {
+        let fitness = impairments.agreed_fitness(id);
+        let is_passed_over = if election.holder.as_ref() == Some(&ranked.member) {
+            fitness == Fitness::Unfit && best.can_relieve()
+        } else if ranked.pinned {
+            fitness == Fitness::Unfit && best < fitness
+        } else {
+            best < fitness
+        };
+        if is_passed_over {
+            narrowed.set_available(id, false);
+        }
+    }
+    narrowed
+}

@@ -1,0 +1,223 @@
+//! What a member publishes about its ability to work: its faults, and the fitness that follows from them.
+//!
+//! A member judges only itself, so all others arrive at the same election. Like all gossip, this is a hint: leases alone
+//! decide who may act.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::facts::Facts;
+
+/// The prefix of the gossip keys of a [`Condition`]. In [`Facts::setup`], each is an item `KEY VALUE`.
+pub(crate) const KEY_PREFIX: &str = "health.";
+const FITNESS_KEY: &str = "fitness";
+/// The duration of one disk operation from which the disk counts as slow, and as hung.
+const SLOW_FROM: Duration = Duration::from_secs(5);
+const HUNG_FROM: Duration = Duration::from_secs(20);
+
+/// A fault that only the affected member can detect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// The store rejects writes, mostly because the disk is full.
+    DiskFull,
+    /// A disk operation fails, or takes longer than any client waits.
+    DiskHung,
+    /// A disk operation takes several seconds.
+    DiskSlow,
+    /// No process can be started, for lack of memory, process IDs or file descriptors.
+    CannotStartPrograms,
+    /// Another member reaches BMCs that this one does not.
+    BmcsUnreachable,
+    /// BMCs that used to answer this member are silent, and no other candidate reaches them either.
+    BmcsSilent,
+    /// A node cannot be handed over, because its service cannot be stopped.
+    ServiceStuck,
+    /// The boot service does not answer.
+    BootServiceDown,
+    /// The boot service is of another release than the daemon.
+    BootRelease,
+    /// A boot loader that a node needs is not installed.
+    BootLoaderMissing,
+    /// A machine got no temporary address.
+    BootPoolFull,
+    /// Stored boot files are damaged or lost.
+    DamagedBootFiles,
+    /// Files of the history are damaged or lost.
+    DamagedHistory,
+    /// Files of the audit log are damaged or lost.
+    DamagedAuditLog,
+    /// The HTTPS certificate expires soon.
+    CertificateExpiring,
+    /// The HTTPS certificate has expired or cannot be read.
+    CertificateUnusable,
+}
+
+/// The name of each fault in gossip.
+const FAULTS: &[(Fault, &str)] = &[
+    (Fault::DiskFull, "disk-full"),
+    (Fault::DiskHung, "disk-hung"),
+    (Fault::DiskSlow, "disk-slow"),
+    (Fault::CannotStartPrograms, "programs"),
+    (Fault::BmcsUnreachable, "bmcs"),
+    (Fault::BmcsSilent, "bmcs-silent"),
+    (Fault::ServiceStuck, "service"),
+    (Fault::BootServiceDown, "boot"),
+    (Fault::BootRelease, "boot-release"),
+    (Fault::BootLoaderMissing, "boot-loader"),
+    (Fault::BootPoolFull, "boot-pool"),
+    (Fault::DamagedBootFiles, "boot-files"),
+    (Fault::DamagedHistory, "history"),
+    (Fault::DamagedAuditLog, "audit-log"),
+    (Fault::CertificateExpiring, "certificate-expiring"),
+    (Fault::CertificateUnusable, "certificate"),
+];
+
+/// The faults of a member, each with a detail for people. The detail is public, and may be empty.
+pub type Faults = BTreeMap<Fault, String>;
+
+impl Fault {
+    /// Returns the fault of a disk on which a single operation takes this long.
+    pub fn of_disk_latency(latency: Duration) -> Option<Self> {
+        if latency >= HUNG_FROM {
+            Some(Self::DiskHung)
+        } else if latency >= SLOW_FROM {
+            Some(Self::DiskSlow)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether it delays or prevents saves.
+    pub const fn is_of_disk(self) -> bool {
+        matches!(self, Self::DiskFull | Self::DiskHung | Self::DiskSlow)
+    }
+
+    /// Returns whether it prevents actions on all nodes of the member.
+    pub const fn is_disabling(self) -> bool {
+        self.is_of_disk() || matches!(self, Self::CannotStartPrograms)
+    }
+}
+
+/// How well a member can manage nodes, the best first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fitness {
+    /// It has no fault that affects its nodes.
+    #[default]
+    Fit,
+    /// It works, but was unfit repeatedly.
+    BackingOff,
+    /// It works, except with some BMCs.
+    LacksBmcs,
+    /// A disabling fault has just begun or ended. Members that share its cause may notice that a little later.
+    Unsettled,
+    /// A disabling fault has lasted.
+    Unfit,
+}
+
+/// The name of each fitness in gossip. A fit member publishes none.
+const LEVELS: [(Fitness, &str); 4] = [
+    (Fitness::BackingOff, "backing-off"),
+    (Fitness::LacksBmcs, "lacks-bmcs"),
+    (Fitness::Unsettled, "unsettled"),
+    (Fitness::Unfit, "unfit"),
+];
+
+impl Fitness {
+    /// Returns whether an unfit member gives way to a member with this fitness.
+    pub fn can_relieve(self) -> bool {
+        self < Self::Unsettled
+    }
+
+    /// Returns whether forecasts may count on the member as a standby.
+    pub const fn is_dependable(self) -> bool {
+        !matches!(self, Self::LacksBmcs | Self::Unfit)
+    }
+}
+
+/// Whether a member can work, and why not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    /// How well it can manage nodes.
+    pub fitness: Fitness,
+    /// Whether it refuses writes. That is all that members before release 0.8 publish and understand.
+    pub refuses_writes: bool,
+    /// Its faults.
+    pub faults: Faults,
+}
+
+impl Condition {
+    /// The condition of a member without faults.
+    pub const HEALTHY: Self = Self { fitness: Fitness::Fit, refuses_writes: false, faults: Faults::new() };
+
+    /// Reads the condition from published facts. Faults of later releases are skipped.
+    pub fn of(facts: &Facts) -> Self {
+        let mut condition = Self { refuses_writes: facts.stores_nothing, ..Self::HEALTHY };
+        for (key, value) in facts.setup.keys().filter_map(|item| item.strip_prefix(KEY_PREFIX)?.split_once(' ')) {
+            if key == FITNESS_KEY {
+                condition.fitness = named(&LEVELS, value).unwrap_or_default();
+            } else if let Some(fault) = named(FAULTS, key) {
+                condition.faults.insert(fault, value.to_owned());
+            }
+        }
+        // An older member sets the flag only when its disk is full.
+        if condition.refuses_writes && !condition.has_disk_fault() {
+            condition.fitness = Fitness::Unfit;
+            condition.faults.insert(Fault::DiskFull, String::new());
+        }
+        condition
+    }
+
+    /// Adds the condition to facts that are about to be published.
+    pub fn announce(&self, facts: &mut Facts) {
+        facts.stores_nothing = self.refuses_writes;
+        if let Some((_, word)) = LEVELS.iter().find(|(level, _)| *level == self.fitness) {
+            facts.setup.insert(format!("{KEY_PREFIX}{FITNESS_KEY} {word}"), true);
+        }
+        for (fault, detail) in &self.faults {
+            let (_, key) = FAULTS.iter().find(|(listed, _)| listed == fault).expect("each fault has a name");
+            facts.setup.insert(format!("{KEY_PREFIX}{key} {detail}"), true);
+        }
+    }
+
+    /// Returns whether the member has a fault.
+    pub fn has(&self, fault: Fault) -> bool {
+        self.faults.contains_key(&fault)
+    }
+
+    /// Returns whether its disk is full, hung or slow.
+    pub fn has_disk_fault(&self) -> bool {
+        self.faults.keys().any(|fault| fault.is_of_disk())
+    }
+}
+
+fn named<T: Copy>(table: &[(T, &str)], word: &str) -> Option<T> {
+    table.iter().find(|(_, name)| *name == word).map(|(value, _)| *value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_condition_survives_gossip_and_is_withdrawn_when_it_ends() {
+        let faults = FAULTS.iter().map(|(fault, _)| (*fault, "a=1, b c".repeat(50))).collect();
+        let condition = Condition { fitness: Fitness::Unsettled, refuses_writes: true, faults };
+        let mut facts = Facts::default();
+        condition.announce(&mut facts);
+        let keys = facts.to_keys();
+        let received = Facts::from_keys(keys.iter().map(|(key, value)| (&**key, &**value))).expect("complete");
+        assert_eq!(Condition::of(&received), condition);
+        assert_eq!(received.local_setup().count(), 0);
+
+        let published = keys.iter().map(|(key, _)| key.as_str()).filter(|key| key.starts_with(KEY_PREFIX));
+        assert_eq!(facts.withdrawn(published.clone()), [""; 0]);
+        assert_eq!(Facts::default().withdrawn(published).len(), FAULTS.len() + 1);
+    }
+
+    #[test]
+    fn the_flag_of_an_older_member_means_a_full_disk() {
+        let condition = Condition::of(&Facts { stores_nothing: true, ..Facts::default() });
+        assert!(condition.has(Fault::DiskFull) && condition.fitness == Fitness::Unfit);
+        assert_eq!(Condition::of(&Facts::default()), Condition::HEALTHY);
+    }
+}
