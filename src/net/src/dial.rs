@@ -69,6 +69,10 @@ async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
     });
     let mut rejections = Rejections::new();
     let result = call(inner, slot, &mut rejections).await;
+    let taken: Vec<_> = rejections.iter().filter(|(_, key)| *key == RejectedKey::Theirs).map(|(at, _)| *at).collect();
+    if !taken.is_empty() {
+        search_exchanged(inner, taken);
+    }
     let now = Instant::now();
     let event = slot.change(|state| {
         state.dialling = false;
@@ -201,10 +205,6 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections
             Some((address, result)) = calls.next(), if !calls.is_empty() => match result {
                 Ok(connection) => return Ok(connection),
                 Err(CallError { reason, rejected }) => {
-                    // The members may have exchanged their addresses.
-                    if rejected == Some(RejectedKey::Theirs) {
-                        inner.spawn(link_to_any_member(inner.clone(), address));
-                    }
                     rejections.extend(rejected.map(|rejected| (canonical(address), rejected)));
                     problems.push(format!("{address}: {reason}"));
                     last = Some(address);
@@ -273,6 +273,20 @@ async fn call_any_member(inner: &Inner, address: SocketAddr) -> Option<Connectio
         return None;
     }
     call_address(inner, &client_for_any_member(inner)?, 0, address).await.1.ok()
+}
+
+/// Looks for members at addresses where another key has answered, and at those that members have left. After an exchange,
+/// the missing member has the former address of one that is already linked.
+fn search_exchanged(inner: &Arc<Inner>, mut addresses: Vec<SocketAddr>) {
+    for slot in inner.slots() {
+        let state = slot.lock();
+        let Some(link) = &state.link else { continue };
+        let former = state.addresses().into_iter().filter(|address| !state.peer.published.contains(address));
+        addresses.extend(former.filter(|address| canonical(*address) != link.address));
+    }
+    for address in addresses.into_iter().take(ADDRESSES_MAX) {
+        inner.spawn(link_to_any_member(inner.clone(), address));
+    }
 }
 
 async fn link_to_any_member(inner: Arc<Inner>, address: SocketAddr) {
