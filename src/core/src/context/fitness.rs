@@ -14,7 +14,7 @@ use collective_api::{ErrorCode, Refusal};
 use collective_protocols::fitness::{Condition, Fault, Faults, Fitness};
 use collective_types::time::Instant;
 
-/// How long a disabling fault may last before nodes fail over.
+/// How long a disabling fault may last before nodes fail over. With a longer lease, it may last for that.
 const UNFIT_AFTER: Duration = Duration::from_secs(3);
 /// How long the fault must be absent before it counts as repaired.
 const REPAIRED_AFTER: Duration = Duration::from_secs(10);
@@ -43,6 +43,7 @@ pub(crate) struct OwnFitness {
 #[derive(Clone, Copy, Debug)]
 struct Episode {
     began: Instant,
+    unfit_at: Instant,
     absent_since: Option<Instant>,
     was_unfit: bool,
 }
@@ -58,6 +59,12 @@ impl OwnFitness {
 
     pub(crate) const fn refuses_writes(&self) -> bool {
         self.condition.refuses_writes
+    }
+
+    /// Returns whether other members should drive the jobs. They take over before the nodes move, while this member can
+    /// still report the outcomes of their steps.
+    pub(crate) fn yields_jobs(&self) -> bool {
+        self.condition.has_disk_fault() && self.is_dispensable
     }
 
     /// Sets a fault with its detail, or clears it.
@@ -78,10 +85,10 @@ impl OwnFitness {
     }
 
     /// Recomputes the fitness. `is_dispensable` says whether a quorum can store writes without this member.
-    pub(crate) fn update(&mut self, now: Instant, is_dispensable: bool) {
+    pub(crate) fn update(&mut self, now: Instant, lease: Duration, is_dispensable: bool) {
         self.is_dispensable = is_dispensable;
         self.condition.fitness = if self.condition.faults.keys().any(|fault| fault.is_disabling()) {
-            self.continue_episode(now)
+            self.continue_episode(now, lease)
         } else if !self.try_end_episode(now) {
             Fitness::Unsettled
         } else if self.condition.has(Fault::BmcsUnreachable) {
@@ -101,10 +108,12 @@ impl OwnFitness {
             defers || self.condition.has(Fault::DiskFull) || self.condition.has(Fault::DiskHung);
     }
 
-    fn continue_episode(&mut self, now: Instant) -> Fitness {
-        let episode = self.episode.get_or_insert(Episode { began: now, absent_since: None, was_unfit: false });
+    fn continue_episode(&mut self, now: Instant, lease: Duration) -> Fitness {
+        let unfit_at = now + UNFIT_AFTER.max(lease);
+        let episode =
+            self.episode.get_or_insert(Episode { began: now, unfit_at, absent_since: None, was_unfit: false });
         episode.absent_since = None;
-        episode.was_unfit = now >= episode.began + UNFIT_AFTER;
+        episode.was_unfit = now >= episode.unfit_at;
         if episode.was_unfit { Fitness::Unfit } else { Fitness::Unsettled }
     }
 
@@ -131,7 +140,7 @@ impl OwnFitness {
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let due = match self.episode {
             Some(Episode { absent_since: Some(since), .. }) => since + REPAIRED_AFTER,
-            Some(Episode { began, .. }) => began + UNFIT_AFTER,
+            Some(episode) => episode.unfit_at,
             None => self.backs_off_until,
         };
         (due > now).then_some(due)
@@ -165,17 +174,17 @@ mod tests {
     /// Lets a fault last for some time. Returns how long after its end the member is fit again.
     fn recovery_time(own: &mut OwnFitness, now: &mut Instant, lasts_secs: u64) -> u64 {
         own.set(Fault::CannotStartPrograms, Some(String::new()));
-        own.update(*now, true);
+        own.update(*now, Duration::ZERO, true);
         *now = *now + Duration::from_secs(lasts_secs);
-        own.update(*now, true);
+        own.update(*now, Duration::ZERO, true);
         assert_eq!(own.is_unfit(), lasts_secs >= 3);
         assert!(!own.refuses_writes());
         let ended = *now;
         own.set(Fault::CannotStartPrograms, None);
-        own.update(*now, true);
+        own.update(*now, Duration::ZERO, true);
         while own.condition.fitness != Fitness::Fit {
             *now = own.next_due(*now).expect("a wake-up");
-            own.update(*now, true);
+            own.update(*now, Duration::ZERO, true);
         }
         now.since(ended).as_secs()
     }

@@ -419,7 +419,7 @@ impl CoreView<'_> {
             Some(_) => return None,
             None => (cx.roster.voters(), self.leases.standing),
         };
-        if standing != Standing::Seated || !self.may_manage() || cx.stores_nothing() {
+        if standing != Standing::Seated || !self.may_manage() || cx.stores_nothing() || cx.fitness.yields_jobs() {
             return None;
         }
         if origin == cx.me {

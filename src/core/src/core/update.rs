@@ -113,7 +113,7 @@ impl Core {
         let is_sound = |other: &Condition| !other.has_disk_fault() && other.fitness != Fitness::Unsettled;
         let is_dispensable =
             cx.fitness.condition().has_disk_fault() && self.peers.have_quorum(cx, &cx.local_scope(), is_sound);
-        cx.fitness.update(cx.now.boot, is_dispensable);
+        cx.fitness.update(cx.now.boot, cx.roster.timing.lease(), is_dispensable);
         if cx.stores_nothing() {
             // Such a write may hold the write lock, for which the other members wait.
             self.data.writes.abort_if(cx, |_| true);

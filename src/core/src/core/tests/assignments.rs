@@ -65,11 +65,10 @@ fn clearing_the_mark_of_a_failover_is_retried_once_in_a_lease() {
     mark_failover(&mut lone, None);
     lone.core.cx.fitness.set(Fault::DiskFull, Some("no space left on device".to_owned()));
     lone.finish_saves();
-    lone.core.cx.fitness.set(Fault::DiskFull, None);
-    lone.define("n2");
-    lone.finish_saves();
+    lone.pass_seconds(1);
     assert_eq!(record(&lone).despite, Some(name(2)));
     assert!(lone.core.ownership.next_due(&lone.core.cx) > Some(lone.now));
+    lone.core.cx.fitness.set(Fault::DiskFull, None);
     lone.pass_seconds(3);
     assert_eq!(record(&lone).despite, None);
 }

@@ -55,6 +55,7 @@ fn a_manager_with_a_full_disk_refuses_an_action_only_if_it_lacks_changes() {
             mesh.member(2).sent.clear();
         }
         mesh.member(1).fill_disk();
+        mesh.hung_disks.insert(1);
         assert_eq!(mesh.try_action(), expected);
     }
 }

@@ -62,6 +62,7 @@ impl Mesh {
 fn a_member_with_a_hung_disk_gives_way_and_returns_after_the_repair() {
     let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
     mesh.hang_disk(3);
+    assert!(mesh.view(3).cx.fitness.yields_jobs(), "jobs move before nodes");
     mesh.assert_n1_stays(LEASE);
     mesh.until(|mesh| mesh.managed_by(2) == 1);
     mesh.assert_alert(1, "member-store", "m3");
@@ -92,6 +93,7 @@ fn a_fault_that_all_members_share_moves_no_node_and_stops_no_write() {
         mesh.define("n2", &[]);
         for number in [1, 2, 3] {
             assert_eq!(mesh.alert(3, "store"), None);
+            assert!(!mesh.view(3).cx.fitness.yields_jobs());
             mesh.report(number, &[]);
             mesh.assert_n1_stays(LEASE * 2);
         }

@@ -75,11 +75,13 @@ fn a_member_without_quorum_is_advised_to_rejoin_only_after_a_mismatch() {
     lone.pass_seconds(10);
     for (mismatches, advice) in [
         (vec![], "start collectived"),
-        (vec![dial(2, 2)], "join --replace"),
+        (vec![dial(2, 2)], "may be the only copy"),
+        (vec![KeyMismatch { rejected: RejectedKey::Ours, ..dial(2, 2) }], "join --replace"),
         (vec![call(9, RejectedKey::Theirs)], "join --replace"),
     ] {
         lone.core.set_key_mismatches(mismatches);
         let hint = lone.health_check("no-quorum").expect("an alert").hint;
         assert!(hint.contains(advice), "{hint}");
+        assert_eq!(hint.contains("--replace"), advice.contains("--replace"), "{hint}");
     }
 }
