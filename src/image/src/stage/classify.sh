@@ -3,10 +3,12 @@
 #
 #   class      what it is                                                  used
 #   local      a disk of this node alone                                   also without being named
-#   protected  a local disk whose data may belong to somebody else         only if it is named
-#   shared     a SAN volume, or a cluster file system on a shareable bus   only if it is named
+#   protected  a disk whose data may belong to somebody else               only if it is named
+#   shared     a volume on a fabric, or of an external array               only if it is named
 #   unusable   a local disk that cannot be written                         never
 #   no-disk    an empty card reader, or virtual media of the BMC           never
+#
+# Only `shared` and `no-disk` let a wipe succeed with data left, so they need proof. Any mere sign means `protected`.
 
 # How many seconds the list of disks must stay the same, and how long a missing disk or driver is waited for.
 quiet_seconds=10
@@ -31,6 +33,8 @@ driverless_controllers() {
         case $code in
             # A floppy controller.
             0x0102??) ;;
+            # "Other mass storage", such as the management functions of PCIe switches in GPU servers.
+            0x0180??) echo "other PCI device ${device##*/}" ;;
             # PCI mass storage, virtio-blk and virtio-scsi.
             0x01???? | 0x0002 | 0x0008) echo "local storage controller ${device##*/}" ;;
             0x0c04??) echo "shared Fibre Channel adapter ${device##*/}" ;;
@@ -81,7 +85,30 @@ transport_of() { # DISK
     esac
 }
 
-# Prints the other devices that lead to the same volume.
+# Succeeds if the SCSI vendor and product of a disk are those of an external array. Most of these vendors also sell
+# drives and internal RAID controllers, so the product has to match, too.
+is_array_volume() { # DISK
+    device=/sys/block/${1##*/}/device
+    case $(cat "$device/vendor" "$device/model" 2>/dev/null | sed 's/ *$//' | paste -sd/ | tr '[:lower:]' '[:upper:]') in
+        DELL*/MD3* | DELL*/ME[45]* | DELL*/POWERSTORE* | COMPELNT/* | DGC/* | EMC/SYMMETRIX*) ;;
+        HP*/MSA* | HP*/P2000* | HP*/HSV* | 3PARDATA/* | NIMBLE/*) ;;
+        */INF-01-00 | */UNIVERSAL\ XPORT | NETAPP/LUN*) ;;
+        IBM/2145* | IBM/2107* | IBM/17[24][0-9]* | IBM/181[0-9]* | IBM/FLASHSYSTEM*) ;;
+        LENOVO/DE_SERIES* | LENOVO/DS[246]200* | LENOVO/S[23]200*) ;;
+        SEAGATE/[3-6][0-9][0-9][56] | DOTHILL/*) ;;
+        FUJITSU/ETERNUS* | HITACHI/DF[0-9]* | HITACHI/OPEN-* | HP*/OPEN-* | HUAWEI/XSG1* | NEC/DISK\ ARRAY*) ;;
+        DDN/* | IFT/* | NEXSAN/* | PROMISE/VTRAK* | PURE/FLASHARRAY*) ;;
+        *) return 1 ;;
+    esac
+}
+
+# Succeeds if the TPGS field of a disk's INQUIRY data announces ALUA, as arrays and a few internal controllers do.
+has_port_groups() { # DISK
+    flags=$(od -An -tu1 -j5 -N1 "/sys/block/${1##*/}/device/inquiry" 2>/dev/null) || return 1
+    [ $((${flags:-0} & 0x30)) != 0 ]
+}
+
+# Prints the other devices with the same ID. They are paths to one disk, unless an enclosure repeats its IDs.
 other_paths() { # DISK
     wwid=$(grep -sE '^(naa|eui)\..*[1-9a-f]' "/sys/block/${1##*/}/device/wwid") || return 0
     grep -slxF "$wwid" /sys/block/*/device/wwid | cut -d/ -f4 | sed "/^${1##*/}\$/d; s,^,/dev/,"
@@ -117,23 +144,28 @@ classify_disk() { # DISK
         fc:* | fcoe:* | iscsi:* | srp:* | rdma:* | tcp:* | network:*)
             class=shared reason="it is a SAN volume ($transport)"
             ;;
-        usb:*[Vv]irtual* | usb:*iDRAC* | usb:*File-Stor*) class=no-disk reason="it is virtual media of the BMC" ;;
+        usb:*[Vv]irtual* | usb:*iDRAC* | usb:*iLO*Media* | usb:*File-Stor*)
+            class=no-disk reason="it is virtual media of the BMC"
+            ;;
         *) classify_attached_disk "$1" ;;
     esac
 }
 
 classify_attached_disk() { # DISK
-    if [ -n "$(other_paths "$1")" ]; then
-        class=shared reason="it has several paths, like a SAN volume"
+    if is_array_volume "$1"; then
+        class=shared reason="it is a volume of an external array"
     elif [ "${bytes:-0}" = 0 ] && [ "$removable" = 1 ]; then
         class=no-disk reason="it has no medium"
     elif [ "${bytes:-0}" = 0 ]; then
         class=unusable reason="it reports no capacity"
-    elif content=$(cluster_file_system "$1") && [ -n "$content" ]; then
-        reason="it holds a cluster file system ($content)"
-        case $transport in ata | sata | pcie | nvme | usb) class=protected ;; *) class=shared ;; esac
     elif [ "$(property "$1" RO)" = 1 ]; then
         class=unusable reason="it is read-only"
+    elif content=$(cluster_file_system "$1") && [ -n "$content" ]; then
+        class=protected reason="it holds a cluster file system ($content)"
+    elif [ -n "$(other_paths "$1")" ]; then
+        class=protected reason="it has several paths, or the ID of another disk"
+    elif has_port_groups "$1"; then
+        class=protected reason="it supports ALUA, like a volume of an array"
     elif [ "$transport:$removable" = usb:1 ]; then
         # On other buses, the flag only means that the port is hot-pluggable.
         class=protected reason="it is a removable USB medium"

@@ -64,10 +64,17 @@ handle_disk() { # DISK
         return
     fi
     for other in $(other_paths "$1"); do
-        if contains "$named" "$other"; then record "$description, is another path to $other" && return; fi
+        # Of any other disk, a repeated ID does not prove that its data is gone.
+        if [ "$class" = shared ] && contains "$named" "$other"; then
+            record "$description, is another path to $other"
+            return
+        fi
     done
     case $wants_local:$class in
-        true:protected | true:unusable) record_failure "$description" "$reason" ;;
+        true:protected | true:unusable)
+            record_failure "$description" "$reason"
+            remedy="; name the disks to erase in deployment.wipedisks"
+            ;;
         *) record "left $description, because ${reason:-it is not named}" ;;
     esac
 }
@@ -104,13 +111,14 @@ names_of() { sed -n "s,/dev/,,; s/^$1 \([^,]*\),.*/\1/p" "$work/erased" | sort |
 
 wipe_disks() { # DISKS
     : >"$work/kept"
+    remedy=
     wait_for_all_disks
     select_disks "$1"
     stop_arrays
     handle_disks
     handle_controllers
     sync
-    [ ! -s "$work/kept" ] || fail "data remains on $(paste -sd, "$work/kept" | sed 's/),/), /g')"
+    [ ! -s "$work/kept" ] || fail "data remains on $(paste -sd, "$work/kept" | sed 's/),/), /g')$remedy"
     erased=$(names_of erased) left=$(names_of left)
     [ -n "$erased" ] || fail "the node has no local disk; nothing was erased"
     record "${left:+disks left: $left; }disks erased: $erased"

@@ -22,6 +22,11 @@ fn a_local_disk_that_keeps_its_data_fails_the_wipe() {
 }
 
 #[test]
+fn a_doubtful_disk_is_counted_and_fails_a_wipe_until_it_is_named() {
+    run_case("doubtful_disks");
+}
+
+#[test]
 fn a_wipe_erases_exactly_the_named_disks() {
     run_case("named_wipe");
 }

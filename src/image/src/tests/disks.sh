@@ -90,24 +90,48 @@ is_left() { is_unchanged "$1" && says "^left /dev/$1, serial number S-$1, becaus
 case_wipe() {
     add_disk sda ahci removable=1
     add_disk sdb usb-storage
-    add_disk sdc mpt3sas
+    add_disk sdc mpt3sas 'device/vendor=DELL    ' 'device/model=MD34xx          '
     make_gfs2 sdc
     add_disk sdd lpfc
     add_disk sde nvme device/transport=tcp
     add_disk sdf usb-storage removable=1 'device/model=Virtual Floppy'
-    add_disk sdg mpt3sas device/wwid=naa.6001
-    add_disk sdh mpt3sas device/wwid=naa.6001
-    add_disk sdi mpt3sas
-    mkfs.ext4 -q -L work-OST0001 "$home/sdi"
+    for name in sdg sdh; do add_disk $name mpt3sas device/wwid=naa.6001 device/vendor=HPE 'device/model=MSA 2060 SAS'; done
+    add_disk sdi usb-storage ro=1 'device/vendor=HP iLO' 'device/model=LUN 00 Media 0'
+    add_disk sdj smartpqi device/vendor=HPE 'device/model=LOGICAL VOLUME' device/inquiry=AAAAAA
+    add_disk sdk mpt3sas device/vendor=SEAGATE device/model=ST4000NM0025
+    write sys/bus/pci/devices/0000:13:00.0/class 0x018000
     run 0 disk wipe all
     is_erased sda
     is_erased sdb
-    is_left sdc GFS2
+    is_left sdc 'external array'
     is_left sdd SAN
     is_left sde SAN
     is_left sdf 'virtual media'
-    is_left sdg 'several paths'
-    is_left sdi Lustre
+    is_left sdg 'external array'
+    is_left sdi 'virtual media'
+    is_erased sdj
+    is_erased sdk
+    says '^left PCI device 0000:13:00.0'
+}
+
+case_doubtful_disks() {
+    add_disk sda ahci
+    add_disk sdb megaraid_sas device/vendor=DELL 'device/model=PERC H730P'
+    mkfs.ext4 -q -L work-OST0001 "$home/sdb"
+    for name in sdc sdd; do add_disk $name mpt3sas device/wwid=naa.5001; done
+    add_disk sde mpt3sas device/inquiry=AAAAAP
+    add_disk sdf uas
+    make_gfs2 sdf
+    run 1 disk prepare disk
+    says 'the node has 6 disks'
+    run 1 disk wipe /dev/local,/dev/sdc
+    is_erased sdc
+    is_left sdb Lustre
+    is_left sdd 'ID of another disk'
+    is_left sde ALUA
+    for name in sd{b,d,e,f}; do says "^data remains on .*$name.*deployment.wipedisks"; done
+    run 0 disk wipe /dev/local,/dev/sdb,/dev/sdc,/dev/sdd,/dev/sde,/dev/sdf
+    for name in sd{b,d,e,f}; do is_erased $name; done
 }
 
 case_incomplete_wipe() {
@@ -163,6 +187,9 @@ case_installation() {
     says 'no local disk'
     run 9 disk prepare /dev/sda
     add_disk sdb ahci removable=1
+    add_disk sdd mpt3sas device/vendor=NETAPP device/model=INF-01-00
+    add_disk sde usb-storage removable=1
+    write sys/bus/pci/devices/0000:13:00.0/class 0x018000
     run 9 disk prepare disk
     says 'partitioning .*/dev/sdb'
     write sys/bus/pci/devices/0000:03:00.0/class 0x010400
