@@ -11,8 +11,8 @@ Summary: Several management servers that act as one
 License: Apache-2.0
 Requires: systemd
 Requires(post): systemd
-# BusyBox is not in the base repositories of RHEL.
-Recommends: busybox ipxe-bootimgs openssh-clients skopeo squashfs-tools xz zstd
+# BusyBox is not in the base repositories of RHEL. SUSE has the names busybox-static and squashfs.
+Recommends: busybox busybox-static ipxe-bootimgs openssh-clients skopeo squashfs squashfs-tools xz zstd
 
 %description
 A collective is a handful of management servers that hold one replicated database of the machines they manage. Every

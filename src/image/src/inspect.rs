@@ -18,6 +18,8 @@ const DISK_PROGRAMS: [(&[&str], &str); 3] =
 /// The programs for mirrors, scratch space and wiping.
 const OPTIONAL_PROGRAMS: &str = "blkdiscard mdadm mkfs.ext4 mkfs.xfs mkswap sfdisk wipefs";
 const UNIT_DIRECTORIES: [&str; 3] = ["etc/systemd/system", "usr/lib/systemd/system", "lib/systemd/system"];
+/// The names of a static BusyBox in Debian and RHEL, in Alpine, and in SUSE.
+const BUSYBOX_NAMES: [&str; 3] = ["busybox", "busybox.static", "busybox-static"];
 /// How many paths or units a note names.
 const NAMED_MAX: usize = 8;
 
@@ -111,7 +113,10 @@ fn require_parts(root: &Root, kernel: Option<&Kernel>, record: &Record) -> Resul
         (kernel.is_some(), "a kernel (package linux-image-generic or kernel)"),
         (init.is_some() && root.program("init").is_some(), "systemd as its init (package systemd-sysv or systemd)"),
         (root.program("udevadm").is_some(), "udev (package udev or systemd-udev)"),
-        (record.has_network_service(), "a network service (package systemd or NetworkManager)"),
+        (
+            record.has_network_service(),
+            "a network service (NetworkManager or systemd-networkd, not wicked or ifupdown)",
+        ),
         (root.program("sshd").is_some(), "sshd (package openssh-server)"),
     ];
     let missing: Vec<_> = needs.iter().filter(|(is_there, _)| !is_there).map(|(_, what)| *what).collect();
@@ -248,14 +253,16 @@ fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 /// Returns a statically linked BusyBox for an architecture: the given one, this machine's, or the image's own.
 pub(crate) fn find_busybox(root: &Root, given: Option<&Path>, machine: u16) -> Result<PathBuf, Error> {
     let own = Root::new("/".into());
-    let found = [&own, root].into_iter().flat_map(|root| ["busybox", "busybox.static"].map(|name| root.program(name)));
+    let found = [&own, root].into_iter().flat_map(|root| BUSYBOX_NAMES.map(|name| root.program(name)));
     let candidates: Vec<_> = given.map_or_else(|| found.flatten().collect(), |path| vec![path.to_owned()]);
     let is_usable = |path: &PathBuf| Elf::read(path).is_some_and(|elf| elf.is_static && elf.machine == machine);
     candidates.into_iter().find(is_usable).ok_or_else(|| {
         let is_native = Elf::read(Path::new("/proc/self/exe")).is_some_and(|elf| elf.machine == machine);
         Error::Missing(match given {
             Some(path) => format!("{} is not a static program for the image's architecture", path.display()),
-            None if is_native => "no static BusyBox found; install the package busybox-static".to_owned(),
+            None if is_native => {
+                "no static BusyBox found; install the package busybox-static, or busybox from EPEL".to_owned()
+            }
             None => "the image is for another architecture; install busybox-static in it, or name one with --busybox"
                 .to_owned(),
         })

@@ -305,3 +305,10 @@ fn an_oci_layout_is_verified_and_its_tag_selects_the_image() {
     fs::write(blobs.join(&base["digest"].as_str().expect("a string")[7..]), tar_of(&[])).expect("the file is written");
     assert!(error_of(&dir, "oci:@layout:good").contains("another SHA-256 hash"));
 }
+
+#[test]
+fn the_first_stage_converts_netmasks_without_ipcalc() {
+    let functions = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/stage/functions.sh");
+    let script = r#". "$1"; for mask in 255.0.0.0 255.255.252.0 255.255.255.255; do prefix_length $mask; done"#;
+    assert_eq!(output_of(script, &functions).split_whitespace().collect::<Vec<_>>(), ["8", "22", "32"]);
+}

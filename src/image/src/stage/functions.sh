@@ -8,6 +8,14 @@ next_server() {
     servers=${servers#* }
 }
 
+prefix_length() { # NETMASK
+    length=0
+    for octet in $(echo "$1" | tr . ' '); do
+        while [ "$octet" -gt 0 ]; do length=$((length + octet % 2)) octet=$((octet / 2)); done
+    done
+    echo $length
+}
+
 # Sends one request to the first server. Sets `status` to that of the response, or to 000.
 # It runs under `timeout`, because the option -T crashes the wget of some builds.
 request() { # SECONDS PATH WGET-OPTION...

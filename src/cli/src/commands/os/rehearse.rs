@@ -11,7 +11,6 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -222,8 +221,9 @@ impl Rehearsal {
             return Err(refuse(ErrorCode::BadData, "only images for x86_64 and aarch64 can be tested", ""));
         };
         let program = qemu::program(architecture);
-        if Command::new(&program).arg("-version").stdout(Stdio::null()).status().is_err() {
-            let hint = "install QEMU: the package qemu-system-x86 or qemu-system-arm";
+        if !qemu::is_installed(&program) {
+            let hint =
+                "install QEMU: the package qemu-system-x86 or qemu-system-arm, qemu-kvm on RHEL, or qemu on SUSE";
             return Err(refuse(ErrorCode::Configuration, format!("{program} not found"), hint));
         }
         fetch_large(cx, profile, "initrd", dir)?;

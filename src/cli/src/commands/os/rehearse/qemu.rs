@@ -15,6 +15,8 @@ use std::thread;
 use collective_boot::rehearsal::Machine;
 use collective_image::Architecture;
 
+/// The only QEMU of the RHEL family, for the architecture of the host.
+const RHEL_PROGRAM: &str = "/usr/libexec/qemu-kvm";
 /// The port at which the guest reaches the server.
 const SERVER_PORT: u16 = 7_463;
 /// The drivers of the NICs that QEMU emulates, each with its device, the fastest first.
@@ -43,9 +45,17 @@ pub(super) struct Options<'a> {
 /// A running emulator. It is stopped when this is dropped.
 pub(super) struct Qemu(Child);
 
-/// Returns the emulator of an architecture.
+/// Returns the emulator of an architecture, or its usual name if none is installed.
 pub(super) fn program(architecture: Architecture) -> String {
-    format!("qemu-system-{architecture}")
+    let usual = format!("qemu-system-{architecture}");
+    if Architecture::native() == Some(architecture) && is_installed(RHEL_PROGRAM) && !is_installed(&usual) {
+        return RHEL_PROGRAM.to_owned();
+    }
+    usual
+}
+
+pub(super) fn is_installed(program: &str) -> bool {
+    Command::new(program).arg("-version").stdout(Stdio::null()).status().is_ok()
 }
 
 /// Returns the address at which a machine reaches the server.
