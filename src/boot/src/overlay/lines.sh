@@ -129,7 +129,7 @@ remove_added_lines() {
             return
         fi
     fi
-    if [ -e "$record+created" ] && [ ! -s "$draft" ]; then rm "$draft"; fi
+    if [ -e "$record+created" ] && { [ ! -s "$draft" ] || equals "$draft" <"$record+base"; }; then rm "$draft"; fi
 }
 
 # Takes those of the wanted lines out of the draft that release 0.6 has added without a record.
@@ -161,7 +161,20 @@ add_shadow_rows() {
     rows_in "$record+locked" <"$path" | rows_in "$wanted+locked" | filter -vxFf "$wanted+locked" >>"$wanted+lines"
 }
 
-# Adds the wanted lines of all parts to the draft. A file that they create gets the mode and owner of the first.
+# Starts a file that the node lacks, with the mode and owner of the lines of `part`.
+create_draft() {
+    : >"$wanted+created"
+    : >"$draft"
+    # On SUSE, a file in /etc hides the distribution's one in /usr/etc.
+    if [ "${path#/etc/}" != "$path" ] && [ -f "/usr$path" ]; then
+        cp -pL "/usr$path" "$draft"
+        [ "$part" = private ] || return 0
+    fi
+    read -r mode owner <"$wanted+$part"
+    set_permissions "$draft" "$mode" "$owner"
+}
+
+# Adds the wanted lines of all parts to the draft.
 add_wanted_lines() {
     [ ! -L "$draft" ] || copy_link_target
     : >"$wanted+lines"
@@ -169,10 +182,7 @@ add_wanted_lines() {
         [ -e "$wanted+$part" ] || continue
         sed 1d "$wanted+$part" >>"$wanted+lines"
         [ ! -e "$draft" ] || continue
-        : >"$draft"
-        : >"$wanted+created"
-        read -r mode owner <"$wanted+$part"
-        set_permissions "$draft" "$mode" "$owner"
+        create_draft
     done
     [ -e "$draft" ] || return 0
     if ! $is_recorded && [ ! -e "$record+lines" ] && [ ! -e "$wanted+file" ]; then remove_unrecorded_lines; fi

@@ -467,3 +467,20 @@ fn pruning_removes_the_directories_that_were_created_for_a_file() {
     node.prune(&Files::new());
     assert_eq!(node.run("ls -A /opt"), "");
 }
+
+#[test]
+fn appended_lines_do_not_hide_the_file_in_usr_etc() {
+    if !can_run() {
+        return;
+    }
+    let mut node = Node::boot(&Files::new());
+    node.run("mkdir -p /vendor/etc; printf 'UMASK 022' >/vendor/etc/login.defs");
+    node.mounts = "mount -t overlay -o lowerdir=vendor:/usr overlay usr";
+    for (path, mode) in [("/etc/login.defs.append", "644\n"), ("!/etc/login.defs.append", "600\n")] {
+        node.sync(&files(&[(path, "UID_MIN 500")]));
+        assert_eq!(node.text("etc/login.defs"), "UMASK 022\nUID_MIN 500\n");
+        assert_eq!(node.run("stat -c %a /etc/login.defs"), mode);
+    }
+    node.sync(&Files::new());
+    assert_eq!(node.text("etc/login.defs"), "absent");
+}
