@@ -18,6 +18,8 @@ use collective_types::subnet::Subnet;
 const NETWORKD: &str = "/etc/systemd/network/10-collective-";
 /// NetworkManager ignores a connection that others may read, so the script that applies the overlay corrects the mode.
 const NETWORK_MANAGER: &str = "/etc/NetworkManager/system-connections/collective-";
+/// Without it, NetworkManager tries DHCP on each cabled port that has no connection, and the boot waits for that to fail.
+const UNLISTED_PORTS: &str = "/etc/NetworkManager/conf.d/00-collective-ports.conf";
 const UDEV_RULES: &str = "/etc/udev/rules.d/60-collective-infiniband.rules";
 const MODULES: &str = "/etc/modules-load.d/collective-infiniband.conf";
 /// The addresses that the node must have to count as running.
@@ -88,7 +90,9 @@ pub(crate) struct Plan<'a> {
 
 /// Returns whether a path is that of a file which takes effect only at boot.
 pub(crate) fn is_generated(path: &str) -> bool {
-    path.starts_with(NETWORKD) || path.starts_with(NETWORK_MANAGER) || [UDEV_RULES, MODULES, ADDRESSES].contains(&path)
+    path.starts_with(NETWORKD)
+        || path.starts_with(NETWORK_MANAGER)
+        || [UNLISTED_PORTS, UDEV_RULES, MODULES, ADDRESSES].contains(&path)
 }
 
 impl<'a> Plan<'a> {
@@ -124,6 +128,7 @@ impl<'a> Plan<'a> {
             let connection = network_manager::connection(&self.devices, index, dns);
             files.insert(format!("{NETWORK_MANAGER}{name}.nmconnection"), connection);
         }
+        files.insert(UNLISTED_PORTS.to_owned(), "[main]\nno-auto-default=*\n".to_owned());
         if self.devices.iter().any(|device| matches!(device.kind, Kind::Infiniband(_))) {
             files.insert(UDEV_RULES.to_owned(), self.udev_rules());
             files.insert(MODULES.to_owned(), "ib_ipoib\n".to_owned());

@@ -129,3 +129,8 @@ fn each_setting_that_cannot_be_expressed_is_reported() {
         assert_eq!(found, [named], "{attributes}");
     }
 }
+
+#[test]
+fn network_manager_leaves_unlisted_ports_alone() {
+    render("hwaddr=02:00:00:00:00:01 ipv4_address=10.0.0.1").has("ports.conf", "[main] no-auto-default=*");
+}
