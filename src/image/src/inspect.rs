@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use crate::architecture::Elf;
 use crate::drivers::Modules;
 use crate::kernel::{self, Kernel};
-use crate::record::{FullRecord, Record, account_ids, account_names, denies_root_login};
+use crate::record::{FullRecord, Record, account_ids, account_names};
 use crate::root::Root;
 use crate::survey::Survey;
-use crate::{Error, Options, excludes};
+use crate::{Error, Options, excludes, lockout_setting};
 
 /// The programs that write an image to a disk, each with its alternatives, and their packages.
 const DISK_PROGRAMS: [(&[&str], &str); 3] =
@@ -210,8 +210,8 @@ fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Vec<String
         notes.push("! the image has neither ssh.service nor sshd.service, so an overlay must add one".to_owned());
     }
     let main = root.find(["etc/ssh/sshd_config", "usr/etc/ssh/sshd_config"]).and_then(|it| fs::read_to_string(it).ok());
-    if denies_root_login(&(root.drop_ins(&["etc/ssh/sshd_config.d"]) + &main.unwrap_or_default())) {
-        notes.push("! PermitRootLogin of the image's sshd keeps the members from logging in".to_owned());
+    if let Some(setting) = lockout_setting(&(root.drop_ins(&["etc/ssh/sshd_config.d"]) + &main.unwrap_or_default())) {
+        notes.push(format!("! {setting} of the image's sshd keeps the members from logging in"));
     }
     if let Selinux::Lacks(what) = selinux {
         notes.push(format!("! SELinux will be permissive, because the image lacks {what}"));

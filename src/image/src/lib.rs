@@ -14,6 +14,7 @@ mod record;
 mod root;
 mod source;
 mod squashfs;
+mod sshd;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,8 @@ pub use self::architecture::Architecture;
 use self::inspect::{Selinux, System};
 pub use self::record::{FullRecord, Record, account_names, denies_root_login, is_private_key};
 use self::source::Unpacked;
+#[doc(hidden)]
+pub use self::sshd::lockout_setting;
 pub use self::work_dir::WorkDir;
 
 /// The source and the options of an import.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::{ErrorCode, OsProfile, Refusal};
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay, appends_to, is_reserved, is_warewulf_template};
-use collective_image::{FullRecord, account_names, denies_root_login, is_private_key};
+use collective_image::{FullRecord, account_names, is_private_key, lockout_setting};
 
 use crate::Session;
 use crate::services::fetch_small;
@@ -124,16 +124,18 @@ impl Findings {
             self.warnings.push(format!("{path} is left out; rewrite a Warewulf template as NAME.j2"));
         }
         let (Content::File(bytes) | Content::Template(bytes)) = &entry.content else { return };
+        let text = String::from_utf8_lossy(bytes);
+        if path.starts_with("/etc/ssh/sshd_config")
+            && let Some(setting) = lockout_setting(&text)
+        {
+            self.warnings.push(format!("{setting} in {path} keeps the members from logging in"));
+        }
         if entry.is_private() {
             return;
         }
         if is_private_key(path, bytes) {
             self.warnings
                 .push(format!("the whole boot network can read the key {path}; make it private with mode 0400"));
-        }
-        let text = String::from_utf8_lossy(bytes);
-        if path.starts_with("/etc/ssh/sshd_config") && denies_root_login(&text) {
-            self.warnings.push(format!("PermitRootLogin in {path} keeps the members from logging in"));
         }
         if path == "/etc/fstab" {
             self.check_mounts(&text);
@@ -284,6 +286,7 @@ mod tests {
             ("644 root:root /opt/tls.pem -----BEGIN EC PRIVATE KEY-----", "boot network"),
             ("644 root:root /etc/hosts.ww x", "Warewulf"),
             ("644 root:root /etc/ssh/sshd_config.d/site.conf PermitRootLogin no", "PermitRootLogin"),
+            ("600 root:root /etc/ssh/sshd_config.d/site.conf AllowGroups hpc", "AllowGroups"),
             ("644 root:root /etc/fstab nfs:/root /root nfs", "hides"),
             ("644 root:root /etc/fstab /dev/sda1 / ext4", "left out"),
             ("600 root:root /etc/ssh/ssh_host_ed25519_key x", "left out"),
