@@ -145,10 +145,22 @@ fn trusted_hosts(target: &Target<'_>) -> String {
     names.into_iter().fold(String::new(), |text, name| text + &name + "\n")
 }
 
+/// Returns the unit that waits for the secrets. They arrive through a login, so it gives up if it is all that the
+/// services for a login still wait for. The delivery then starts it again, with the units that depend on it.
 fn secrets_service() -> String {
     format!(
-        "[Unit]\nDescription=Wait for the secrets from the collective\n\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
-         ExecStart=/bin/sh -c 'until [ -e {SECRETS_MARK} ]; do sleep 1; done'\n"
+        r#"[Unit]
+Description=Wait for the secrets from the collective
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh -c 'while [ ! -e {SECRETS_MARK} ] && jobs=$$(systemctl list-jobs --full --no-legend) && \
+    echo "$$jobs" | grep -qE " (sshd?|systemd-logind|collective-report).service .* waiting"; do \
+    echo "$$jobs" | grep -v collective-secrets | grep -q " running" || \
+    {{ echo "not waiting, because the login that delivers the secrets waits for this unit"; exit 1; }}; sleep 2; done'
+ExecStart=/bin/sh -c 'until [ -e {SECRETS_MARK} ]; do sleep 1; done'
+"#
     )
 }
 

@@ -15,7 +15,8 @@ const FUNCTIONS: &str = concat!(
     include_str!("lines.sh"),
     include_str!("paths.sh"),
     include_str!("password.sh"),
-    include_str!("services.sh")
+    include_str!("services.sh"),
+    include_str!("units.sh")
 );
 const COMPARISON: &str = include_str!("comparison.sh");
 
@@ -57,6 +58,8 @@ pub(crate) fn for_boot(files: &Files, authority: Option<&str>) -> String {
     let (network, public) = files.clone().into_iter().partition(|(path, _)| is_generated(path));
     // The image's own lines name the disk of the machine that built it.
     let mut commands = vec!["remove_system_mounts /etc/fstab".to_owned()];
+    // The image may be a copy of a node that had its secrets.
+    commands.push(format!("rm -f {SECRETS_MARK}"));
     commands.extend(apply(&[("network", network), ("public", with_directories(public))]));
     commands.extend(authority.map(|key| format!("trust_authority {}", quoted(key))));
     commands.push(format!("prepare_boot {BOOT_PREFIX}"));
@@ -71,6 +74,7 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
         // The overlay may replace the files of SSH, and a later failure must not lock the members out.
         r#"trap 'set +e; (trust_authority "$authority"; configure_services) 2>/dev/null; finish' EXIT"#.to_owned(),
     ];
+    let private_paths = delivery.private.as_ref().map(quoted_paths).unwrap_or_default();
     commands.extend(deliver(delivery));
     // The certificate is installed afterwards, which reloads sshd.
     commands.push(r#"trust_authority "$authority"; configure_services; trap finish EXIT"#.to_owned());
@@ -80,7 +84,12 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
             commands.push(format!("printf 'root:%s\\n' {hash} | chpasswd -e"));
         }
         commands.push(format!("install_certificate {}", quoted(secrets.host_certificate.trim())));
+        if !private_paths.is_empty() {
+            // Only the first delivery completes the boot. A later one must not disturb the services.
+            commands.push(format!("[ -e {SECRETS_MARK} ] || retry_units {}", private_paths.join(" ")));
+        }
         commands.push(format!("write_text {SECRETS_MARK} </dev/null"));
+        commands.push("await_retried_units".to_owned());
     }
     script(&commands)
 }
@@ -115,6 +124,12 @@ pub fn for_comparison(public: Files, private: &Files) -> String {
         private: unless_empty(private.clone()),
         ..Delivery::default()
     })
+}
+
+/// Returns the paths that these files write on the node, without directories, as words for the shell.
+fn quoted_paths(files: &Files) -> Vec<String> {
+    let written = files.iter().filter(|(_, entry)| !matches!(entry.content, Content::Directory { .. }));
+    written.map(|(path, _)| quoted(appends_to(path).unwrap_or(path)).into_owned()).collect()
 }
 
 /// An empty part of a [`Delivery`] would withdraw the files that the node has.

@@ -484,3 +484,36 @@ fn appended_lines_do_not_hide_the_file_in_usr_etc() {
     node.sync(&Files::new());
     assert_eq!(node.text("etc/login.defs"), "absent");
 }
+
+/// Shows the units of a boot, and logs the orders that it gets. `tests/boot/images directory` uses the real systemd.
+const SYSTEMCTL: &str = r#"ssh_keyscan() { echo certificate; }
+systemctl() {
+    case $* in
+        list-dependencies*) printf '  %s.service\n' skipped failed finished rival nslcd agent cron ssh ;;
+        *--state=failed) printf '%s.service loaded failed\n' failed manual ;;
+        *--state=inactive) printf '%s.service loaded inactive\n' skipped finished rival disabled ;;
+        *--state=active*) printf '%s.service loaded active\n' nslcd agent cron ssh ;;
+        show*) printf 'Id=%s.service\nConflicts=%s\nInactiveExitTimestampMonotonic=%s\n\n' \
+            skipped shutdown.target 0 finished '' 7 rival cron.service 0 ;;
+        *' -- '*) echo "$*"; return 1 ;;
+    esac
+}
+"#;
+
+#[test]
+fn only_the_first_delivery_starts_the_units_that_lacked_their_private_files() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run_first_stage(&files(&[("/etc/systemd/system/agent.service.d/key.conf", "EnvironmentFile=-/opt/key")]));
+    node.run("mkdir -p /run/systemd/system");
+    let private = files(&[("!/etc/nslcd.conf", ""), ("!/opt/key", ""), ("!/etc/ssh/key", "")]);
+    let secrets = HostCredentials { host_certificate: "a certificate".to_owned(), root_password: None };
+    let script = for_delivery(Delivery { private: Some(private), ..Delivery::default() }, AUTHORITY, Some(&secrets));
+    let script = SYSTEMCTL.to_owned() + &script.replace("ssh-keyscan", "ssh_keyscan");
+    let orders = "reset-failed -- failed.service\n--no-block restart -- agent.service nslcd.service\n\
+                  --no-block start -- failed.service skipped.service\n";
+    assert_eq!(node.run(&script), orders);
+    assert_eq!(node.run(&script), "");
+}
