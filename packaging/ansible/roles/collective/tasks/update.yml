@@ -42,6 +42,12 @@
         disable_gpg_check: true
       when: "'package' in collective_changes and collective_package.endswith('.rpm')"
 
+    # This comes first: if the daemon fails to start, the next run finds nothing to update, and only starts the daemon.
+    - name: Restart the boot service if it is running
+      ansible.builtin.command: systemctl try-restart collective-boot.service
+      changed_when: true
+      when: collective_service | bool
+
     - name: Restart the daemon
       ansible.builtin.service:
         name: collectived
