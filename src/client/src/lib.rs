@@ -50,6 +50,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const GRACE: Duration = Duration::from_millis(200);
 /// How long to retry while the daemon's listen backlog is full.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The `Host` header on a Unix socket and over SSH.
+const LOCAL_HOST: &str = "localhost";
 
 type Message = hyper::Request<Full<Bytes>>;
 
@@ -136,10 +138,13 @@ impl From<ClientError> for Refusal {
             "check the path, which --socket selects; if it is right, start the daemon: systemctl start collectived";
         const OTHER: &str = "specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET";
         let (code, hint) = match &error {
-            ClientError::Missing(path) if path.to_str().is_some_and(|it| it.contains(':') && !it.contains('/')) => {
+            ClientError::Missing(path) if is_address(path) => {
                 (ErrorCode::Unreachable, "--socket takes a path; for the address of a member, use --host")
             }
             ClientError::Missing(_) | ClientError::Refused(_) => (ErrorCode::Unreachable, START),
+            ClientError::Foreign { path, .. } if is_address(path) => {
+                (ErrorCode::Unreachable, "check the address; behind a proxy, also check its host name and size limit")
+            }
             ClientError::NotASocket { .. } | ClientError::TooLong(_) | ClientError::Foreign { .. } => {
                 (ErrorCode::Unreachable, OTHER)
             }
@@ -201,6 +206,8 @@ struct Connection {
     /// A second handle of the socket. The task that drives `sender` notices a closed socket only while its runtime
     /// runs.
     socket: File,
+    /// The `Host` header, by which a reverse proxy selects its site.
+    host: HeaderValue,
     idle_since: Instant,
     /// None over SSH, where the proxy and `ssh` itself watch the member.
     probe: Option<Probe>,
@@ -227,7 +234,15 @@ impl Connection {
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
         tokio::spawn(connection);
-        Ok(Self { sender, socket: socket.into(), idle_since: Instant::now(), probe })
+        let host = HeaderValue::from_str(probe.as_ref().map_or(LOCAL_HOST, Probe::host));
+        let host = host.unwrap_or(HeaderValue::from_static(LOCAL_HOST));
+        Ok(Self { sender, socket: socket.into(), host, idle_since: Instant::now(), probe })
+    }
+
+    /// Addresses a request to the host of this connection.
+    fn address<B>(&self, mut request: hyper::Request<B>) -> hyper::Request<B> {
+        request.headers_mut().insert(header::HOST, self.host.clone());
+        request
     }
 
     /// Returns whether another request can be sent. An open, idle socket has nothing to read.
@@ -320,7 +335,6 @@ impl Client {
         }
         let body = request.to_json().map(String::into_bytes).map_err(|error| ClientError::Broken(error.to_string()))?;
         let mut message = hyper::Request::post("/v1/requests")
-            .header(header::HOST, "localhost")
             .header(header::CONTENT_TYPE, "application/json")
             .header(DEADLINE_HEADER, u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
             .body(Full::new(Bytes::from(body)))
@@ -370,7 +384,7 @@ impl Client {
     ) -> Result<Response, ClientError> {
         loop {
             let (connection, answer) = self.send(message, is_probed).await?;
-            if answer.headers().contains_key(header::RETRY_AFTER) && Instant::now() < retry_until {
+            if invites_retry(&answer) && Instant::now() < retry_until {
                 drop((connection, answer));
                 sleep(RETRY_PAUSE).await;
                 continue;
@@ -392,8 +406,8 @@ impl Client {
             && connection.sender.ready().await.is_ok()
         {
             let probe = if is_probed { connection.probe.as_ref() } else { None };
-            let sent =
-                unless_silent(probe, connection.sender.try_send_request(message.clone().map(Either::Left))).await?;
+            let request = connection.address(message.clone().map(Either::Left));
+            let sent = unless_silent(probe, connection.sender.try_send_request(request)).await?;
             match sent {
                 Ok(answer) => return Ok((connection, answer)),
                 Err(mut error) => {
@@ -405,7 +419,8 @@ impl Client {
         }
         let mut connection = self.reconnect().await?;
         let probe = if is_probed { connection.probe.as_ref() } else { None };
-        let answer = unless_silent(probe, connection.sender.send_request(message.clone().map(Either::Left))).await?;
+        let request = connection.address(message.clone().map(Either::Left));
+        let answer = unless_silent(probe, connection.sender.send_request(request)).await?;
         Ok((connection, answer.map_err(|error| foreign(&self.path, &error))?))
     }
 
@@ -424,9 +439,26 @@ impl Client {
         received.finish().map_err(|error| match version {
             Some(daemon) if daemon != env!("CARGO_PKG_VERSION") => ClientError::Version { daemon },
             Some(_) => ClientError::Broken(format!("cannot parse its response: {error}")),
+            // The proxy may have passed the request on before it gave up.
+            None if self.remote.is_some() && status.is_server_error() => {
+                ClientError::Broken(format!("a proxy responded with HTTP {status}"))
+            }
             None => ClientError::Foreign { path: self.path.clone(), what: format!("it responded with HTTP {status}") },
         })
     }
+}
+
+/// Returns whether a response says that its request was not processed. The error page of a proxy does not, even if it
+/// has `Retry-After`.
+fn invites_retry(answer: &hyper::Response<Incoming>) -> bool {
+    let is_json = answer.headers().get(header::CONTENT_TYPE).is_some_and(|value| value == "application/json");
+    let is_busy = is_json && answer.status() == hyper::StatusCode::SERVICE_UNAVAILABLE;
+    answer.headers().contains_key(header::RETRY_AFTER) && (is_busy || !answer.status().is_server_error())
+}
+
+/// Returns whether the path in an error is a host with its port.
+fn is_address(path: &Path) -> bool {
+    path.to_str().is_some_and(|text| text.contains(':') && !text.contains('/'))
 }
 
 /// Returns whether a request ended with exit code 109, by the member's response or for lack of one.

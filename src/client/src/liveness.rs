@@ -13,18 +13,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
-use crate::ClientError;
 use crate::tls::Endpoint;
+use crate::{ClientError, LOCAL_HOST};
 
 /// The pause before each probe. Most requests are answered before the first one.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// How many seconds a member may take to react to a probe.
 pub(crate) const SILENT_SECONDS_MAX: u32 = 6;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-/// The probe request. The daemon responds once its event loop has responded; release 0.4 responds immediately. The
-/// deadline keeps the daemon from reporting a timeout of its own, which would count as a reaction.
-const REQUEST: &[u8] =
-    b"GET /livez?loop HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncollective-deadline-ms: 30000\r\n\r\n";
 
 /// Where a member is probed.
 #[derive(Clone, Debug)]
@@ -44,6 +40,14 @@ pub(crate) async fn unless_silent<T>(probe: Option<&Probe>, work: impl Future<Ou
 }
 
 impl Probe {
+    /// Returns the `Host` header for the member.
+    pub(crate) fn host(&self) -> &str {
+        match self {
+            Self::Socket(_) => LOCAL_HOST,
+            Self::Https(endpoint) => &endpoint.authority,
+        }
+    }
+
     /// Completes when the member has not reacted to a probe in time.
     async fn silence(&self) {
         loop {
@@ -73,7 +77,7 @@ impl Probe {
     async fn send(&self) -> io::Result<()> {
         match self {
             Self::Socket(path) => match UnixStream::connect(path).await {
-                Ok(stream) => await_reaction(stream).await,
+                Ok(stream) => await_reaction(stream, self.host()).await,
                 // The queue of the socket is full.
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(error),
                 // If the daemon has ended, the kernel has closed the connection of the request, too.
@@ -83,7 +87,7 @@ impl Probe {
                 let stream = TcpStream::connect(endpoint.address).await?;
                 // A member at its limit of connections closes this one without a handshake.
                 if let Ok(stream) = endpoint.handshake(stream).await {
-                    await_reaction(stream).await;
+                    await_reaction(stream, self.host()).await;
                 }
             }
         }
@@ -91,8 +95,13 @@ impl Probe {
     }
 }
 
-async fn await_reaction(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
-    if stream.write_all(REQUEST).await.is_ok() && stream.flush().await.is_ok() {
+/// Sends the probe request. The daemon responds once its event loop has responded; release 0.4 responds immediately. The
+/// deadline keeps the daemon from reporting a timeout of its own, which would count as a reaction.
+async fn await_reaction(mut stream: impl AsyncRead + AsyncWrite + Unpin, host: &str) {
+    let request = format!(
+        "GET /livez?loop HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncollective-deadline-ms: 30000\r\n\r\n"
+    );
+    if stream.write_all(request.as_bytes()).await.is_ok() && stream.flush().await.is_ok() {
         let _ = stream.read(&mut [0; 512]).await;
     }
 }

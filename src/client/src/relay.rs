@@ -29,7 +29,6 @@ impl Client {
     ) -> io::Result<Bytes> {
         let (mut chunks, channel) = Channel::new(2);
         let request = hyper::Request::builder().uri(format!("{BOOT_RELAY_ROUTE}/{service}/{path}"));
-        let request = request.header(header::HOST, "localhost");
         let request = match &content {
             Some((bytes, _)) => {
                 request.method("PUT").header(header::CONTENT_LENGTH, *bytes).body(Either::Right(channel))
@@ -42,6 +41,7 @@ impl Client {
             Some(connection) if connection.is_usable() => connection,
             _ => self.reconnect().await.map_err(io::Error::other)?,
         };
+        let request = connection.address(request);
         let response = connection.sender.send_request(request);
         let probe = connection.probe.as_ref();
         while let Some((_, reader)) = &mut content {

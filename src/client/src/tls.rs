@@ -42,6 +42,8 @@ pub struct Trust {
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
+    /// The value of the `Host` header.
+    pub(crate) authority: String,
     name: ServerName<'static>,
     config: Arc<ClientConfig>,
 }
@@ -51,6 +53,12 @@ impl Endpoint {
         stream.set_nodelay(true)?;
         TlsConnector::from(Arc::clone(&self.config)).connect(self.name.clone(), stream).await
     }
+}
+
+/// Returns a host and port as in a URL. Proxies compare that with their host names, which lack the default port.
+fn authority(host: &str, port: u16) -> String {
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    if port == 443 { host } else { format!("{host}:{port}") }
 }
 
 /// Lets TCP notice that the host has forgotten a connection. After a reboot, or after a virtual IP has moved, probes
@@ -71,7 +79,12 @@ impl Trust {
         let connect = async {
             let stream = TcpStream::connect((host, port)).await?;
             keep_alive(&stream)?;
-            let endpoint = Endpoint { address: stream.peer_addr()?, name, config: Arc::new(config) };
+            let endpoint = Endpoint {
+                address: stream.peer_addr()?,
+                authority: authority(host, port),
+                name,
+                config: Arc::new(config),
+            };
             io::Result::Ok((endpoint.handshake(stream).await?, endpoint))
         };
         let result = tokio::time::timeout(CONNECT_WITHIN, connect).await;

@@ -28,6 +28,8 @@ enum Reaction {
     Close,
     /// It closes the connection in the middle of the response.
     Truncate,
+    /// A proxy in front of it sends an error page with this status.
+    ProxyError(u16),
 }
 
 fn succeed() -> Reaction {
@@ -91,6 +93,10 @@ async fn serve(
                 let text = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
                 stream.write_all(text.as_bytes()).await?;
             }
+            Reaction::ProxyError(status) => {
+                let page = format!("HTTP/1.1 {status} Error\r\nretry-after: 1\r\ncontent-length: 6\r\n\r\n<html>");
+                stream.write_all(page.as_bytes()).await?;
+            }
             Reaction::Hang => std::future::pending().await,
             Reaction::Close => return Ok(()),
             Reaction::Truncate => return stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 99\r\n\r\n{").await,
@@ -128,7 +134,8 @@ fn write() -> Request {
 #[tokio::test]
 async fn a_change_without_a_response_is_indeterminate_and_only_a_read_goes_to_the_next_member() {
     let (reset, write) = (reset(), write());
-    for failure in [Reaction::Hang, Reaction::Close, Reaction::Truncate] {
+    let proxy_errors = [502, 503, 504].map(Reaction::ProxyError);
+    for failure in [Reaction::Hang, Reaction::Close, Reaction::Truncate].into_iter().chain(proxy_errors) {
         let attempt = |request| send(request, [failure.clone(), succeed()]);
         let (action, write, read) = tokio::join!(attempt(&reset), attempt(&write), attempt(&Request::Status));
         assert_eq!([action, write], [(Some(ErrorCode::Indeterminate), [1, 0]); 2], "{failure:?}");
@@ -203,4 +210,14 @@ async fn the_token_reaches_only_members_with_a_trusted_certificate() {
     client.request(&write(), LIMIT).await.expect("a response");
     assert_eq!(impostor.count(), 0);
     assert!(member.received.lock().expect("no panic")[0].contains("authorization: Bearer clt.ci.secret\r\n"));
+}
+
+#[tokio::test]
+async fn each_member_is_addressed_by_its_own_name() {
+    let members = [&Member::start(refuse(ErrorCode::NoQuorum)).await, &Member::start(succeed()).await];
+    let mut client = Client::connect_remote(&remote(&members, &members)).await.expect("a connection");
+    client.request(&write(), LIMIT).await.expect("a response");
+    for member in members {
+        assert!(member.received.lock().expect("no panic")[0].contains(&format!("host: {}\r\n", member.host)));
+    }
 }

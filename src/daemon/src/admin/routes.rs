@@ -589,7 +589,9 @@ async fn event_stream(
     let follower = Follower { api, caller, after, kinds, lines, last_sent_at: Instant::now(), caught_up_to: None };
     let content = if lines { "application/x-ndjson" } else { "text/event-stream" };
     let headers = [(header::CONTENT_TYPE, content), (header::CACHE_CONTROL, "no-store"), (header::SERVER, SERVER)];
-    (headers, Body::from_stream(stream::unfold(follower, Follower::next))).into_response()
+    // nginx would hold the events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    (headers, unbuffered, Body::from_stream(stream::unfold(follower, Follower::next))).into_response()
 }
 
 /// Returns the number of the last event that a client of server-sent events has received.
