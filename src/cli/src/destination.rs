@@ -30,6 +30,7 @@ pub(crate) struct Destination {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ClientConfig {
     pub(crate) hosts: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) fingerprints: Vec<String>,
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) token_file: Option<PathBuf>,

@@ -42,6 +42,9 @@ pub(crate) enum TokenAction {
         /// Print their certificates instead, for curl --cacert
         #[arg(long)]
         pem: bool,
+        /// Omit the fingerprints, for clients that trust the certificate authority
+        #[arg(long, conflicts_with = "pem")]
+        no_fingerprints: bool,
     },
 }
 
@@ -66,11 +69,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: TokenAction) -> Result<u8, F
             Ok(0)
         }
         TokenAction::Revoke { name } => cx.change(&Request::RevokeToken { name }, WRITE_TIMEOUT),
-        TokenAction::Hosts { pem } => hosts(cx, pem),
+        TokenAction::Hosts { pem, no_fingerprints } => hosts(cx, pem, !no_fingerprints),
     }
 }
 
-fn hosts(cx: &mut Context<'_, '_>, as_pem: bool) -> Result<u8, Failure> {
+fn hosts(cx: &mut Context<'_, '_>, as_pem: bool, has_fingerprints: bool) -> Result<u8, Failure> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
     for member in live_members(cx)?.into_iter().flatten() {
         match cx.call(call::At { member: member.clone(), call: call::Endpoint }, ANSWER_TIMEOUT) {
@@ -86,10 +89,29 @@ fn hosts(cx: &mut Context<'_, '_>, as_pem: bool) -> Result<u8, Failure> {
     let text = if as_pem {
         endpoints.iter().map(|endpoint| endpoint.certificate.as_str()).collect()
     } else {
-        let (hosts, fingerprints) = endpoints.iter().map(|it| (it.address.clone(), it.fingerprint.clone())).unzip();
-        let config = toml::to_string_pretty(&ClientConfig { hosts, fingerprints, ..ClientConfig::default() });
-        config.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?
+        client_config(&endpoints, has_fingerprints)?
     };
-    cx.print_document(&serde_json::json!({ "schema": "collective.hosts/1", "hosts": endpoints }), &text)?;
+    let mut document = serde_json::json!({ "schema": "collective.hosts/1", "hosts": endpoints });
+    if !has_fingerprints {
+        for host in document["hosts"].as_array_mut().into_iter().flatten().filter_map(|host| host.as_object_mut()) {
+            host.remove("fingerprint");
+        }
+    }
+    cx.print_document(&document, &text)?;
+    if has_fingerprints && !as_pem {
+        cx.note(
+            "! clients with these fingerprints stop working when a certificate is renewed; if they trust its \
+             certificate authority, use --no-fingerprints",
+        )?;
+    }
     Ok(0)
+}
+
+fn client_config(endpoints: &[Endpoint], has_fingerprints: bool) -> Result<String, Failure> {
+    let hosts = endpoints.iter().map(|endpoint| endpoint.address.clone()).collect();
+    let mut config = ClientConfig { hosts, ..ClientConfig::default() };
+    if has_fingerprints {
+        config.fingerprints = endpoints.iter().map(|endpoint| endpoint.fingerprint.clone()).collect();
+    }
+    toml::to_string_pretty(&config).map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))
 }
