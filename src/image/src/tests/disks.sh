@@ -131,7 +131,7 @@ case_doubtful_disks() {
     is_left sde ALUA
     for name in sd{b,d,e,f}; do says "^data remains on .*$name.*deployment.wipedisks"; done
     run 0 disk wipe /dev/local,/dev/sdb,/dev/sdc,/dev/sdd,/dev/sde,/dev/sdf
-    for name in sd{b,d,e,f}; do is_erased $name; done
+    for name in sd{b,d,e,f}; do is_erased "$name"; done
 }
 
 case_incomplete_wipe() {
