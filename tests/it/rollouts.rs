@@ -54,6 +54,24 @@ fn a_canary_that_has_not_rebooted_is_never_checked() {
 }
 
 #[test]
+fn a_check_is_told_about_the_reboot_also_after_a_failover_and_a_retry() {
+    let (mut members, _machines) = three_members();
+    let log = members[0].home().join("told");
+    let program = format!("echo $COLLECTIVE_REBOOTED $COLLECTIVE_REBOOT_TIME >>{}; exit 1", log.display());
+    crate::actions::action(&members, "told", &program, "");
+    members[0].run(&words("run -y n1 told"));
+    outcome(&members[0], &detach(&members[0], "power n2 on --check told"));
+    let id = detach(&members[0], "power n1 reboot --check told");
+    assert_eq!(outcome(&members[0], &id), "failed: failed");
+    members[1].kill();
+    wait_until("the retry is accepted", PATIENCE, || members[0].run(&["jobs", "retry", &id]).code == 0);
+    outcome(&members[0], &id);
+    let told = fs::read_to_string(&log).expect("the checks have run");
+    let time: u64 = told.split_whitespace().last().and_then(|word| word.parse().ok()).expect("a time");
+    assert_eq!(told, format!("\nfalse\ntrue {time}\ntrue {time}\n"));
+}
+
+#[test]
 fn a_canary_without_a_check_causes_a_warning() {
     let (member, _machines) = one_member();
     let warns = |line| member.run(&words(line)).stderr.contains("add: --check alive");

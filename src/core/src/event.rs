@@ -9,6 +9,7 @@ use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
 use collective_db::{Actor, Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
 use collective_planner::action_results::ActionResults;
+use collective_planner::jobs::rollout::reboots::Rebooted;
 pub use collective_planner::planning::RequestId;
 use collective_planner::planning::{PlanTask, Planned};
 use collective_protocols::epoch::AcceptorState;
@@ -497,6 +498,7 @@ pub struct Invocation {
 impl Invocation {
     /// This type is released and cannot gain a field, so the flag has a key that no attribute of a node can have.
     const MAY_FENCE: &str = "!may-fence";
+    const REBOOTED: &str = "!rebooted";
 
     /// Lets its `power off` interrupt a firmware update.
     pub(crate) fn allow_fencing(&mut self) {
@@ -507,6 +509,23 @@ impl Invocation {
     #[doc(hidden)]
     pub fn may_fence(&self) -> bool {
         self.attributes.contains_key(Self::MAY_FENCE)
+    }
+
+    pub(crate) fn set_rebooted(&mut self, rebooted: Rebooted) {
+        self.attributes.insert(Self::REBOOTED.to_owned(), rebooted.to_string());
+    }
+
+    /// Returns the environment variables that tell a check or an `after` action whether its job has rebooted the node.
+    #[doc(hidden)]
+    pub fn reboot_variables(&self) -> BTreeMap<String, String> {
+        let mut variables = BTreeMap::new();
+        if let Some(rebooted) = self.attributes.get(Self::REBOOTED).and_then(|text| Rebooted::parse(text)) {
+            variables.insert("COLLECTIVE_REBOOTED".to_owned(), (rebooted != Rebooted::No).to_string());
+            if let Rebooted::At(seconds) = rebooted {
+                variables.insert("COLLECTIVE_REBOOT_TIME".to_owned(), seconds.to_string());
+            }
+        }
+        variables
     }
 
     /// Creates an invocation that concerns a member itself.

@@ -259,6 +259,7 @@ impl Invoker for Commands {
         if command.device.is_some() && !invocation.may_fence() {
             command.env.entry(DURING_UPDATE.to_owned()).or_insert_with(|| REFUSE.to_owned());
         }
+        command.env.extend(invocation.reboot_variables());
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.to_string_lossy().into_owned());
         let (unwanted, withdrawn) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let running =

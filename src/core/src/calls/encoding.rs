@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use collective_api::{AuditQuery, LIST_ACTIONS, Request};
+use collective_planner::jobs::rollout::reboots::Rebooted;
 use collective_protocols::message::RemoteCommand;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::millis;
@@ -28,6 +29,9 @@ const RELEASE: &str = "--release";
 const STOP: &str = "--stop";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions in progress.
 const WHEN_IDLE: &str = "when-idle";
+/// A step of a job is never part of an action, so its `part_of` is free to carry [`Rebooted`] after this prefix. Older
+/// releases take that for another node, and ignore it.
+const REBOOTED: &str = "collective.rebooted.";
 /// The size limit for the names in an audit query. Frames are bounded, and the caller can filter the records itself.
 const NAMES_BYTES_MAX: usize = 512 << 10;
 
@@ -70,6 +74,8 @@ pub(crate) struct RequestedBy {
     pub(crate) part_of: Option<NodeName>,
     /// If it is a step of a job: the number by which a driver can ask for its outcome.
     pub(crate) attempt: Option<u64>,
+    /// If it is the check or the `after` action of a job: whether that job has rebooted the nodes.
+    pub(crate) rebooted: Option<Rebooted>,
 }
 
 /// The question whether a member reaches the BMC that an action uses for a node.
@@ -145,7 +151,8 @@ impl ActionRequest {
 
 impl RequestedBy {
     fn command(self, action: String, arguments: Vec<String>, nodes: Vec<NodeName>, within: Duration) -> RemoteCommand {
-        let Self { user, anyway, part_of, attempt } = self;
+        let Self { user, anyway, part_of, attempt, rebooted } = self;
+        let part_of = part_of.or_else(|| NodeName::new(&format!("{REBOOTED}{}", rebooted?)).ok());
         let anyway = anyway.then_some(true);
         RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user, anyway, part_of, attempt }
     }
@@ -219,7 +226,9 @@ impl From<RemoteCommand> for RemoteCall {
             RemoteCommand::Echo => return Self::Ask(MemberQuery::Echo, Duration::ZERO),
             RemoteCommand::Continue { id } => return Self::Continue(id),
             RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway, part_of, attempt } => {
-                let by = RequestedBy { user, anyway: anyway.unwrap_or_default(), part_of, attempt };
+                let rebooted = if attempt.is_some() { part_of.as_ref().and_then(rebooted_in) } else { None };
+                let part_of = if rebooted.is_some() { None } else { part_of };
+                let by = RequestedBy { user, anyway: anyway.unwrap_or_default(), part_of, attempt, rebooted };
                 (nodes, action, arguments, Duration::from_millis(within_ms), by)
             }
         };
@@ -251,6 +260,10 @@ impl From<RemoteCommand> for RemoteCall {
     }
 }
 
+fn rebooted_in(part_of: &NodeName) -> Option<Rebooted> {
+    Rebooted::parse(part_of.as_str().strip_prefix(REBOOTED)?)
+}
+
 fn question_of(word: &str, arguments: &[String]) -> Option<MemberQuery> {
     match (word, arguments) {
         (ANSWER, [text, ..]) => {
@@ -279,6 +292,7 @@ mod tests {
                 anyway: true,
                 part_of: nodes.first().cloned(),
                 attempt: Some(7),
+                rebooted: None,
             };
             let order = ActionRequest { nodes: nodes.clone(), task, within: WITHIN, by };
             (order.clone().into_command(), RemoteCall::Begin(order))

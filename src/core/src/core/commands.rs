@@ -167,7 +167,7 @@ impl Core {
                         nodes,
                         task,
                         within,
-                        by: RequestedBy { user: self.cx.user_of(id), anyway, part_of, attempt: None },
+                        by: RequestedBy { user: self.cx.user_of(id), anyway, part_of, ..RequestedBy::default() },
                     },
                 );
                 self.actions.number_run(id, number);

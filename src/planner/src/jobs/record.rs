@@ -352,6 +352,9 @@ pub struct NodeFacts {
     /// Whether it was still awaiting `after` when it was retried, and has not had it since.
     #[serde(rename = "drained", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_still_drained: bool,
+    /// When the job last began to reboot it, in Unix seconds. Only a job with a check or `after` stores that.
+    #[serde(rename = "rebooted", skip_serializing_if = "Option::is_none")]
+    pub(crate) rebooted_at: Option<u64>,
     #[serde(rename = "state", skip_serializing_if = "Convergence::is_blank")]
     pub convergence: Convergence,
 }

@@ -15,6 +15,7 @@ pub mod exits;
 pub mod inspections;
 pub mod orders;
 pub mod outcomes;
+pub mod reboots;
 #[cfg(test)]
 mod tests;
 
@@ -441,6 +442,7 @@ impl Rollout {
             return self.end(node, Progress::Done, now);
         }
         self.attempt(node).repeats = 0;
+        self.note_reboot(node, step, now);
         let mut old_boot = self.running_step(node).and_then(|running| running.old_boot.clone());
         // A retry must not settle for less evidence. The OS does not answer now, so any boot ID will be a new one.
         if self.facts[node].shows_boots && self.steps[..step].last() == Some(&Step::NoteBoot(BootSource::Os)) {

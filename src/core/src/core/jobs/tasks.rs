@@ -10,6 +10,7 @@ use collective_api::{ActionResult, ErrorCode, JobAction, Refusal, Request, Respo
 use collective_db::{Entity, PRESENT, Precondition, Requester, Values};
 use collective_planner::jobs::outcome::Outcome;
 use collective_planner::jobs::record::{CANCELLED_JOBS, Failure, Versions};
+use collective_planner::jobs::rollout::reboots::Rebooted;
 use collective_planner::jobs::rollout::{Task, TaskKind};
 use collective_planner::jobs::steps::{Step, power_on};
 use collective_planner::jobs::withdrawals::{Marks, Withdrawal};
@@ -52,6 +53,7 @@ enum Work {
         action: String,
         arguments: Vec<String>,
         passes_reservations: bool,
+        rebooted: Option<Rebooted>,
     },
     /// An action that only reads the present boot.
     Query {
@@ -139,7 +141,9 @@ impl Core {
         }
         let (step, attempt) = (&driver.rollout.steps[task.step], task.attempt);
         let passes_reservations = task.kind == TaskKind::PowerOn || step.completes_reboot();
-        let run = |JobAction { action, arguments }| Work::Run { attempt, action, arguments, passes_reservations };
+        let rebooted = driver.rollout.rebooted(task.node);
+        let run =
+            |JobAction { action, arguments }| Work::Run { attempt, action, arguments, passes_reservations, rebooted };
         match (task.kind, step) {
             (TaskKind::Inquire, _) => Some(Work::Inquire { attempt }),
             (TaskKind::Withdraw, _) => Some(Work::Withdraw { attempt }),
@@ -166,7 +170,8 @@ impl Core {
         let mut within = ACTION_TIMEOUT;
         let task = match work {
             Work::Write(write) => return self.change_deployment(driver, write, tasks),
-            Work::Run { attempt, action, arguments, passes_reservations } => {
+            Work::Run { attempt, action, arguments, passes_reservations, rebooted } => {
+                by.rebooted = rebooted;
                 by.attempt = Some(attempt);
                 by.anyway |= passes_reservations;
                 encoding::Task::Run { action, arguments }

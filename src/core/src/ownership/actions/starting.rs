@@ -272,6 +272,9 @@ impl Actions {
         if by.anyway && by.attempt.is_none() {
             invocation.allow_fencing();
         }
+        if let Some(rebooted) = by.rebooted {
+            invocation.set_rebooted(rebooted);
+        }
         let attempt = by.attempt.map(|attempt| (attempt, inputs.data.documents.values().node_id(&node).clone()));
         if let Some(attempt) = &attempt {
             self.attempts.on_start(attempt.clone());

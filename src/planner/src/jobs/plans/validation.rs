@@ -163,7 +163,7 @@ pub(super) fn validate(spec: &JobSpec, key: Option<&str>) -> Result<(), Refusal>
 }
 
 /// Returns whether one of the commands in a shell line reboots the machine.
-fn is_reboot_command(line: &str) -> bool {
+pub(crate) fn is_reboot_command(line: &str) -> bool {
     const PREFIXES: [&str; 7] = ["sudo", "doas", "nohup", "exec", "setsid", "then", "else"];
     line.split([';', '&', '|', '\n', '(', ')']).any(|command| {
         let mut words = command.split_whitespace().skip_while(|word| PREFIXES.contains(word) || word.starts_with('-'));
