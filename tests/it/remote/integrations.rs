@@ -44,17 +44,41 @@ fn prometheus_discovers_the_nodes() {
     });
 }
 
+/// Returns the command for one of the programs that slurmctld runs.
+fn slurm_program(cluster: &Cluster, token: &str, name: &str) -> Command {
+    let mut command = cluster.command(&format!("{EXAMPLES}/automation/slurm-{name}"), token);
+    command.env("HOME", cluster.members[0].home()).env_remove("SLURM_CONF");
+    command
+}
+
 #[test]
 fn slurm_suspends_and_resumes_nodes() {
     let (cluster, token) = start("switch");
     for (program, expected) in [("suspend", "n1: off\nn2: off\n"), ("resume", "n1: on\nn2: on\n")] {
-        run(cluster.command(&format!("{EXAMPLES}/automation/slurm-{program}"), &token).arg("n[1-2,9],rack2")).good();
+        assert_eq!(run(slurm_program(&cluster, &token, program).arg("n[1-2,9],rack2")).good(), expected);
         assert_eq!(cluster.members[0].ok(&["power", "n[1-2],n4"]), format!("{expected}n4: on\n"));
     }
     script(&cluster.members[0].home().join("bin/bmc"), "echo $2");
-    let mut resume = cluster.command(&format!("{EXAMPLES}/automation/slurm-resume"), &token);
+    let mut resume = slurm_program(&cluster, &token, "resume");
     assert_eq!(run(resume.arg("n1")).good(), "n1: on\n");
     assert_eq!(run(resume.env("SLURM_JOB_ID", "7")).good(), "n1: boot\n");
+}
+
+#[test]
+fn slurm_resets_a_node_once_after_a_failed_suspend_unless_it_is_reserved() {
+    let (cluster, token) = start("switch --nodes rack1");
+    let member = &cluster.members[0];
+    let bmc = format!("case $2 in shutdown) exit 1 ;; boot) echo 'on->reset'; exit ;; esac\n{POWER}");
+    script(&member.home().join("bin/bmc"), &bmc);
+    let slurm = |name| run(slurm_program(&cluster, &token, name).arg("n[1-2]"));
+    member.ok(&words("reserve n2 --for 1h repair"));
+    for (name, expected) in [("suspend", "n1: off\nn2: on"), ("resume", "n1: on")] {
+        let output = slurm(name);
+        assert!(output.code != 0 && output.stdout.trim() == expected, "{output:?}");
+    }
+    member.ok(&words("release n2"));
+    assert_eq!(slurm("resume").good(), "n1: on\nn2: on->reset\n");
+    assert_eq!(slurm("resume").good(), "n1: on\nn2: on\n");
 }
 
 #[test]
@@ -66,12 +90,21 @@ fn slurm_reboots_nodes_through_a_job() {
     assert_eq!(cluster.members[0].json(&["jobs", "list"])["jobs"].as_array().map(Vec::len), Some(1));
 }
 
-/// Starts a member with the Slurm actions. Its `scontrol` shows the file `record`, and appends changes to `updates`.
+/// Shows and changes the file `record`, and logs the changes of the state. `tests/system/slurm.py` has the real Slurm.
+const SCONTROL: &str = r#"cd "$(dirname "$0")/.."
+[ $1 = update ] || exec cat record
+case $3 in State=*) echo "$3" >>updates ;; esac
+[ ! -e deaf ] || exit 0
+case $3 in
+State=DRAIN) sed -i 's/State=[^ ]*/&+DRAIN/' record ;;
+State=*) sed -i 's/State=[^ ]*/State=IDLE/' record ;;
+esac"#;
+
+/// Starts a member with the Slurm actions.
 fn start_with_slurm() -> Cluster {
     let (cluster, _) = start("");
     let home = cluster.members[0].home();
-    let scontrol = r#"cd "$(dirname "$0")/.."; if [ $1 = show ]; then cat record; else echo "$3" >>updates; fi"#;
-    script(&home.join("bin/scontrol"), scontrol);
+    script(&home.join("bin/scontrol"), SCONTROL);
     script(&home.join("bin/squeue"), "true");
     for step in ["drain", "check", "undrain"] {
         cluster.members[0].ok(&["action", "add", &format!("{EXAMPLES}/automation/slurm-{step}.toml")]);
@@ -107,9 +140,17 @@ fn the_slurm_steps_return_only_their_own_nodes_to_service() {
         ("undrain", "DOWN+DRAIN", "collective rollout [slurm@100]", 0, "State=RESUME"),
         ("undrain", "IDLE+DRAIN", "bad DIMM [root@100]", 0, ""),
         ("undrain", "IDLE", "", 0, ""),
+        ("undrain", "IDLE+DRAIN", "", 1, ""),
+        ("undrain", "IDLE+DRAIN", "\nComment=[collective rollout 100]", 0, "State=RESUME"),
+        ("undrain", "IDLE+DRAIN", "bad DIMM [root@150]\nComment=[collective rollout 100]", 0, ""),
+        ("check", "IDLE+DRAIN", "\nComment=[collective rollout 300]", 1, ""),
+        ("drain 0", "ALLOCATED+POWERING_UP", "", 1, ""),
     ] {
         assert_eq!(run_slurm_step(&cluster, step, state, reason), (code, update.to_owned()), "{step} {state} {reason}");
     }
+    std::fs::write(cluster.file("deaf"), "").expect("written");
+    assert_eq!(run_slurm_step(&cluster, "drain", "IDLE", "").0, 1);
+    assert_eq!(run_slurm_step(&cluster, "undrain", "IDLE+DRAIN", "collective rollout [slurm@100]").0, 1);
 }
 
 #[test]
