@@ -25,7 +25,7 @@ services_of_private_files() {
 }
 
 # Reads the properties of inactive units. Prints `finished` and the name of each that has done its work, and `excluded`
-# for each that cannot start, or that would stop an active unit.
+# for each that cannot start, that belongs to the early boot, or that would stop an active unit.
 classify_inactive_units() {
     active=$newline$(units_in_state active,activating)$newline
     unit='' has_run=false result='' is_excluded=false
@@ -35,6 +35,7 @@ classify_inactive_units() {
             Result) result=$value ;;
             InactiveExitTimestampMonotonic) [ "$value" = 0 ] || has_run=true ;;
             CanStart) [ "$value" = yes ] || is_excluded=true ;;
+            Before) case $value in *sysinit.target*) is_excluded=true ;; esac ;;
             Conflicts | ConflictedBy)
                 for other in $value; do
                     case $active in *"$newline$other$newline"*) is_excluded=true ;; esac
@@ -54,7 +55,7 @@ select_units() {
     systemctl list-dependencies --all --full --plain default.target | unit_names | sort -u >"$work/enabled"
     units_in_state failed | filter -xFf "$work/enabled" >"$work/failed"
     units_in_state inactive | filter -xFf "$work/enabled" >"$work/inactive"
-    properties=Id,Result,InactiveExitTimestampMonotonic,CanStart,Conflicts,ConflictedBy
+    properties=Id,Result,InactiveExitTimestampMonotonic,CanStart,Before,Conflicts,ConflictedBy
     { with_units systemctl show -p $properties -- <"$work/inactive"; echo; } | classify_inactive_units >"$work/classes"
     cut -d' ' -f2 "$work/classes" | filter -vxFf - "$work/inactive" >"$work/skipped"
     # sshd has been reloaded, and carries this script.
