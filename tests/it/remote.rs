@@ -1,5 +1,6 @@
 //! Tests of the HTTPS API, its tokens, and `collective --host`.
 
+mod certificates;
 mod every_request;
 mod integrations;
 mod resources;

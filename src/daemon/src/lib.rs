@@ -134,7 +134,8 @@ async fn serve(
     }
     if let Some(address) = config.https {
         let certificate =
-            ServerCertificate::open(config, machine.interfaces().into_iter().map(|interface| interface.ip))?;
+            ServerCertificate::open(config, machine.interfaces().into_iter().map(|interface| interface.ip));
+        certificate.watch(Arc::clone(&machine.faults));
         sockets = sockets
             .with_https(address, certificate)
             .with_context(|| format!("cannot listen on https = \"{address}\" (--https)"))?;

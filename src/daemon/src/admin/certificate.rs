@@ -1,53 +1,134 @@
 //! The TLS certificate of the HTTPS API: a configured one, or a self-signed one that is generated at the first start.
+//!
+//! A certificate that cannot be used is a health finding. It never stops the daemon, whose vote the others need.
+
+mod validity;
 
 use std::io::Write;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 use collective_api::{Endpoint, ErrorCode, Refusal};
 use collective_config::{Config, HostName};
+use collective_protocols::fitness::{Fault, Faults};
 use collective_types::name::MemberName;
 use data_encoding::BASE64;
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{Error as PemError, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
+
+use self::validity::Validity;
+use crate::faults::LocalFaults;
 
 /// The file in the state directory with the generated key and certificate.
 const GENERATED: &str = "https.pem";
 const PEM_COLUMNS: usize = 64;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The certificate in use. It is read again when its files change, so that a renewal needs no restart.
 #[derive(Debug)]
 pub(crate) struct ServerCertificate {
     files: [PathBuf; 2],
-    loaded: Mutex<([Option<SystemTime>; 2], Arc<ServerConfig>)>,
+    is_generated: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The last certificate that could be loaded.
+    loaded: Option<Loaded>,
+    /// Why the present files cannot be loaded.
+    error: Option<String>,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    config: Arc<ServerConfig>,
+    certificate: CertificateDer<'static>,
+    versions: [Option<FileVersion>; 2],
+}
+
+/// Changes with the content, the owner and the mode of a file.
+#[derive(Debug, PartialEq, Eq)]
+struct FileVersion {
+    inode: u64,
+    changed_seconds: i64,
+    changed_nanoseconds: i64,
 }
 
 impl ServerCertificate {
     /// Loads the certificate. If the configuration names none, it generates one for this host and these addresses.
-    pub(crate) fn open(config: &Config, addresses: impl Iterator<Item = IpAddr>) -> anyhow::Result<Self> {
+    pub(crate) fn open(config: &Config, addresses: impl Iterator<Item = IpAddr>) -> Arc<Self> {
         let files = files(config);
-        if config.https_certificate.is_none() && !files[0].exists() {
-            generate(config, addresses, &files[0]).with_context(|| format!("cannot create {}", files[0].display()))?;
+        let is_generated = config.https_certificate.is_none();
+        if is_generated
+            && !files[0].exists()
+            && let Err(error) = generate(config, addresses, &files[0])
+        {
+            tracing::warn!("cannot create {}: {error:#}", files[0].display());
         }
-        Ok(Self { loaded: Mutex::new((modified(&files), load(&files)?)), files })
+        let certificate = Self { files, is_generated, state: Mutex::default() };
+        drop(certificate.refresh());
+        Arc::new(certificate)
     }
 
-    pub(super) fn acceptor(&self) -> TlsAcceptor {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let times = modified(&self.files);
-        if times != loaded.0 {
-            loaded.0 = times;
-            match load(&self.files) {
-                Ok(config) => loaded.1 = config,
-                Err(error) => tracing::warn!("keeping the previous HTTPS certificate: {error:#}"),
+    /// Returns the acceptor for a connection; none if no certificate could be loaded so far.
+    pub(super) fn acceptor(&self) -> Option<TlsAcceptor> {
+        Some(Arc::clone(&self.refresh().loaded.as_ref()?.config).into())
+    }
+
+    /// Loads the files unless they are in use already. After an error it always tries again, because the repair may
+    /// have been made to a directory.
+    fn refresh(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.error.is_none() && state.loaded.as_ref().is_some_and(|it| it.versions == versions(&self.files)) {
+            return state;
+        }
+        match load(&self.files) {
+            Ok(loaded) => *state = State { loaded: Some(loaded), error: None },
+            Err(error) => {
+                let effect =
+                    if state.loaded.is_some() { "the previous certificate stays in use" } else { "HTTPS is off" };
+                let remedy = if self.is_generated {
+                    "; to generate a new one, delete the file and restart collectived"
+                } else {
+                    ""
+                };
+                let error = format!("{error:#}; {effect}{remedy}");
+                if state.error.as_ref() != Some(&error) {
+                    tracing::warn!("{error}");
+                }
+                state.error = Some(error);
             }
         }
-        Arc::clone(&loaded.1).into()
+        state
+    }
+
+    fn faults(&self) -> Faults {
+        let state = self.refresh();
+        let validity = state.loaded.as_ref().and_then(|loaded| Validity::of(&loaded.certificate).ok());
+        let mut faults = Faults::from_iter(validity.and_then(|validity| validity.fault_at(SystemTime::now())));
+        faults.extend(state.error.clone().map(|error| (Fault::CertificateUnusable, error)));
+        faults
+    }
+
+    /// Keeps the health findings about the certificate current, for as long as the API uses it.
+    pub(crate) fn watch(self: &Arc<Self>, faults: Arc<LocalFaults>) {
+        let certificate = Arc::downgrade(self);
+        tokio::spawn(async move {
+            while let Some(certificate) = certificate.upgrade() {
+                let Ok(mut found) = tokio::task::spawn_blocking(move || certificate.faults()).await else { return };
+                for fault in [Fault::CertificateExpiring, Fault::CertificateUnusable] {
+                    faults.set(fault, found.remove(&fault));
+                }
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        });
     }
 
     /// Describes the HTTPS API of a member for its clients.
@@ -56,8 +137,9 @@ impl ServerCertificate {
             let hint = "set https = \"[::]:7464\" in collective.toml, and restart collectived";
             return Err(Refusal::new(ErrorCode::NotFound, format!("the HTTPS API of {member} is disabled"), hint));
         };
-        let certificate = CertificateDer::from_pem_file(&files(config)[0]).map_err(|error| {
-            Refusal::new(ErrorCode::Configuration, format!("cannot read the certificate of {member}: {error}"), "")
+        // A certificate whose key cannot be read is not the one that clients get.
+        let Loaded { certificate, .. } = load(&files(config)).map_err(|error| {
+            Refusal::new(ErrorCode::Configuration, format!("cannot load the certificate of {member}: {error:#}"), "")
         })?;
         let host = || format!("{}:{}", HostName::of_this_machine().host, address.port());
         Ok(Endpoint {
@@ -76,21 +158,38 @@ fn files(config: &Config) -> [PathBuf; 2] {
     [certificate.clone(), config.https_key.clone().unwrap_or(certificate)]
 }
 
-fn modified(files: &[PathBuf; 2]) -> [Option<SystemTime>; 2] {
-    files.each_ref().map(|file| file.metadata().and_then(|found| found.modified()).ok())
+fn versions(files: &[PathBuf; 2]) -> [Option<FileVersion>; 2] {
+    files.each_ref().map(|file| {
+        let found = file.metadata().ok()?;
+        Some(FileVersion {
+            inode: found.ino(),
+            changed_seconds: found.ctime(),
+            changed_nanoseconds: found.ctime_nsec(),
+        })
+    })
 }
 
-fn load([certificate, key]: &[PathBuf; 2]) -> anyhow::Result<Arc<ServerConfig>> {
+/// Describes an error without quoting the file, which may hold a key.
+fn unreadable(what: &str, path: &Path, error: &PemError) -> anyhow::Error {
+    match error {
+        PemError::Io(cause) => anyhow::anyhow!("cannot read {}: {cause}", path.display()),
+        _ => anyhow::anyhow!("{} has no valid {what} in PEM format", path.display()),
+    }
+}
+
+fn load(files: &[PathBuf; 2]) -> anyhow::Result<Loaded> {
+    let versions = versions(files);
+    let [certificate, key] = files;
     let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
-    let chain = chain.with_context(|| format!("cannot read a certificate from {}", certificate.display()))?;
-    let private =
-        PrivateKeyDer::from_pem_file(key).with_context(|| format!("cannot read a key from {}", key.display()))?;
+    let chain: Vec<_> = chain.map_err(|error| unreadable("certificate", certificate, &error))?;
+    let own = chain.first().cloned().ok_or_else(|| unreadable("certificate", certificate, &PemError::NoItemsFound))?;
+    let private = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable("unencrypted key", key, &error))?;
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, private);
     let mut config = config.with_context(|| format!("cannot use the certificate {}", certificate.display()))?;
     // A client treats an idle connection with unread bytes as closed.
     config.send_tls13_tickets = 0;
-    Ok(Arc::new(config))
+    Ok(Loaded { config: Arc::new(config), certificate: own, versions })
 }
 
 fn generate(config: &Config, addresses: impl Iterator<Item = IpAddr>, path: &Path) -> anyhow::Result<()> {

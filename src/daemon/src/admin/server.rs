@@ -70,7 +70,7 @@ enum Listener {
     /// A unix socket that is open to all users.
     Public(UnixListener),
     Network(TcpListener),
-    Https(TcpListener, ServerCertificate),
+    Https(TcpListener, Arc<ServerCertificate>),
 }
 
 /// The connection to a client. One type for all, so that the web server is compiled once.
@@ -95,13 +95,9 @@ impl Listener {
             }
             Self::Https(listener, certificate) => {
                 let (stream, address) = listener.accept().await?;
-                tasks.spawn(serve_tls(
-                    stream,
-                    address.ip().to_canonical(),
-                    certificate.acceptor(),
-                    router,
-                    limits.clone(),
-                ));
+                // Closing the connection sends the client to the next member.
+                let Some(acceptor) = certificate.acceptor() else { return Ok(()) };
+                tasks.spawn(serve_tls(stream, address.ip().to_canonical(), acceptor, router, limits.clone()));
                 return Ok(());
             }
         };

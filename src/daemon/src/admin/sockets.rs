@@ -51,7 +51,7 @@ pub struct AdminSockets {
     /// The listener for monitoring, if an address is configured for it.
     pub(super) http: Option<TcpStdListener>,
     /// The HTTPS API, if the configuration has an address for it.
-    pub(super) https: Option<(TcpStdListener, ServerCertificate)>,
+    pub(super) https: Option<(TcpStdListener, Arc<ServerCertificate>)>,
     pub(super) counts: Arc<Counts>,
     /// The runtime for the small reads and writes of `fast_path.rs`, if they have a separate one.
     pub(super) plain: Option<Handle>,
@@ -101,7 +101,7 @@ impl AdminSockets {
     }
 
     /// Also serves the API over HTTPS at this address.
-    pub(crate) fn with_https(mut self, address: SocketAddr, certificate: ServerCertificate) -> io::Result<Self> {
+    pub(crate) fn with_https(mut self, address: SocketAddr, certificate: Arc<ServerCertificate>) -> io::Result<Self> {
         self.https = Some((listen_tcp(address)?, certificate));
         Ok(self)
     }
