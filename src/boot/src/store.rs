@@ -40,6 +40,9 @@ pub struct FileStatus {
 pub struct Status {
     /// The member that answers.
     pub member: String,
+    /// The version of the service. It is empty before 0.8.
+    #[serde(default)]
+    pub version: String,
     /// Whether its daemon answers and has quorum.
     #[serde(default)]
     pub has_quorum: bool,

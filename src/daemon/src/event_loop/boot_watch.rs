@@ -65,6 +65,10 @@ impl BootWatch {
 
 fn faults_of(status: &Status) -> Faults {
     let mut faults = Faults::new();
+    if status.version != env!("CARGO_PKG_VERSION") {
+        let version = if status.version.is_empty() { "0.7 or earlier" } else { &status.version };
+        faults.insert(Fault::BootRelease, version.to_owned());
+    }
     if !status.missing_loaders.is_empty() {
         faults.insert(Fault::BootLoaderMissing, status.missing_loaders.join("; "));
     }
@@ -84,6 +88,17 @@ mod tests {
         watch.asked_at.get_or_insert_with(Instant::now);
         sender.send(status).expect("it is awaited");
         watch.update(MemberName::new("mgt1").expect("a name"), "").into_keys().collect()
+    }
+
+    #[test]
+    fn a_service_of_another_release_is_a_fault() {
+        for (version, expected) in
+            [("", Some("0.7 or earlier")), ("99.0.0", Some("99.0.0")), (env!("CARGO_PKG_VERSION"), None)]
+        {
+            let mut status = Status::default();
+            status.version = version.to_owned();
+            assert_eq!(faults_of(&status).get(&Fault::BootRelease).map(String::as_str), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]
