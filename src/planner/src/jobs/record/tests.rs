@@ -20,6 +20,7 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
         exit: None,
     };
     let facts = NodeFacts {
+        rebooted_at: Some(u32::MAX.into()),
         shows_boots: true,
         is_canary: true,
         is_retried: true,
