@@ -6,7 +6,16 @@
 
 from pathlib import Path
 
-from sandbox import attempt, create_certificate, enter, run, spawn, start_member, wait_until, write
+from sandbox import (
+    attempt,
+    create_certificate,
+    enter,
+    run,
+    spawn,
+    start_member,
+    wait_until,
+    write,
+)
 
 INDETERMINATE = 109
 NGINX = """daemon off; user root; pid /run/nginx.pid; events {}

@@ -14,7 +14,17 @@ import ssl
 import sys
 from pathlib import Path
 
-from sandbox import TOP, attempt, create_certificate, enter, run, spawn, start_member, wait_until, write
+from sandbox import (
+    TOP,
+    attempt,
+    create_certificate,
+    enter,
+    run,
+    spawn,
+    start_member,
+    wait_until,
+    write,
+)
 from slurm_node import NETWORK, Node
 
 EXAMPLES = TOP / "packaging/examples/automation"
