@@ -56,7 +56,7 @@ fn a_canary_that_has_not_rebooted_is_never_checked() {
 #[test]
 fn a_check_is_told_about_the_reboot_also_after_a_failover_and_a_retry() {
     let (mut members, _machines) = three_members();
-    let log = members[0].home().join("told");
+    let log = members[0].home().join("told.log");
     let program = format!("echo $COLLECTIVE_REBOOTED $COLLECTIVE_REBOOT_TIME >>{}; exit 1", log.display());
     crate::actions::action(&members, "told", &program, "");
     members[0].run(&words("run -y n1 told"));
