@@ -154,6 +154,46 @@ impl<P: Platform> Operator<P> {
         None
     }
 
+    /// Returns whether a member has passed the read barrier, and so has every acknowledged order.
+    async fn has_caught_up(&self, member: usize) -> bool {
+        matches!(self.runner.request(member, Request::CatchUp, WITHIN).await, Some(Response::Done(_)))
+    }
+
+    /// Sends a query to a member that has every acknowledged order.
+    async fn query(&mut self, request: &Request) -> Option<Response> {
+        while self.has_time() {
+            let members = self.runner.lock().members();
+            let member = self.draw(members);
+            if self.has_caught_up(member).await
+                && let Some(response) = self.runner.request(member, request.clone(), WITHIN).await
+                && !matches!(response, Response::Error(_))
+            {
+                return Some(response);
+            }
+            self.runner.sleep(POLL).await;
+        }
+        None
+    }
+
+    /// Waits until all members have every acknowledged order. One that lags behind still serves its own copy, so that
+    /// diskless nodes boot without quorum. Its newest version proves nothing, because it may have missed several orders.
+    async fn await_members(&self) -> Option<()> {
+        let members = self.runner.lock().members();
+        for member in 0..members {
+            while !self.has_caught_up(member).await {
+                self.has_time().then_some(())?;
+                self.runner.sleep(POLL).await;
+            }
+        }
+        Some(())
+    }
+
+    async fn newest_version(&mut self, name: &str) -> Option<String> {
+        let request = Request::ProfileSettings { profile: Some(name.to_owned()), version: None, nodes: None };
+        let Response::ProfileSettings(found) = self.query(&request).await? else { return None };
+        Some(found.profile?.version())
+    }
+
     async fn report(&mut self, job: &Job) -> Option<JobReport> {
         let member = self.draw(64);
         self.runner.ask_about_job(member, &report_request(&job.id), self.end).await
@@ -334,25 +374,9 @@ impl<P: Platform> Operator<P> {
         let name = self.image_name();
         let response = self.order(&Request::RollBackProfile { profile: name.clone(), version: None }).await?;
         self.tell(&format!("rolls back: {response:?}"));
-        // A member that lacks the rollback still serves its own copy, so that diskless nodes boot without quorum.
-        let request = Request::ProfileSettings { profile: Some(name), version: None, nodes: None };
-        let members = self.runner.lock().members();
-        let mut member = 0;
-        while member < members {
-            self.has_time().then_some(())?;
-            if let Some(Response::ProfileSettings(found)) = self.runner.request(member, request.clone(), WITHIN).await {
-                let version = found.profile?.version();
-                let build = self.ledger(|ledger| ledger.build_of(&version));
-                if build != self.newest || matches!(response, Response::Error(_)) {
-                    member += 1;
-                    if member == members {
-                        self.newest = build;
-                    }
-                    continue;
-                }
-            }
-            self.runner.sleep(POLL).await;
-        }
+        let target = self.newest_version(&name).await?;
+        self.newest = self.ledger(|ledger| ledger.build_of(&target));
+        self.await_members().await?;
         self.ledger(Ledger::on_rolled_back);
         self.runner.lock().count("operator rollback");
         self.fleet(|fleet| fleet.machines.values_mut().for_each(Machine::crash));
