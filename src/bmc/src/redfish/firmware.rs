@@ -20,6 +20,8 @@ pub(super) struct Image {
     pub(super) firmware: Firmware,
     pub(super) path: Option<String>,
     pub(super) health: Option<String>,
+    /// Whether the BMC says that the resource only reports a version, and is no target for updates.
+    pub(super) is_read_only: bool,
 }
 
 /// Reads the firmware of the node and of the components that it shares.
@@ -91,7 +93,8 @@ fn read_inventory<'a>(tree: &'a Tree, system: System<'a>) -> (Vec<Image>, Vec<Do
         };
         let firmware = Firmware { note, is_listed, ..Firmware::new(unique_name(image, &installed, system), version) };
         let health = image.text("/Status/Health").map(str::to_owned);
-        found.push((Image { firmware, path: Some(image.path.to_owned()), health }, image));
+        let is_read_only = image.json["Updateable"] == false;
+        found.push((Image { firmware, path: Some(image.path.to_owned()), health, is_read_only }, image));
     }
     found.into_iter().unzip()
 }

@@ -27,7 +27,7 @@ impl Owner<'_> {
         let Some(index) = self.find_running(images, documents) else {
             let is_listed = documents.is_empty();
             let reported = self.version.clone().map(|version| Firmware { is_listed, ..self.role.image(version) });
-            images.extend(reported.map(|firmware| Image { firmware, path: None, health: None }));
+            images.extend(reported.map(|firmware| Image { firmware, path: None, health: None, is_read_only: false }));
             return;
         };
         let running = &mut images[index].firmware;

@@ -148,7 +148,9 @@ fn targets(
 ) -> Result<Vec<String>, CommandError> {
     let survey = scope.survey;
     let is_bmc = is_named(scope, Role::Bmc);
-    let images: Vec<_> = scope.targets.iter().filter_map(|image| image.path.clone()).collect();
+    // NVIDIA's GB200 lists its BIOS in a read-only entry, and updates it as part of a bundle.
+    let updateable = scope.targets.iter().filter(|image| !image.is_read_only);
+    let images: Vec<_> = updateable.filter_map(|image| image.path.clone()).collect();
     let mut choices = Vec::from_iter(preferred);
     if scope.order.component.is_some() && !images.is_empty() {
         choices.push(images);
@@ -171,6 +173,7 @@ fn targets(
     }
     let is_allowed = |path: &String| allowed.is_empty() || allowed.iter().any(|other| bare(other) == bare(path));
     match choices.into_iter().find(|paths| paths.iter().all(is_allowed)) {
+        None if is_needed && allowed.is_empty() => Err(not_sent("the BMC lists this component as not updateable")),
         None if is_needed => Err(not_sent(format_args!(
             "the BMC allows only these targets; name one with --component: {}",
             allowed.join(", ")

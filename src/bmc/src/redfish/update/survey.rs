@@ -185,6 +185,7 @@ mod tests {
             firmware: Firmware::new(name.to_owned(), Fact::new(version).expect("a version")),
             path: None,
             health: None,
+            is_read_only: false,
         });
         Survey { images: images.into(), ..Survey::default() }
     }

@@ -82,3 +82,15 @@ fn only_firmware_for_the_bmc_is_applied_immediately_because_that_may_reboot_the_
         assert_eq!(body["@Redfish.OperationApplyTime"], time, "{line}");
     }
 }
+
+#[test]
+fn an_entry_that_is_not_updateable_is_never_a_target() {
+    for (component, is_updateable, expected) in [
+        ("BIOS", true, Some(json!(["/firmware/BIOS"]))),
+        ("BIOS", false, Some(Value::Null)),
+        ("BMC-Backup", false, None),
+    ] {
+        let survey = bmc().set(&format!("/firmware/{component}"), "Updateable", is_updateable).survey();
+        assert_eq!(targets(&format!("component={component}"), &survey, &[]), expected, "{component}");
+    }
+}
