@@ -124,18 +124,12 @@ impl<'a> Held<'a> {
         self.giving(right).any(|grant| grant.noderange.is_none())
     }
 
-    /// Returns the nodes of a right that is not for all.
+    /// Returns the nodes for which the person has a right.
     fn nodes(&self, source: &impl Source, right: &Right) -> BTreeSet<NodeName> {
-        self.giving(right).filter_map(|grant| covered(source, grant.noderange?).ok()).flatten().collect()
-    }
-
-    /// Returns the nodes that the person may edit.
-    fn editable_nodes(&self, source: &impl Source) -> BTreeSet<NodeName> {
-        if self.has_everywhere(&Right::Edit) {
-            source.nodes().cloned().collect()
-        } else {
-            self.nodes(source, &Right::Edit)
+        if self.has_everywhere(right) {
+            return source.nodes().cloned().collect();
         }
+        self.giving(right).filter_map(|grant| covered(source, grant.noderange?).ok()).flatten().collect()
     }
 
     /// Returns whether a right is granted for a node by its name, or by the name of a group that it lists. Unlike

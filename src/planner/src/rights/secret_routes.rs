@@ -194,7 +194,7 @@ pub(super) fn check(
         return Ok(());
     }
     let (before, after) = (Resolver::new(effect.before), Resolver::new(&effect.after));
-    let editable = LazyCell::new(|| held.editable_nodes(effect.before));
+    let editable = LazyCell::new(|| held.nodes(effect.before, &Right::Edit));
     let approved = LazyCell::new(|| Approved::new(effect.before, &editable));
     let mut redirected = BTreeMap::<String, Vec<NodeName>>::new();
     let mut computed = Vec::new();
@@ -225,7 +225,7 @@ pub(super) fn check(
         let wanted: BTreeSet<_> = computed.iter().map(|(_, _, host)| host).collect();
         let reader = AddressReader::new(&effect.after, members);
         let index = AddressIndex::filtered(&reader, |address| wanted.contains(address));
-        let editable = held.editable_nodes(&effect.after);
+        let editable = held.nodes(&effect.after, &Right::Edit);
         for (node, secret, host) in &computed {
             if is_in_use(&index, host, node, &editable) {
                 redirected.entry(secret.clone()).or_default().push((*node).clone());
