@@ -10,6 +10,7 @@ use collective_types::time::{WallTime, time_text};
 
 use crate::jobs::convergence::{Inspection, may_flash};
 use crate::jobs::record::{JobName, NO_ATTEMPT, Progress, StoredJob};
+use crate::jobs::steps::Step;
 
 /// Returns the IDs of the nodes that jobs hold. `except` is the job that asks.
 ///
@@ -34,6 +35,8 @@ pub fn held_nodes(values: &Values, generation: u64, except: Option<&JobName>) ->
         };
         let steps = job.definition.steps();
         for (id, progress) in job.nodes(values) {
+            let is_draining =
+                matches!(&progress, Progress::Running(it) if steps.get(it.step).is_some_and(Step::is_before));
             let is_updating = match progress {
                 Progress::Running(running) => match steps.get(running.step) {
                     // Its turn has not come yet.
@@ -46,7 +49,10 @@ pub fn held_nodes(values: &Values, generation: u64, except: Option<&JobName>) ->
             };
             if !held.get(&id).is_some_and(|hold| hold.is_firmware_update) {
                 let job = job.name.id().to_owned();
-                held.insert(id, Hold { reservation: reservation.clone(), job, is_firmware_update: is_updating });
+                held.insert(
+                    id,
+                    Hold { reservation: reservation.clone(), job, is_firmware_update: is_updating, is_draining },
+                );
             }
         }
     }
@@ -61,9 +67,16 @@ pub struct Hold {
     pub(crate) job: String,
     /// Whether the node's BMC may be installing firmware. `--anyway` does not override that.
     pub is_firmware_update: bool,
+    /// Whether the node is at the step `before`, during which it still serves its users.
+    pub is_draining: bool,
 }
 
 impl Hold {
+    /// Returns whether it continues an earlier hold.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        self.job == earlier.job && self.is_firmware_update == earlier.is_firmware_update
+    }
+
     pub fn refusal(&self) -> Refusal {
         let (id, refusal) = (&self.job, self.reservation.refusal());
         if !self.is_firmware_update {

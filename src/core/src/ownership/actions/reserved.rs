@@ -40,8 +40,12 @@ impl Batch {
     /// Returns whether job holds apply to it. Drivers check them for their own steps, and a node that a job has booted
     /// needs its secrets.
     fn may_disturb_jobs(&self) -> bool {
-        let is_sync = self.operation() == Some(Operation::Sync);
-        self.by.attempt.is_none() && !is_sync && !self.is_console()
+        self.by.attempt.is_none() && !self.is_plain_sync() && !self.is_console()
+    }
+
+    /// Returns whether it is a sync that is no step of a job.
+    fn is_plain_sync(&self) -> bool {
+        self.by.attempt.is_none() && self.operation() == Some(Operation::Sync)
     }
 
     /// Returns whether a job's hold on a node blocks it. Only fencing overrides a firmware update.
@@ -61,14 +65,20 @@ impl Actions {
         let is_concerned = |batch: &Batch| {
             matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_))
                 && !batch.queue.is_empty()
-                && batch.may_disturb_jobs()
+                && (batch.may_disturb_jobs() || self.may_meet_step(batch))
         };
         !self.powered_off.is_empty() || self.batches.values().any(is_concerned)
     }
 
+    /// Returns whether a batch is a sync that may find the step of a job running on one of its nodes.
+    fn may_meet_step(&self, batch: &Batch) -> bool {
+        batch.is_plain_sync() && self.invocations.values().any(|running| running.attempt.is_some())
+    }
+
     /// Records the nodes that jobs have in progress, by their IDs.
     pub(crate) fn set_job_holds(&mut self, holds: BTreeMap<NodeName, Hold>) {
-        self.powered_off.retain(|id, _| holds.get(id) == self.job_holds.get(id));
+        self.powered_off
+            .retain(|id, _| holds.get(id).zip(self.job_holds.get(id)).is_some_and(|(new, old)| new.continues(old)));
         self.job_holds = holds;
     }
 
@@ -101,7 +111,12 @@ impl Actions {
         {
             return Some(hold.refusal());
         }
-        let under_way = self.begun.iter().find(|(_, begun)| begun.name == *node && begun.reservation.is_some());
+        // A drain may take days, in which the node still needs new accounts and keys.
+        let passes_step = batch.is_plain_sync()
+            && self.job_holds.get(data.documents.values().node_id(node)).is_some_and(|hold| hold.is_draining);
+        let mut changes = self.begun.iter().filter(|(_, begun)| begun.name == *node && begun.reservation.is_some());
+        let under_way =
+            changes.find(|(id, _)| !(passes_step && self.invocations.get(*id).is_some_and(|it| it.attempt.is_some())));
         if !batch.respects_reservations() || (under_way.is_some() && is_own_step) {
             return None;
         }
