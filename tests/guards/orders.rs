@@ -19,7 +19,7 @@ type Mishap<'a> = (&'a str, Result<i32, ErrorCode>);
 /// The beginning of an action's line, and the lines that it prints. Those that begin with `error` go to stderr.
 type Output<'a> = (&'a str, &'a str);
 /// Leaves an action without a result, as if it waited in the daemon's queue.
-const QUEUED: Result<i32, ErrorCode> = Ok(-1);
+pub(super) const QUEUED: Result<i32, ErrorCode> = Ok(-1);
 
 impl Bench {
     /// Lets three seconds pass, in which all actions succeed. Returns them as lines such as `n1 power on`.
@@ -177,12 +177,15 @@ fn a_canary_that_has_got_the_bad_revision_ahead_of_its_rollout_still_fails() {
 }
 
 #[test]
-fn a_unit_that_had_failed_before_stops_no_rollout() {
+fn a_unit_that_had_failed_before_stops_a_rollout_with_the_command_that_accepts_it() {
     let mut bench = running();
     bench.boot("n1", MUNGE);
     bench.prepare(&[&image(STAGE, 2, 1)]);
     let job = bench.roll_out("compute");
     bench.boot("n1", MUNGE);
+    assert_eq!(bench.node_states(&job), "failed waiting waiting");
+    assert!(bench.node_messages(&job)[0].ends_with(&format!("collective jobs continue {job} n1")));
+    bench.prepare(&[&format!("retry-job-nodes {}", json!({"job": job, "nodes": "n1", "skip_step": true}))]);
     assert_eq!(bench.node_states(&job), "done running running");
 }
 

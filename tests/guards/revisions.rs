@@ -5,9 +5,11 @@ mod holds;
 mod job_writes;
 mod listing;
 mod release_0_6;
+mod releases;
 mod removed_nodes;
 mod rollbacks;
 mod staging;
+mod stories;
 mod transcript;
 mod wipes;
 
@@ -19,6 +21,7 @@ use crate::deployments::deployable;
 
 pub(super) const ADD: &str = "add-profile";
 pub(super) const STAGE: &str = "add-profile-for-deployment";
+const TO_ALL: &str = "add-overlay-to-all-versions";
 pub(super) const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
 pub(super) const MUNGE: &str = "failed units: munge.service\nmunge.service: no key";
 
@@ -159,14 +162,14 @@ fn a_rollback_returns_to_the_last_combination_that_worked() {
 }
 
 #[test]
-fn a_rollback_after_a_complete_rollout_brings_back_the_overlays_of_the_last_sync() {
+fn a_rollback_after_a_complete_rollout_brings_back_only_the_images_own_overlay_of_the_last_sync() {
     let mut bench = running();
     bench.prepare(&[&image(ADD, 1, 2)]);
     bench.sync("n1");
     bench.prepare(&[&image(STAGE, 2, 2), &slurm(STAGE, 2), "deploy n[1-3] compute"]);
     bench.boot_all();
     bench.prepare(&[ROLL_BACK]);
-    assert_eq!(bench.all_served(), ["121"; 3]);
+    assert_eq!(bench.all_served(), ["122"; 3]);
 }
 
 #[test]

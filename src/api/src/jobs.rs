@@ -207,7 +207,7 @@ pub struct ActionDescription {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobDeployment {
-    /// The OS profile.
+    /// The OS profile. With the suffix `@released`, the nodes get no staged version.
     pub profile: String,
     /// The URL below which a boot service has the image `NODE.iso`, to boot from virtual media instead of PXE.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -803,7 +803,7 @@ pub enum Request {
     Deploy {
         /// The nodes.
         nodes: String,
-        /// The name of the profile.
+        /// The name of the profile. With the suffix `@released`, the nodes get no staged version.
         profile: String,
         /// Whether nodes that others have reserved are deployed, too.
         #[serde(default)]
@@ -990,6 +990,25 @@ pub enum Request {
         /// The version; the last one that worked if omitted.
         #[serde(default)]
         version: Option<String>,
+    },
+    /// Releases the newest version of an OS profile or a named overlay to all nodes, unless it has failed. Needs
+    /// quorum.
+    ReleaseProfile {
+        /// Its name.
+        profile: String,
+    },
+    /// Like `add-profile` for a new overlay, which also replaces the overlay of the released version and of every
+    /// assigned one. Needs quorum.
+    AddOverlayToAllVersions {
+        /// The newest version of an image with the new overlay, or a named overlay.
+        profile: OsProfile,
+    },
+    /// Lists the versions of each OS profile and named overlay, the newest first. Each entry is named `NAME@VERSION`,
+    /// and has the attribute `state` and the node counts `assigned`, `running` and `failed`. Answered without quorum.
+    ProfileVersions {
+        /// The ID of a job, to list only the versions that it has rolled out and that other nodes would miss.
+        #[serde(default)]
+        job: Option<String>,
     },
     /// Records that a running node has received overlays. The action `os-sync` sends it. Needs quorum.
     RecordSync {

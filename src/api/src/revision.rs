@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use collective_types::name::AttributeName;
 use serde::{Deserialize, Serialize};
 
-use crate::EntityAttributes;
+use crate::{AttributeValue, EntityAttributes};
 
 /// The entry in the attributes of `boot-settings` that has the revision of this boot.
 pub const BOOT_REVISION: &str = "deployment.revision";
@@ -21,6 +22,14 @@ pub const LAST_GOOD: &str = "good";
 pub const REASON: &str = "reason";
 /// The key of the revision whose files a sync sends. It is absent if the node runs no image.
 pub const TO_SYNC: &str = "sync";
+/// The key of the overlays whose newest version a sync does not send, as lines of the form `NAME: REASON`.
+pub const UNSENT: &str = "unsent";
+/// The key of the revision of the node's last boot, if that has failed. For a version, the number of failed nodes.
+pub const FAILED: &str = "failed";
+/// The key, in the response to `profile-versions`, of the [`VersionState`].
+const STATE: &str = "state";
+/// After the profile of a deployment, it selects the released versions.
+const RELEASED_SUFFIX: &str = "@released";
 /// The key of the images and overlays whose private files the node must not get, separated by commas.
 pub const WITHHELD: &str = "withheld";
 /// The beginning of the progress report with which the boot service names the nodes that it has left out of an overlay.
@@ -37,6 +46,117 @@ pub enum JobWrite {
     Disarm,
     /// Records that the running revision has failed the job's check.
     Reject,
+}
+
+/// Which versions a deployment assigns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Channel {
+    /// The newest ones, staged or not.
+    #[default]
+    Newest,
+    /// Those that nodes get by default.
+    Released,
+}
+
+impl Channel {
+    /// Splits the profile of a deployment into its name and its channel.
+    pub fn split(profile: &str) -> (&str, Self) {
+        profile.strip_suffix(RELEASED_SUFFIX).map_or((profile, Self::Newest), |name| (name, Self::Released))
+    }
+
+    /// Returns the text that selects this channel of a profile.
+    pub fn name_for(self, profile: &str) -> String {
+        match self {
+            Self::Newest => profile.to_owned(),
+            Self::Released => format!("{profile}{RELEASED_SUFFIX}"),
+        }
+    }
+
+    /// Returns whether it is the default channel.
+    pub fn is_newest(&self) -> bool {
+        *self == Self::Newest
+    }
+}
+
+/// Where a version is in its life cycle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VersionState {
+    /// Nodes get it by default.
+    Released,
+    /// It is newer than the released version, and only deployments and rollouts assign it.
+    Staged,
+    /// It is not released, and has failed on more nodes than it has worked on.
+    Failed,
+    /// It was replaced or rolled back.
+    Retired,
+}
+
+impl VersionState {
+    const ALL: [Self; 4] = [Self::Released, Self::Staged, Self::Failed, Self::Retired];
+
+    /// Returns its name.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Released => "released",
+            Self::Staged => "staged",
+            Self::Failed => "failed",
+            Self::Retired => "retired",
+        }
+    }
+}
+
+/// One entry of the response to `profile-versions`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VersionStatus {
+    /// The name of the profile or overlay.
+    pub name: String,
+    /// The version.
+    pub version: String,
+    /// Its state.
+    pub state: VersionState,
+    /// The number of nodes that get it at their next boot.
+    pub assigned: usize,
+    /// The number of nodes that have booted it, or were synced to it.
+    pub running: usize,
+    /// The number of nodes on which it has failed.
+    pub failed: usize,
+}
+
+impl VersionStatus {
+    /// Parses an entry of the response.
+    pub fn from_entry(found: &EntityAttributes) -> Option<Self> {
+        let (name, version) = found.node.split_once('@')?;
+        Some(Self {
+            name: name.to_owned(),
+            version: version.to_owned(),
+            state: VersionState::ALL.into_iter().find(|state| entry(found, STATE) == Some(state.word()))?,
+            assigned: entry(found, ASSIGNED)?.parse().ok()?,
+            running: entry(found, RUNNING)?.parse().ok()?,
+            failed: entry(found, FAILED)?.parse().ok()?,
+        })
+    }
+
+    /// Returns its entry in the response.
+    pub fn to_entry(&self) -> EntityAttributes {
+        let values = [
+            (STATE, self.state.word().to_owned()),
+            (ASSIGNED, self.assigned.to_string()),
+            (RUNNING, self.running.to_string()),
+            (FAILED, self.failed.to_string()),
+        ];
+        let mut attributes = BTreeMap::new();
+        for (key, value) in values {
+            let value = AttributeValue { value: Some(value), ..AttributeValue::default() };
+            attributes.insert(AttributeName::new(key).expect("a valid name"), value);
+        }
+        EntityAttributes { node: format!("{}@{}", self.name, self.version), attributes }
+    }
+}
+
+/// Returns whether two versions have the same overlay, or both have none.
+pub fn is_same_overlay(version: &str, other: &str) -> bool {
+    version.split('.').nth(1) == other.split('.').nth(1)
 }
 
 /// One version of a profile, and one of each named overlay. Its text is `compute@VERSION+slurm@VERSION`.

@@ -418,6 +418,12 @@ table! {
         => "revisions",                  Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     RollBackProfile { .. }
         => "roll-back-profile",          Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    ReleaseProfile { .. }
+        => "release-profile",            Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    AddOverlayToAllVersions { .. }
+        => "add-overlay-to-all-versions", Seat,        NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    ProfileVersions { .. }
+        => "profile-versions",           Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     RecordSync { .. }
         => "record-sync",                Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
     RecordAuthority { .. }
@@ -646,6 +652,9 @@ macro_rules! fields {
             | AddProfileForDeployment { .. }
             | Revisions { .. }
             | RollBackProfile { .. }
+            | ReleaseProfile { .. }
+            | AddOverlayToAllVersions { .. }
+            | ProfileVersions { .. }
             | RecordOverlayGroups { .. }
             | JobOutput { .. }
             | ShareHook { .. }

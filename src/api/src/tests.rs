@@ -100,6 +100,9 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"trust-host-keys","nodes":"n1"}
 {"request":"revisions","nodes":"n1"}
 {"request":"roll-back-profile","profile":"debian12"}
+{"request":"release-profile","profile":"debian12"}
+{"request":"add-overlay-to-all-versions","profile":{"name":"debian12","kind":"install"}}
+{"request":"profile-versions"}
 {"request":"record-sync","node":"n1","revision":"compute@3f2a9c01d4.77b0e51a2c"}
 {"request":"record-authority","node":"n1","public_key":"ssh-ed25519 AAAA"}
 {"request":"allow-private-files","profile":"debian12","nodes":"n1"}

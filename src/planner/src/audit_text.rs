@@ -78,6 +78,8 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         Request::ArmForJob { nodes, write: JobWrite::Disarm, .. } => (nodes.clone(), flag(true, "--cancel")),
         Request::ArmForJob { nodes, profile, .. } => (nodes.clone(), Vec::from_iter(profile.clone())),
         Request::RollBackProfile { profile, version } => (profile.clone(), Vec::from_iter(version.clone())),
+        Request::ReleaseProfile { profile } => (profile.clone(), Vec::new()),
+        Request::AddOverlayToAllVersions { profile } => (profile.name.clone(), flag(true, "--all")),
         Request::RecordSync { node, revision, .. } => (node.to_string(), vec![revision.clone()]),
         Request::AllowPrivateFiles { profile, nodes } => (nodes.clone(), vec![profile.clone()]),
         Request::ExpireDeployment { node } | Request::RecordAuthority { node, .. } => (node.to_string(), Vec::new()),
@@ -169,6 +171,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         | Request::ProfileSettings { .. }
         | Request::Deployments { .. }
         | Request::Revisions { .. }
+        | Request::ProfileVersions { .. }
         | Request::BootVersion
         | Request::BootNodes { .. }
         | Request::BootSettings { .. }

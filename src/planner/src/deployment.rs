@@ -6,6 +6,7 @@
 
 pub mod consent;
 pub mod evidence;
+mod failures;
 pub mod interfaces;
 pub mod networks;
 pub mod overlay_groups;
@@ -17,10 +18,13 @@ pub mod removed_nodes;
 pub mod revision_reads;
 pub mod revisions;
 pub mod status;
+mod syncs;
+mod version_rules;
 
 use std::collections::BTreeSet;
 
-use collective_api::{DeploymentState, Phase, ProfileKind, WARNING_PREFIX};
+use collective_api::operation::DeployMode;
+use collective_api::{DeploymentState, OsProfile, Phase, ProfileKind, WARNING_PREFIX};
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, LEASE_PREFIX, TRUSTED_HOST_KEY,
 };
@@ -224,6 +228,27 @@ impl BootData<'_> {
     pub(crate) fn armed(self, node: &NodeName) -> Option<DeploymentRecord> {
         let record = self.record(node).filter(|record| record.state.is_armed())?;
         self.deployment(node)?.is_armed().then_some(record)
+    }
+
+    /// Returns the version of an installer that is armed on a node.
+    pub fn armed_installer(self, node: &NodeName) -> Option<OsProfile> {
+        let record = self.armed(node)?;
+        self.profile_version(&record.profile, record.version.as_ref()?)
+    }
+
+    /// Returns the node's diskless deployment, if the node has not booted it and would still do so.
+    pub(crate) fn unbooted_diskless(self, node: &NodeName) -> Option<DeploymentRecord> {
+        let record = self.record(node).filter(|record| record.former_profile.is_some())?;
+        let is_in_effect = record.state != DeploymentState::Cancelled
+            && self.values.node_attribute(node, PROFILE) == Some(record.profile.as_str());
+        (is_in_effect && self.last_boot(node).is_none()).then_some(record)
+    }
+
+    /// Returns whether a deployment has assigned a revision that takes effect at the node's next boot. A wipe assigns
+    /// nothing.
+    pub(crate) fn is_deployment_pending(self, node: &NodeName) -> bool {
+        let pending = self.unbooted_diskless(node).or_else(|| self.armed(node));
+        pending.is_some_and(|record| DeployMode::from_name(&record.profile) != DeployMode::Wipe)
     }
 
     /// Returns why a record that is stored as armed does not count.

@@ -14,7 +14,7 @@ use collective_types::count::count;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
-use crate::attributes::advice::{notes_on_change, notes_on_expressions};
+use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions};
 use crate::attributes::credentials::Replay;
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use crate::attributes::overridden::notes_on_overrides;
@@ -219,6 +219,8 @@ impl Planner {
             | Request::TrustHostKeys { .. }
             | Request::ArmForJob { .. }
             | Request::RollBackProfile { .. }
+            | Request::ReleaseProfile { .. }
+            | Request::AddOverlayToAllVersions { .. }
             | Request::RecordOverlayGroups { .. }
             | Request::RecordSync { .. }
             | Request::AllowPrivateFiles { .. }
@@ -270,6 +272,7 @@ impl Planner {
             plan.notes.extend(self.guard_authorities(&plan.puts, ask.yes)?);
             plan.notes.extend(note_on_replacement(stored, &plan.puts));
             plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
+            plan.notes.extend(note_on_profile(self.boot_data(), &parsed));
         }
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
     }
@@ -291,6 +294,7 @@ impl Planner {
         notes.extend(notes_on_expressions(stored, &owners, &assignments, &changes));
         let mut plan = self.plan_of(changes, format!("{what} defined"))?;
         plan.notes.extend(notes);
+        plan.notes.extend(note_on_profile(self.boot_data(), &assignments));
         plan.notes.extend(note_on_dashes(names, &spelt));
         plan.notes.extend(note_on_case(stored, &owners));
         Ok(plan)

@@ -90,17 +90,20 @@ pub enum Capability {
     Rollouts,
     /// It serves each node its assigned revision, and so knows staged overlays.
     Revisions,
+    /// It drives jobs that deploy released versions, leave overlays unpinned, or repeat their canaries.
+    Releases,
     /// It considers the fitness of candidates in elections.
     Fitness,
 }
 
 impl Capability {
-    const ALL: [Self; 3] = [Self::Rollouts, Self::Revisions, Self::Fitness];
+    const ALL: [Self; 4] = [Self::Rollouts, Self::Revisions, Self::Releases, Self::Fitness];
 
     const fn key(self) -> &'static str {
         match self {
             Self::Rollouts => "can-rollouts",
             Self::Revisions => "can-revisions",
+            Self::Releases => "can-releases",
             Self::Fitness => "can-fitness",
         }
     }

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 
 use collective_api::operation::DeployMode;
-use collective_api::revision::Revision;
+use collective_api::revision::{Channel, Revision, VersionState, VersionStatus};
 use collective_api::text::shortened;
-use collective_api::{ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OsProfile, Refusal, Request, call};
+use collective_api::{
+    ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, Request, call, is_same_system,
+    overlay_names, stored_name,
+};
 use collective_boot::overlay::Overlay;
 use collective_image::{Architecture, FullRecord};
 use collective_nodes::attributes::EVERYTHING;
@@ -45,6 +48,10 @@ pub enum Preflight {
     },
     /// This version of a profile or named overlay is about to be stored.
     Version(OsProfile),
+    /// The overlay of this version is about to replace that of all versions in use.
+    OverlayForAll(OsProfile),
+    /// The newest version of the profile or named overlay with this name is about to be released.
+    Release(String),
     /// A profile or named overlay is about to return to an earlier version.
     Rollback {
         /// Its name.
@@ -89,6 +96,8 @@ impl Preflight {
             Request::AddProfile { profile } | Request::AddProfileForDeployment { profile } => {
                 Some(Self::Version(profile.clone()))
             }
+            Request::AddOverlayToAllVersions { profile } => Some(Self::OverlayForAll(profile.clone())),
+            Request::ReleaseProfile { profile } if !request.is_dry_run() => Some(Self::Release(profile.clone())),
             _ => None,
         }
     }
@@ -109,9 +118,14 @@ impl Preflight {
                 check_deployment(session, &deployment.profile, &existing, deployment.into())
             }
             Self::Rollback { profile, version } => {
-                check_rollback(session, call::RollBackProfile { profile: profile.clone(), version: version.clone() })
+                check_files(session, Request::RollBackProfile { profile: profile.clone(), version: version.clone() })
             }
             Self::Version(profile) => check_version(session, profile),
+            Self::OverlayForAll(profile) => {
+                check_version(session, profile)?;
+                check_other_systems(session, profile)
+            }
+            Self::Release(profile) => check_files(session, Request::ReleaseProfile { profile: profile.clone() }),
         }
     }
 }
@@ -125,19 +139,65 @@ fn check_deployment(
     if nodes.is_empty() {
         return Ok(());
     }
-    check_nodes(session, name, &fold(nodes.iter().map(NodeName::as_str)), boot)?;
+    let (name, channel) = Channel::split(name);
+    let nodes = fold(nodes.iter().map(NodeName::as_str));
+    let mut all = Preview::without_overlay(session, name, Some(&nodes))?;
+    let layers = if channel == Channel::Released { select_released(session, &mut all)? } else { Layers::default() };
+    let profile = all.profile.clone();
+    check_nodes(session, all, layers, &nodes, boot)?;
     // A diskless node that is rebooted without a boot service stays down.
     if boot != BootMethod::Later {
-        let profile = stored_profile(session, name, None)?;
         require_server(session, &profile, "nothing was deployed")?;
+    }
+    Ok(())
+}
+
+fn stored_versions(session: &mut dyn Session) -> Result<Vec<VersionStatus>, Refusal> {
+    Ok(session.call(call::ProfileVersions { job: None })?.nodes.iter().filter_map(VersionStatus::from_entry).collect())
+}
+
+/// Gives a preview the released version of its profile, and returns the released overlays of its nodes.
+fn select_released(session: &mut dyn Session, preview: &mut Preview) -> Result<Layers, Refusal> {
+    let name = preview.profile.name.clone();
+    let lists = preview.nodes.iter().filter_map(|node| node.settings.attributes.get(OVERLAYS));
+    let overlays: BTreeSet<_> = lists.flat_map(|list| overlay_names(list)).collect();
+    let mut revision = Revision::default();
+    for released in stored_versions(session)?.into_iter().filter(|it| it.state == VersionState::Released) {
+        if released.name == stored_name(&name) {
+            preview.profile = stored_profile(session, &name, Some(released.version))?;
+        } else if overlays.contains(released.name.as_str()) {
+            revision.overlays.insert(released.name, released.version);
+        }
+    }
+    Layers::from_revision(session, &revision, &[])
+}
+
+/// Refuses an overlay that does not fit one of the other systems of its image that would get it.
+fn check_other_systems(session: &mut dyn Session, profile: &OsProfile) -> Result<(), Refusal> {
+    if !profile.is_image() {
+        return Ok(());
+    }
+    let overlay = layers::load(session, profile)?;
+    for other in stored_versions(session)? {
+        let is_in_use = other.assigned > 0 || other.state == VersionState::Released;
+        if other.name == profile.name && is_in_use && !is_same_system(&other.version, &profile.version()) {
+            let consequence = format!("nothing was changed, because of version {}", other.version);
+            let image = stored_profile(session, &other.name, Some(other.version))?;
+            Findings::of(&overlay, load_record(session, &image)?.as_ref()).report(session, &consequence)?;
+        }
     }
     Ok(())
 }
 
 /// Refuses a deployment unless every node can boot, and every template of the profile renders for it. Names the
 /// attributes that would not reach a node.
-fn check_nodes(session: &mut dyn Session, name: &str, nodes: &str, boot: BootMethod) -> Result<(), Refusal> {
-    let all = Preview::without_overlay(session, name, Some(nodes))?;
+fn check_nodes(
+    session: &mut dyn Session,
+    all: Preview,
+    mut layers: Layers,
+    nodes: &str,
+    boot: BootMethod,
+) -> Result<(), Refusal> {
     require_encryption(&all)?;
     require_disk_names(&all)?;
     let warnings = bootable::check(session, &all.profile, &all.nodes, boot != BootMethod::VirtualMedia)?;
@@ -147,7 +207,7 @@ fn check_nodes(session: &mut dyn Session, name: &str, nodes: &str, boot: BootMet
         check_templates(session, &all, "nothing was deployed")?;
         require_image(session, &all, record.as_ref())?;
     } else {
-        for mut preview in all.with_overlays(session, &mut Layers::default())? {
+        for mut preview in all.with_overlays(session, &mut layers)? {
             preview.try_unseal(session)?;
             preview.load_other_nodes(session)?;
             check_templates(session, &preview, "nothing was deployed")?;
@@ -159,9 +219,9 @@ fn check_nodes(session: &mut dyn Session, name: &str, nodes: &str, boot: BootMet
     Ok(())
 }
 
-/// Refuses to return to a version whose files no boot service has. The preview lists those versions as its changes.
-fn check_rollback(session: &mut dyn Session, rollback: call::RollBackProfile) -> Result<(), Refusal> {
-    let planned = session.call(call::Preview { question: Box::new(rollback.into()) })?;
+/// Refuses to switch to a version whose files no boot service has. The preview lists those versions as its changes.
+fn check_files(session: &mut dyn Session, request: Request) -> Result<(), Refusal> {
+    let planned = session.call(call::Preview { question: Box::new(request) })?;
     for Revision { profile, version, .. } in planned.changes.iter().filter_map(|text| Revision::parse(text)) {
         let profile = stored_profile(session, &profile, Some(version))?;
         if !profile.files.is_empty() {

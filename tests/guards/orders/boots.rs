@@ -13,8 +13,10 @@ fn failed_units_do_not_fail_a_reboot_that_is_no_rollout() {
 }
 
 #[test]
-fn a_unit_that_broke_on_one_node_is_not_new_on_another_that_had_it_before() {
-    let mut bench = running();
+fn a_unit_that_broke_on_one_node_is_not_new_on_another_that_had_it_from_its_first_boot() {
+    let mut bench = deployable();
+    bench.prepare(&[&image(ADD, 1, 1), "deploy n[1-2] compute"]);
+    bench.boot("n1", "");
     bench.boot("n2", MUNGE);
     let job = bench.reboot("n[1-2]");
     bench.work();

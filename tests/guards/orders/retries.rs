@@ -93,3 +93,59 @@ fn a_job_whose_profile_was_replaced_during_its_canary_can_be_stopped_but_not_res
         bench.work_with(&[("n1 power boot", QUEUED)]);
     }
 }
+
+#[test]
+fn a_plain_retry_picks_up_a_skipped_node_only_if_it_is_on_again() {
+    for (events, expected) in
+        [("off", "failed"), ("off on", "running"), ("off boot", "running"), ("off on off", "failed")]
+    {
+        for is_skipped_first in [true, false] {
+            let mut bench = running();
+            let job = bench.reboot("n[1-2]");
+            bench.work();
+            for event in events.split(' ') {
+                if event == "boot" {
+                    bench.boot("n2", "");
+                    continue;
+                }
+                bench.send_in_background(&format!("run n2 power {event}"));
+                bench.work();
+                bench.replies.clear();
+            }
+            bench.boot("n1", if is_skipped_first { "" } else { MUNGE });
+            assert_eq!(bench.node_states(&job), if is_skipped_first { "done failed" } else { "failed waiting" });
+            bench.control(&job, "retry");
+            bench.boot("n1", "");
+            assert_eq!(bench.node_states(&job), format!("done {expected}"), "{events}");
+        }
+    }
+}
+
+#[test]
+fn nodes_that_drain_while_a_job_accepts_another_overlay_wait_for_its_new_canary() {
+    let mut bench = running();
+    let draining = [("n2 drain", QUEUED), ("n3 drain", QUEUED)];
+    bench.prepare(&[&image(STAGE, 2, 1)]);
+    let job = bench
+        .submit(json!({"nodes": "n[1-3]", "deploy": {"profile": "compute"}, "canary": 1, "before": call("drain")}));
+    bench.work();
+    bench.boot("n1", "");
+    bench.work_with(&draining);
+    bench.prepare(&[&image(ADD, 2, 2)]);
+    bench.work_with(&draining);
+    bench.control(&job, "resume");
+    assert_eq!(bench.node_states(&job), "done running waiting");
+    assert_eq!(bench.all_served(), ["221", "221", "111"]);
+}
+
+#[test]
+fn a_plain_sync_passes_the_drain_of_a_job_but_not_its_operation() {
+    for (step, is_synced) in [("n1 drain", true), ("n1 repair", false)] {
+        let mut bench = running();
+        bench.submit(json!({"nodes": "n1", "before": call("drain"), "run": call("repair")}));
+        bench.work_with(&[(step, QUEUED)]);
+        bench.send_in_background("run n1 os-sync all");
+        bench.send_in_background("run n1 power reset");
+        assert_eq!(bench.work_with(&[(step, QUEUED)]), Vec::from_iter(is_synced.then_some("n1 os-sync all")));
+    }
+}

@@ -130,3 +130,22 @@ fn the_client_learns_that_an_update_has_restarted_the_bmc() {
     assert!(actions.iter().any(|action| action == "n1 bmcreset"), "{actions:?}");
     assert_eq!(bench.first_result(&job)["output"], json!(["the BMC restarts"]));
 }
+
+#[test]
+fn a_firmware_job_takes_turns_with_a_diskless_rollout_but_gives_way_to_an_installation() {
+    for (profile, is_updated) in [("compute", true), ("os", false)] {
+        let mut bench = running();
+        let update = start(&mut bench, UPDATE);
+        bench.prepare(&[&control(&update, "pause")]);
+        work(&mut bench, "differs", &[]);
+        bench.submit(json!({"nodes": "n1", "deploy": {"profile": profile}, "canary": 1}));
+        bench.work();
+        bench.prepare(&[&control(&update, "resume")]);
+        assert!(!work(&mut bench, "differs", &[]).concat().contains("drain"), "the rollout has the node");
+        match profile {
+            "os" => bench.prepare(&["start n1 t1", "report n1 t1 done"]),
+            _ => bench.boot("n1", ""),
+        }
+        assert_eq!(work(&mut bench, "differs", &[]).concat().contains("firmware-install"), is_updated);
+    }
+}

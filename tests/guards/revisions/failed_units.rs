@@ -62,27 +62,34 @@ fn a_unit_that_a_staged_revision_broke_is_still_new_for_the_next_one() {
 }
 
 #[test]
-fn a_unit_that_broke_after_a_staged_revision_had_worked_is_not_new() {
-    play(&[
-        "stage 21; deploy n1 compute; boot n1; boot n1 failing munge",
-        "stage 31; roll-out n1 compute; boot n1 failing munge; job => done",
-    ]);
-}
-
-#[test]
-fn a_unit_that_broke_outside_a_trial_stops_no_later_rollout() {
+fn a_unit_that_broke_after_the_first_boot_stops_every_rollout() {
     play_each_after(
-        "import 21; boot n1 failing munge",
+        "boot n1 failing munge; boot n1 failing munge",
         &[
-            "roll-out n1 reboot; boot n1 failing munge; job => done",
-            "stage 31; deploy n1 compute; boot n1 failing munge; roll-out; boot n1 failing munge; job ~ done",
+            "roll-out n1 reboot; boot n1 failing munge; job => failed; roll-out n1 reboot; boot n1 failing munge; job => failed",
+            "stage 21; roll-out n1 compute; boot n1 failing munge; job => failed",
         ],
     );
 }
 
 #[test]
-fn a_canary_that_once_ran_the_revision_without_a_failed_unit_may_keep_that_unit() {
-    play(&["boot n1 failing munge; roll-out n1,n4 compute; boot n1 failing munge; job => done running"]);
+fn a_unit_that_a_user_has_accepted_stays_accepted_until_it_recovers() {
+    play(&[
+        "stage 21; roll-out n1 compute; boot n1 failing munge; job => failed; continue n1; job => done; good n1 => 211",
+        "deploy n2 compute; stage 31; roll-out n1 compute; boot n1 failing munge; job => done",
+        "boot n1; roll-out n1 compute; boot n1 failing munge; job => failed",
+    ]);
+}
+
+#[test]
+fn the_preview_of_a_rollout_names_the_command_that_accepts_earlier_failures() {
+    let preview = r#"preview submit-job {"job":{"nodes":"n[1-3]","deploy":{"profile":"compute"},"canary":1}}"#;
+    play(&[
+        "set n1 deployment.ignoreunits=sshd; boot n1 failing munge sshd",
+        &format!("{preview} ~ collective attrib n1 deployment.ignoreunits=munge.service,sshd"),
+        &format!("set n1 deployment.ignoreunits=munge.service,sshd; {preview} !~ ignoreunits"),
+        "roll-out n1 compute; boot n1 failing munge sshd; job => done",
+    ]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::transcript::{play, play_each};
 #[test]
 fn a_job_arms_no_node_after_one_of_its_overlays_was_replaced() {
     play_each(&[
-        "roll-out; arm n2; stage slurm 2; arm n3 => ConditionFailed; served n3 => 111",
+        "stage slurm 3; roll-out; arm n2; stage slurm 2; arm n3 => ConditionFailed; served n3 => 111",
         // A wipe uses no overlays.
         "roll-out n[1-3] compute/wipe; stage slurm 2; arm n3",
     ]);

@@ -44,8 +44,8 @@ fn a_node_runs_its_revision_until_an_installer_starts_whatever_the_clocks_show()
 }
 
 #[test]
-fn a_sync_sends_a_stored_revision_that_the_node_has_run_while_its_deployment_is_pending() {
-    play(&["import 12; sync n1; import 23; sync n2; deploy n[1-2] compute; to-sync n1 => 121; to-sync n2 => 111"]);
+fn a_sync_sends_a_stored_version_with_the_overlay_that_the_node_runs_while_its_deployment_is_pending() {
+    play(&["import 12; sync n1; import 23; sync n2; deploy n[1-2] compute; to-sync n1 => 121; to-sync n2 => 231"]);
 }
 
 #[test]

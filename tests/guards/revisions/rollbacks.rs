@@ -140,7 +140,6 @@ fn a_staged_or_untested_image_returns_together_with_its_overlays() {
     play_each(&[
         "stage 21; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => 111",
         "import 21; import slurm 2; fail-boot n1; rollback; served n1 => 111",
-        "import 21; import slurm 2; import 31; rollback; served n1 => 111",
     ]);
 }
 
@@ -207,7 +206,7 @@ fn a_rollback_reports_what_has_returned_and_what_stays() {
 #[test]
 fn the_preview_of_a_rollback_lists_the_image_and_its_overlays_and_changes_nothing() {
     play(&[
-        "import 21; import slurm 2",
+        "import 21; import slurm 2; fail-boot n1",
         &format!("preview {ROLL_BACK} ~ compute@; preview {ROLL_BACK} ~ slurm@; served n1 => 212"),
     ]);
 }

@@ -6,7 +6,7 @@
 //! it lacks. An empty output is written as `none`.
 
 use collective_api::OsProfile;
-use collective_api::revision::JobWrite;
+use collective_api::revision::{JobWrite, VersionStatus};
 use collective_planner::jobs::record::JobName;
 
 use super::*;
@@ -69,10 +69,14 @@ impl Player {
         let words: Vec<_> = line.split(' ').collect();
         match words[..] {
             // Versions. Without a name, they are those of `compute`.
-            [verb @ ("import" | "stage" | "upload"), digits] => return self.step(&format!("{verb} compute {digits}")),
+            [verb @ ("import" | "stage" | "upload" | "to-all"), digits] => {
+                return self.step(&format!("{verb} compute {digits}"));
+            }
             ["import", name, digits] => return self.step(&publication(ADD, name, digits)),
             ["stage", name, digits] => return self.step(&publication(STAGE, name, digits)),
             ["upload", name, digits] => return self.step(&publication("stage-profile", name, digits)),
+            ["to-all", name, digits] => return self.step(&publication(TO_ALL, name, digits)),
+            ["os-release", name] => return self.send(ADMIN, Request::ReleaseProfile { profile: name.to_owned() }),
             ["rollback"] => return self.step(ROLL_BACK),
             ["rollback", name, ref digits @ ..] => {
                 let version = digits.first().copied().map(version_of);
@@ -117,6 +121,11 @@ impl Player {
             }
             ["plain-job", nodes, operation] => self.submit(json!({"nodes": nodes}), operation),
             ["cancel-job"] => drop(self.bench.control(&self.job, "cancel")),
+            ["order", order] => return self.step(&format!("control-job {}", json!({"job": self.job, "order": order}))),
+            ["continue", nodes] => {
+                let nodes = Some(nodes.to_owned());
+                return self.send(ADMIN, Request::RetryJobNodes { job: self.job.clone(), nodes, skip_step: true });
+            }
             ["arm", nodes] => return self.write_for_job(nodes, JobWrite::Arm),
             ["disarm", nodes] => return self.write_for_job(nodes, JobWrite::Disarm),
             ["fail-check", nodes] => return self.write_for_job(nodes, JobWrite::Reject),
@@ -127,6 +136,15 @@ impl Player {
                 self.bench.now.wall.0 = self.bench.now.wall.0.saturating_add_signed(change_ms);
             }
             ["as", user, ref line @ ..] => return self.send(user, request(&line.join(" "))),
+            ["beside-0.7"] => {
+                self.bench.restart_with_m2(Role::Nonvoting);
+                let setup = ["can-rollouts", "can-revisions"].map(|key| (key.to_owned(), true)).into();
+                let peer = member(2, Role::Nonvoting).fingerprints[0];
+                self.bench.handle(Event::Gossip { peer, facts: Facts { setup, ..Facts::default() } });
+            }
+            ["lose-value", name, key] => {
+                self.store(vec![Put { entity: Entity::Node(node(name)), attribute: key.into(), value: None }]);
+            }
             // All earlier steps have happened in release 0.6.
             ["upgrade"] => self.rewrite_as_0_6(&StoredValues::new()),
             ["on-0.6", ref step @ ..] => {
@@ -152,7 +170,7 @@ impl Player {
             }
             [key @ ("assigned" | "running" | "good"), name] => digits_of(&bench.revision(name, key)),
             ["to-sync", name] => digits_of(&bench.revision(name, "sync")),
-            [key @ ("reason" | "withheld"), name] => bench.revision(name, key),
+            [key @ ("reason" | "withheld" | "unsent"), name] => bench.revision(name, key),
             [kind @ ("revisions" | "deployments" | "profile-settings"), name] => {
                 bench.ask(ADMIN, &format!("{kind} {}", json!({"nodes": name}))).to_string()
             }
@@ -164,6 +182,18 @@ impl Player {
                 let mut digits: Vec<_> = own.map(|it| digits_of(&format!("compute@{}", it.version))).collect();
                 digits.sort();
                 digits.join(" ")
+            }
+            [query @ ("states" | "unreleased")] => {
+                let job = (query == "unreleased").then(|| self.job.clone());
+                let Ok(Response::Attributes(found)) = bench.send(ADMIN, Request::ProfileVersions { job }) else {
+                    return None;
+                };
+                let mut lines = Vec::new();
+                for entry in found.nodes.iter().filter(|entry| entry.node.starts_with("compute@")) {
+                    let VersionStatus { state, assigned, running, failed, .. } = VersionStatus::from_entry(entry)?;
+                    lines.push(format!("{} {} {assigned}/{running}/{failed}", digits_of(&entry.node), state.word()));
+                }
+                lines.join(", ")
             }
             ["setting-keys"] => {
                 let stored = bench.core.view().documents().stored_attributes(&Entity::Settings);
@@ -247,7 +277,7 @@ impl Player {
 }
 
 /// Returns the request that publishes an image, which has two digits, or a named overlay, which has one.
-fn publication(kind: &str, name: &str, digits: &str) -> String {
+pub(super) fn publication(kind: &str, name: &str, digits: &str) -> String {
     match digits.parse::<u8>().expect("digits") {
         version @ ..10 => slurm(kind, version).replace("slurm", name),
         version => image(kind, version / 10, version % 10).replace("compute", name),
@@ -255,13 +285,13 @@ fn publication(kind: &str, name: &str, digits: &str) -> String {
 }
 
 /// Returns the name of a version of an image.
-fn version_of(digits: &str) -> String {
+pub(super) fn version_of(digits: &str) -> String {
     let profile = request_json(&publication(ADD, "compute", digits))["profile"].take();
     serde_json::from_value::<OsProfile>(profile).expect("a profile").version()
 }
 
 /// Returns the digits of a revision. Any text that is not a revision of an image stays as it is.
-fn digits_of(text: &str) -> String {
+pub(super) fn digits_of(text: &str) -> String {
     let Some(revision) = Revision::parse(text) else { return text.to_owned() };
     let is_its_system =
         |digit: &char| collective_api::is_same_system(&version_of(&format!("{digit}1")), &revision.version);

@@ -50,8 +50,9 @@ impl CoreView<'_> {
 /// Returns what a node gets when it boots a profile now.
 fn served_as(data: BootData<'_>, node: &NodeName, name: &str) -> Option<Served> {
     let revision = data.revisions().assigned_for(node, name)?;
-    // No profile can be replaced while an installation of it is armed.
-    let installer = data.profile(name).filter(|profile| profile.kind == ProfileKind::Install);
+    // An installer may still report after its deployment has timed out.
+    let installer = data.armed_installer(node).or_else(|| data.profile(name));
+    let installer = installer.filter(|profile| profile.kind == ProfileKind::Install);
     Some((installer.or_else(|| data.profile_version(name, &revision.version))?, revision))
 }
 

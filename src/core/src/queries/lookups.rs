@@ -95,6 +95,7 @@ impl CoreView<'_> {
             | Request::BootNodes { .. }
             | Request::Deployments { .. }
             | Request::Revisions { .. }
+            | Request::ProfileVersions { .. }
             | Request::Jobs { .. }
             | Request::Profiles
             | Request::ProfileSettings { .. }

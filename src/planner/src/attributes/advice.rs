@@ -10,6 +10,8 @@ use collective_nodes::expression::has_braces;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::NodeName;
 
+use crate::deployment::{BootData, PROFILE};
+
 /// Maximum number of nodes that are checked for a note.
 const CHECKED_MAX: usize = 500;
 
@@ -41,6 +43,20 @@ pub(crate) fn notes_on_change(
         _ => None,
     };
     assignments.iter().filter_map(note).collect()
+}
+
+/// Returns a warning if `deployment.profile` is set to a name that no profile has.
+pub(crate) fn note_on_profile(data: BootData<'_>, assignments: &[Assignment]) -> Option<String> {
+    let name = assignments.iter().find_map(|assignment| match assignment {
+        Assignment::Set { attribute, value } if attribute.as_str() == PROFILE => Some(value),
+        _ => None,
+    })?;
+    // A collective without profiles only records what another tool has deployed.
+    if name.is_empty() || has_braces(name) || data.profiles().is_empty() {
+        return None;
+    }
+    let refusal = data.profile_named(name).err()?;
+    Some(format!("! {PROFILE}: {}; {}", refusal.message, refusal.hint))
 }
 
 /// Returns a note for each new expression that has no value for one of its nodes.

@@ -35,9 +35,9 @@ pub struct Observed {
     pub(crate) synced: Option<Revision>,
     #[serde(skip_serializing_if = "Units::is_empty")]
     pub(crate) failed_units: Units,
-    /// The units that had failed before this boot.
-    #[serde(skip_serializing_if = "Units::is_empty")]
-    pub known_units: Units,
+    /// The units whose failure stops no rollout: those of the node's first boot, and those that a user has accepted.
+    #[serde(rename = "known_units", skip_serializing_if = "Units::is_empty")]
+    pub(crate) accepted_units: Units,
     /// Whether its revision is staged or assigned by a rollout, and has not been good on this node yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_trial: bool,
@@ -70,7 +70,7 @@ impl BootRecord {
     pub fn observed(&self) -> Observed {
         self.observed.clone().unwrap_or_else(|| {
             let failed_units = parse_failed_units(&self.detail);
-            Observed { known_units: failed_units.clone(), failed_units, ..Observed::default() }
+            Observed { accepted_units: failed_units.clone(), failed_units, ..Observed::default() }
         })
     }
 
@@ -81,17 +81,6 @@ impl BootRecord {
 
     pub(crate) fn running_revision(&self) -> Revision {
         self.observed().synced.unwrap_or_else(|| self.booted_revision())
-    }
-
-    /// Returns the units that do not count as newly failed at the next boot.
-    pub(crate) fn units_known_afterwards(&self) -> Units {
-        let observed = self.observed();
-        match self.phase {
-            // Otherwise a broken revision would pass its rollout at the second attempt.
-            Phase::Running if observed.is_trial => &observed.failed_units & &observed.known_units,
-            Phase::Running => observed.failed_units,
-            _ => observed.known_units,
-        }
     }
 }
 
@@ -122,6 +111,33 @@ impl BootData<'_> {
             }
         }
         units
+    }
+
+    /// Returns the units that are accepted at the boot after this one. A unit that has recovered no longer is.
+    pub(crate) fn accepted_after(self, node: &NodeName, boot: &BootRecord) -> Units {
+        let observed = boot.observed();
+        // The first boot is the baseline, unless its revision is on trial and may be the cause.
+        let is_baseline = !observed.is_trial && self.stored_good_revision(node).is_none();
+        match boot.phase {
+            Phase::Running if is_baseline => observed.failed_units,
+            Phase::Running => &observed.failed_units & &observed.accepted_units,
+            _ => observed.accepted_units,
+        }
+    }
+
+    /// Returns the puts that accept the failed units of a running node, which makes its revision a good one.
+    pub(crate) fn accept_failed_units(self, node: &NodeName) -> Vec<Put> {
+        let Some(mut boot) = self.stored_boot(node).filter(|boot| boot.phase == Phase::Running) else {
+            return Vec::new();
+        };
+        let observed = boot.observed();
+        if observed.failed_units.is_empty() {
+            return Vec::new();
+        }
+        let failed_units = observed.failed_units.clone();
+        boot.observed = Some(Observed { accepted_units: failed_units.clone(), ..observed });
+        let good = GoodRevision { revision: boot.booted_revision(), failed_units, is_unproven: false };
+        vec![put_json(node, LAST_BOOT, &boot), put_json(node, GOOD_REVISION, &good)]
     }
 
     pub(crate) fn stored_good_revision(self, node: &NodeName) -> Option<GoodRevision> {

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use collective_api::operation::{Artifact, DeployMode};
-use collective_api::revision::JobWrite;
+use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
     BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
     OsProfile, Person, Phase, Refusal, Request, StateChange, is_same_system, overlay_names,
@@ -39,6 +39,7 @@ use crate::deployment::interfaces::interfaces_of;
 use crate::deployment::networks::put_networks;
 use crate::deployment::plans::reports::{FailureReport, host_key, one_line};
 use crate::deployment::revisions::Cause;
+use crate::deployment::version_rules::Audience;
 use crate::deployment::{
     BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, put, put_json,
     short_hash, value_of,
@@ -75,7 +76,12 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"));
         }
         match request {
-            Request::AddProfile { profile } => deployer.add_profile(profile, false),
+            Request::AddProfile { profile } => deployer.add_profile(profile, Audience::Default),
+            Request::AddOverlayToAllVersions { profile } => {
+                self.require_releases("--all")?;
+                deployer.add_profile(profile, Audience::All)
+            }
+            Request::ReleaseProfile { profile } => deployer.release(profile),
             Request::AddProfileForDeployment { profile } if !self.can_all_members_stage(profile) => {
                 let message = format!(
                     "profile {} cannot be staged: a member of an older release would serve it at once",
@@ -83,7 +89,7 @@ impl Planner {
                 );
                 Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"))
             }
-            Request::AddProfileForDeployment { profile } => deployer.add_profile(profile, true),
+            Request::AddProfileForDeployment { profile } => deployer.add_profile(profile, Audience::Staged),
             Request::StageProfile { profile } => deployer.stage_profile(profile),
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
             Request::Deploy { nodes, profile, anyway, dry_run } => {
@@ -92,10 +98,18 @@ impl Planner {
                 if !(*anyway || *dry_run) {
                     self.refuse_held(&nodes)?;
                 }
-                let mut plan = deployer.arm(&nodes, profile, *anyway, *dry_run)?;
-                // The preview of that job names the older jobs itself.
-                if !*dry_run {
-                    self.withdraw_from_jobs(Withdrawal::Deployment, &nodes, &mut plan);
+                let (profile, channel) = Channel::split(profile);
+                let mut plan = deployer.arm(&nodes, profile, channel, *anyway, *dry_run)?;
+                self.check_versions(&nodes, profile, channel, false)?;
+                if *dry_run {
+                    // The preview of that job names the older jobs itself.
+                    plan.changes.extend(deployer.data.preview_versions(&nodes, profile, channel));
+                } else {
+                    self.withdraw_from_jobs(
+                        Withdrawal::by_deployment(deployer.data.is_diskless(profile)),
+                        &nodes,
+                        &mut plan,
+                    );
                 }
                 Ok(plan)
             }
@@ -153,8 +167,37 @@ impl Planner {
     }
 
     /// Refuses the deployment of a job unless all of its nodes can be armed. Returns the notes for the user.
-    pub(crate) fn check_arming(&self, nodes: &[NodeName], profile: &str, anyway: bool) -> Result<Vec<String>, Refusal> {
-        self.deployer()?.arm(nodes, profile, anyway, true).map(|plan| plan.notes)
+    pub(crate) fn check_arming(
+        &self,
+        nodes: &[NodeName],
+        profile: &str,
+        channel: Channel,
+        anyway: bool,
+    ) -> Result<Vec<String>, Refusal> {
+        self.deployer()?.arm(nodes, profile, channel, anyway, true).map(|plan| plan.notes)
+    }
+
+    /// Refuses a deployment whose versions these nodes must not get.
+    pub(crate) fn check_versions(
+        &self,
+        nodes: &[NodeName],
+        profile: &str,
+        channel: Channel,
+        has_canary: bool,
+    ) -> Result<(), Refusal> {
+        match channel {
+            Channel::Released => self.require_releases("--released"),
+            Channel::Newest if has_canary => Ok(()),
+            Channel::Newest => self.boot_data().refuse_failed_versions(nodes, profile),
+        }
+    }
+
+    fn require_releases(&self, option: &str) -> Result<(), Refusal> {
+        if !self.others.lacks_releases {
+            return Ok(());
+        }
+        let message = format!("nothing was changed: {option} needs release 0.8 on all members");
+        Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"))
     }
 
     /// Returns whether all members would keep a version from the nodes. Release 0.6 does so only for a new system.
@@ -234,8 +277,15 @@ struct Deployer<'a> {
 }
 
 impl Deployer<'_> {
-    fn arm(&self, nodes: &[NodeName], name: &str, anyway: bool, dry_run: bool) -> Result<PlannedWrite, Refusal> {
-        let profile = self.data.profile_named(name)?;
+    fn arm(
+        &self,
+        nodes: &[NodeName],
+        name: &str,
+        channel: Channel,
+        anyway: bool,
+        dry_run: bool,
+    ) -> Result<PlannedWrite, Refusal> {
+        let profile = self.data.profile_to_deploy(name, channel)?;
         self.check_overlays(nodes, &profile)?;
         self.check_wipe(nodes, &profile)?;
         self.refuse_undeployable(nodes, anyway)?;
@@ -266,7 +316,7 @@ impl Deployer<'_> {
             puts.push(put_json(node, DEPLOYMENT, &record));
             // A wipe uses only the first stage of an image.
             if profile.mode() != DeployMode::Wipe
-                && let Some(revision) = revisions.newest(node, name)
+                && let Some(revision) = revisions.to_deploy(node, name, channel, self.job.and_then(StoredJob::versions))
             {
                 puts.extend(self.assign(&revisions, node, &revision, Cause::Deployment));
             }
@@ -325,15 +375,7 @@ impl Deployer<'_> {
     /// Returns the node's own profile, without a diskless one that it has not booted yet.
     fn profile_before_waiting(&self, node: &NodeName) -> String {
         let own = || self.data.values.node_attribute(node, PROFILE).unwrap_or_default().to_owned();
-        self.unbooted_diskless(node).and_then(|record| record.former_profile).unwrap_or_else(own)
-    }
-
-    /// Returns the node's diskless deployment, if the node has not booted it and would still do so.
-    fn unbooted_diskless(&self, node: &NodeName) -> Option<DeploymentRecord> {
-        let record = self.data.record(node).filter(|record| record.former_profile.is_some())?;
-        let is_in_effect = record.state != DeploymentState::Cancelled
-            && self.data.values.node_attribute(node, PROFILE) == Some(record.profile.as_str());
-        (is_in_effect && self.data.last_boot(node).is_none()).then_some(record)
+        self.data.unbooted_diskless(node).and_then(|record| record.former_profile).unwrap_or_else(own)
     }
 
     fn refuse_undeployable(&self, nodes: &[NodeName], anyway: bool) -> Result<(), Refusal> {
@@ -374,7 +416,7 @@ impl Deployer<'_> {
                 cancelled += 1;
                 puts.extend(self.unassign_deployment(node, &record));
                 puts.extend(self.end(node, record, Phase::Cancelled, &detail));
-            } else if let Some(record) = self.unbooted_diskless(node) {
+            } else if let Some(record) = self.data.unbooted_diskless(node) {
                 cancelled += 1;
                 puts.extend(self.unassign_deployment(node, &record));
                 puts.push(put(node, PROFILE, record.former_profile.as_deref().filter(|name| !name.is_empty())));

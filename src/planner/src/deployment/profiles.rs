@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::operation::{Artifact, DeployMode};
+use collective_api::revision::Channel;
 pub(crate) use collective_api::stored_name;
 use collective_api::{ErrorCode, OsProfile, ProfileKind, Refusal, VersionRole};
 use collective_db::Entity;
@@ -100,6 +101,19 @@ impl<'a> BootData<'a> {
             let hint = nearest
                 .map_or_else(|| "list the profiles: collective os list".to_owned(), |it| format!("did you mean {it}?"));
             Refusal::new(ErrorCode::NotFound, format!("profile {name} not found"), hint)
+        })
+    }
+
+    /// Like [`Self::profile_named`], for the version of a channel.
+    pub(crate) fn profile_to_deploy(self, name: &str, channel: Channel) -> Result<OsProfile, Refusal> {
+        let newest = self.profile_named(name)?;
+        if channel == Channel::Newest {
+            return Ok(newest);
+        }
+        let released = self.releases(stored_name(name)).and_then(|it| self.profile_version(name, &it.default));
+        released.filter(|released| released.artifact() == newest.artifact()).ok_or_else(|| {
+            let message = format!("nothing was deployed: the released version cannot be deployed as {name}");
+            Refusal::new(ErrorCode::Usage, message, format!("collective os show {}", stored_name(name)))
         })
     }
 

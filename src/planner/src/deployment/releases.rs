@@ -4,7 +4,8 @@
 //! The assignment of a node records the number that it has seen, so the newer of the two can be determined without a
 //! clock.
 
-use collective_api::OsProfile;
+use collective_api::revision::Channel;
+use collective_api::{OsProfile, is_same_system};
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX};
 use collective_db::{Entity, Put};
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,9 @@ pub(crate) struct ChangeLog {
     /// Whether the newest version is a restored former version that was known to be good.
     pub(crate) was_newest_good: bool,
     pub(crate) substitutions: Vec<Substitution>,
+    /// The last two systems that were last good on most nodes, the later one first; empty from release 0.7.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) production: Vec<String>,
 }
 
 /// A change that concerns only the nodes to which one version was assigned before it.
@@ -40,8 +44,9 @@ pub(crate) struct Substitution {
     pub(crate) change: u64,
     pub(crate) from: String,
     pub(crate) to: String,
-    /// A rollback also applies to the nodes that wait for a rollout. A new overlay does not.
-    pub(crate) is_rollback: bool,
+    /// Whether it also applies to the nodes that wait for a rollout, as a rollback or an overlay for all versions does.
+    #[serde(rename = "is_rollback")]
+    pub(crate) moves_holds: bool,
 }
 
 /// All stored versions of a profile or named overlay.
@@ -82,6 +87,29 @@ impl BootData<'_> {
 impl Releases {
     pub(crate) fn is_staged(&self) -> bool {
         self.default != self.newest
+    }
+
+    /// Returns the version that a deployment assigns.
+    pub(crate) const fn version_for(&self, channel: Channel) -> &String {
+        match channel {
+            Channel::Newest => &self.newest,
+            Channel::Released => &self.default,
+        }
+    }
+
+    /// Returns all stored versions, the newest first.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &String> {
+        [&self.newest].into_iter().chain(self.former.iter().map(|(version, _)| version))
+    }
+
+    /// Returns whether a version is newer than the default.
+    pub(crate) fn is_ahead(&self, version: &str) -> bool {
+        self.versions().take_while(|other| **other != self.default).any(|other| other == version)
+    }
+
+    /// Returns whether a new version of an image differs from the newest one at most in its overlay.
+    pub(crate) fn is_own_overlay(&self, profile: &OsProfile) -> bool {
+        profile.is_image() && is_same_system(&profile.version(), &self.newest)
     }
 
     /// Returns a version, if it is still stored.

@@ -14,6 +14,7 @@ use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 
 use crate::deployment::evidence::GoodRevision;
+use crate::deployment::failures::{FAILED_VERSIONS, FailedVersions};
 use crate::deployment::revision_reads::running_boot;
 use crate::deployment::revisions::Assignment;
 use crate::deployment::{BootData, BootRecord, put_json};
@@ -30,6 +31,7 @@ pub(crate) struct RemovedNode {
     boot: Option<BootRecord>,
     good: Option<GoodRevision>,
     rejected: Vec<Revision>,
+    failed: FailedVersions,
     /// The review of the write brings these back, because it may add to them.
     pub(crate) withheld: BTreeSet<String>,
 }
@@ -44,6 +46,7 @@ impl RemovedNode {
             boot: boot.map(|boot| BootRecord { follows_ms: None, ticket: String::new(), ..boot }),
             good: data.stored_good_revision(node),
             rejected: data.rejected_revisions(node),
+            failed: data.stored_failures(node),
             withheld: withheld_from(data.values, node),
         };
         let has_revision = found.assignment.is_some() || found.boot.is_some() || found.good.is_some();
@@ -63,6 +66,9 @@ impl RemovedNode {
         puts.extend(self.good.map(|good| put_json(node, GOOD_REVISION, &good)));
         if !self.rejected.is_empty() {
             puts.push(put_json(node, REJECTED_REVISIONS, &self.rejected));
+        }
+        if !self.failed.is_empty() {
+            puts.push(put_json(node, FAILED_VERSIONS, &self.failed));
         }
         puts
     }

@@ -1,13 +1,18 @@
-//! Answers the query for the assigned, running and last good revisions of nodes.
+//! Answers the query for the assigned, running and last good revisions of nodes, and that for the states of versions.
 
 use std::collections::BTreeMap;
 
-use collective_api::revision::{ASSIGNED, LAST_GOOD, REASON, RUNNING, Revision, TO_SYNC, WITHHELD};
-use collective_api::{AttributeValue, Attributes, EntityAttributes, Phase, Refusal, is_same_system};
+use collective_api::revision::{
+    ASSIGNED, FAILED, LAST_GOOD, REASON, RUNNING, Revision, TO_SYNC, UNSENT, VersionState, VersionStatus, WITHHELD,
+};
+use collective_api::{AttributeValue, Attributes, EntityAttributes, JobState, Phase, Refusal, is_same_system};
 use collective_types::name::{AttributeName, NodeName};
 
+use crate::deployment::releases::Releases;
 use crate::deployment::revisions::Revisions;
 use crate::deployment::{BootData, BootRecord};
+use crate::jobs::reads::find_job;
+use crate::jobs::record::StoredJob;
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::rights::private_files::withheld_from;
 
@@ -19,6 +24,42 @@ impl ReadSnapshot {
         let nodes = selected.iter().filter_map(|node| describe(&revisions, node)).collect();
         Ok(Attributes { schema: Default::default(), stale: self.is_stale_for(&selected), stale_for_ms: None, nodes })
     }
+
+    /// Answers [`Request::ProfileVersions`](collective_api::Request::ProfileVersions).
+    pub(crate) fn profile_versions(&self, job: Option<&str>) -> Result<Attributes, Refusal> {
+        let data = self.boot_data();
+        let job = job.map(|id| find_job(&self.values, id, data.generation, self.time)).transpose()?;
+        let revisions = data.revisions();
+        let survey = revisions.survey();
+        let mut nodes = Vec::new();
+        for releases in data.profiles().iter().filter_map(|profile| revisions.releases(&profile.name)) {
+            let versions: Vec<_> = releases.versions().map(|version| survey.status(&releases, version)).collect();
+            match &job {
+                Some(job) if awaits_release(job, &releases, &versions) => nodes.push(versions[0].to_entry()),
+                Some(_) => {}
+                None => nodes.extend(versions.iter().map(VersionStatus::to_entry)),
+            }
+        }
+        Ok(Attributes { schema: Default::default(), stale: self.is_stale_for(&[]), stale_for_ms: None, nodes })
+    }
+}
+
+/// Returns whether a job has rolled out the first of these versions, and other or new nodes would miss it.
+fn awaits_release(job: &StoredJob, releases: &Releases, versions: &[VersionStatus]) -> bool {
+    let [newest, others @ ..] = versions else { return false };
+    let is_own = job.versions().is_some_and(|own| own.parts.get(&newest.name) == Some(&newest.version));
+    let has_succeeded = match job.status.state() {
+        JobState::Done => newest.state != VersionState::Failed,
+        // A node that is off or out for repair fails the job, but says nothing about the version.
+        JobState::Failed => job.status.counts.done > 0 && newest.failed == 0,
+        _ => false,
+    };
+    // A sync has not tried the system of a staged image.
+    let is_tried = job.definition.spec.deploy.is_some()
+        || releases.profile.is_overlay()
+        || is_same_system(&releases.default, &newest.version);
+    let is_missed = newest.state != VersionState::Released || others.iter().any(|other| other.assigned > 0);
+    is_own && has_succeeded && is_tried && newest.running > 0 && is_missed
 }
 
 /// Returns the revisions of a node; none if it has neither a diskless profile nor an image.
@@ -37,20 +78,16 @@ fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<EntityAttribut
     if !omitted.is_empty() {
         reasons.push(format!("its files leave out {omitted}, whose attributes break a template"));
     }
-    let to_sync = boot.as_ref().and_then(|boot| match data.deployment(node) {
-        // The assignment of a pending deployment is for the next boot.
-        Some(pending) if pending.phase() == Phase::Waiting => {
-            let running = boot.running_revision();
-            let is_stored = revisions.releases(&running.profile)?.find(&running.version).is_some();
-            Some(if is_stored { running } else { boot.booted_revision() })
-        }
-        _ => revisions.assigned_for(node, &boot.profile),
-    });
+    let to_sync = revisions.to_sync(node);
+    let unsent = to_sync.as_ref().map(|sent| revisions.explain_unsent(node, sent).join("\n"));
+    let failed = boot.as_ref().filter(|boot| data.is_bad(node, boot)).map(BootRecord::booted_revision);
     let entries = [
         (ASSIGNED, assigned.map(|revision| revision.to_string())),
         (RUNNING, boot.map(|boot| boot.running_revision().to_string())),
         (LAST_GOOD, data.good_revision(node).map(|good| good.revision.to_string())),
         (TO_SYNC, to_sync.map(|revision| revision.to_string())),
+        (UNSENT, unsent),
+        (FAILED, failed.map(|revision| revision.to_string())),
         (REASON, Some(reasons.join("; "))),
         (WITHHELD, Some(Vec::from_iter(withheld_from(data.values, node)).join(","))),
     ];

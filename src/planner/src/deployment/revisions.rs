@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use collective_api::operation::DeployMode;
-use collective_api::revision::Revision;
+use collective_api::revision::{Channel, Revision};
 use collective_api::{JobSpec, OVERLAYS, is_same_system, overlay_names, stored_name};
 use collective_db::internal_keys::ASSIGNED_REVISION;
 use collective_nodes::attributes::Source;
@@ -39,6 +39,17 @@ pub(crate) struct Assignment {
     /// The assignment that returns if this one is cancelled before it takes effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) former: Option<Box<Self>>,
+    /// Whether a hold or a sync has made it during a pending deployment, whose versions it therefore includes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) awaits_boot: bool,
+}
+
+impl Assignment {
+    /// Returns the assignment that a node had before its pending deployment.
+    pub(crate) fn before_deployment(self) -> Option<Box<Self>> {
+        let former = self.former?;
+        if former.awaits_boot { former.before_deployment() } else { Some(former) }
+    }
 }
 
 /// Why a node has an assignment.
@@ -62,10 +73,10 @@ pub(crate) struct Pin {
 
 impl Pin {
     /// Returns the version after the substitutions that were made since.
-    fn substituted(&self, releases: &Releases, only_rollbacks: bool) -> String {
+    fn substituted(&self, releases: &Releases, is_held: bool) -> String {
         let mut version = &self.version;
         for substitution in &releases.log.substitutions {
-            let applies = substitution.change > self.change && (substitution.is_rollback || !only_rollbacks);
+            let applies = substitution.change > self.change && (substitution.moves_holds || !is_held);
             if applies && substitution.from == *version {
                 version = &substitution.to;
             }
@@ -110,12 +121,18 @@ impl<'a> BootData<'a> {
         if is_for_installer { assignment.former.map(|former| *former) } else { Some(assignment) }
     }
 
-    /// Returns the newest versions of the profile and the actions of a job, and of the images and overlays with these
-    /// names.
-    pub fn versions_for<'n>(self, spec: &JobSpec, parts: impl Iterator<Item = &'n String>) -> Versions {
-        let profile = spec.deploy.as_ref().and_then(|deployment| self.profile(&deployment.profile));
-        let parts = parts.filter_map(|name| Some((name.clone(), self.profile(name)?.version()))).collect();
-        Versions { parts, ..Versions::of(spec, self.values, profile.map(|profile| profile.version())) }
+    /// Returns the present versions of everything that a job watches.
+    pub fn present_versions(self, spec: &JobSpec, own: &Versions) -> Versions {
+        let version_of = |name: &str| match own.channel {
+            Channel::Newest => Some(self.profile(name)?.version()),
+            Channel::Released => Some(self.releases(stored_name(name))?.default),
+        };
+        Versions {
+            profile: spec.deploy.as_ref().and_then(|deployment| version_of(&deployment.profile)),
+            parts: own.parts.keys().filter_map(|name| Some((name.clone(), version_of(name)?))).collect(),
+            actions: Versions::of_actions(spec, self.values),
+            ..own.clone()
+        }
     }
 }
 
@@ -136,7 +153,7 @@ impl Revisions<'_> {
         self.jobs.borrow_mut().entry(name.clone()).or_insert_with(read).clone()
     }
 
-    /// Returns the revision that a deployment of a profile would assign to a node. It lacks overlays that do not exist.
+    /// Returns the newest versions of a profile and of a node's overlays. It lacks overlays that do not exist.
     pub(crate) fn newest(&self, node: &NodeName, profile: &str) -> Option<Revision> {
         let profile = stored_name(profile);
         let releases = self.releases(profile)?;
@@ -149,6 +166,24 @@ impl Revisions<'_> {
             }
         }
         Some(Revision { profile: profile.to_owned(), version: releases.newest.clone(), overlays })
+    }
+
+    /// Returns the revision that a deployment assigns to a node. `job` has the versions of its job, if it has one.
+    pub(crate) fn to_deploy(
+        &self,
+        node: &NodeName,
+        profile: &str,
+        channel: Channel,
+        job: Option<&Versions>,
+    ) -> Option<Revision> {
+        let newest = self.newest(node, profile)?;
+        let mut revision = newest.clone();
+        for (name, _) in newest.parts() {
+            if channel == Channel::Released || job.is_some_and(|own| own.unpinned.contains(name)) {
+                revision.set(name, self.releases(name)?.default.clone());
+            }
+        }
+        Some(revision)
     }
 
     /// Returns the revision that is assigned to a node, for the profile in its attributes.
@@ -221,8 +256,11 @@ impl Revisions<'_> {
         job: Option<&StoredJob>,
     ) -> Assignment {
         let mut pins = BTreeMap::new();
+        let versions = job.and_then(StoredJob::versions);
         for (name, version) in revision.parts() {
-            if let Some(releases) = self.releases(name) {
+            if versions.is_none_or(|own| !own.unpinned.contains(name))
+                && let Some(releases) = self.releases(name)
+            {
                 let pin =
                     Pin { version: version.clone(), change: releases.log.last, default: releases.default.clone() };
                 pins.insert(name.clone(), pin);
@@ -235,6 +273,7 @@ impl Revisions<'_> {
             is_trial: job.is_some_and(|job| job.definition.spec.is_rollout()),
             follows_ms: self.data.deployed_ms(node),
             former: None,
+            awaits_boot: cause != Cause::Deployment && self.data.is_deployment_pending(node),
         }
     }
 

@@ -14,6 +14,7 @@ use collective_types::name::NodeName;
 use collective_types::time::millis;
 
 use crate::deployment::{BootData, BootRecord, DeploymentRecord, PROFILE, put, value_of};
+use crate::jobs::withdrawals::Marks;
 
 /// The attribute that replaces all of the following limits.
 const TIMEOUT: &str = "deployment.timeout";
@@ -60,11 +61,12 @@ impl BootData<'_> {
         put(node, BOOT_STARTED, Some(&self.now.0.to_string()))
     }
 
-    /// Returns the puts that expect a boot of those of these nodes that have a profile to boot.
+    /// Returns the puts that record the start of these nodes, and expect a boot of those that have a profile to boot.
     pub fn puts_after_power_on(self, nodes: &[NodeName]) -> Vec<Put> {
         let mut diskless = BTreeMap::new();
         let mut puts = Vec::new();
         for node in nodes {
+            puts.extend(Marks::put_powered_on(self.values, node));
             let profile = value_of(self.values, node, PROFILE);
             let is_diskless = *diskless.entry(profile).or_insert_with_key(|profile| self.is_diskless(profile));
             if is_diskless || self.deployment(node).is_some_and(|found| found.state.is_armed()) {

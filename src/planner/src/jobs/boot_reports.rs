@@ -1,17 +1,22 @@
 //! Decides from the stored reports of a node whether its reboot or deployment has succeeded.
 
-use collective_api::{Deployment, DeploymentState, JobSpec, Phase, is_same_system};
+use collective_api::text::shell_word;
+use collective_api::{Deployment, DeploymentState, JobSpec, Phase, WARNING_PREFIX, is_same_system, overlay_names};
 use collective_types::name::NodeName;
 use collective_types::safeguards::JOB_KEEPS_VERSION;
 
-use crate::deployment::evidence::IGNORED_UNITS;
-use crate::deployment::{BootData, BootRecord};
-use crate::jobs::record::{BootMark, Versions};
+use crate::deployment::evidence::{IGNORED_UNITS, Units};
+use crate::deployment::{BootData, BootRecord, value_of};
+use crate::jobs::record::{BootMark, JobName, Versions};
 use crate::jobs::rollout::outcomes::BootState;
 use crate::jobs::rollout::{Rollout, Task};
+use crate::lookups::{fold, some_of};
 
 /// How much of a hash identifies a boot.
 pub const MARK_CHARS: usize = 16;
+
+/// How much of the list of failed units fits into a stored message beside the command that accepts them.
+const UNIT_LIST_CHARS_MAX: usize = 130;
 
 /// What a node's reports show.
 #[derive(Debug)]
@@ -34,10 +39,10 @@ impl BootData<'_> {
     }
 
     /// Evaluates a node that has booted during a rollout. It must have no newly failed units.
-    pub fn report_of_units(self, rollout: &mut Rollout, task: Task, name: &NodeName) -> Report {
+    pub fn report_of_units(self, job: &JobName, rollout: &mut Rollout, task: Task, name: &NodeName) -> Report {
         let Some(boot) = self.last_boot(name) else { return Report::Up };
-        let mut known = boot.observed().known_units;
-        // The boot before this one may be that of the first attempt.
+        let mut known = boot.observed().accepted_units;
+        // A member of release 0.7 accepts the units that the first attempt has broken.
         if rollout.facts(task.node).is_retried {
             known = &known - &rollout.status().broken_units;
         }
@@ -45,9 +50,45 @@ impl BootData<'_> {
         if new.is_empty() {
             return Report::Up;
         }
-        let message = format!("newly failed units: {} (see deploy --log; {IGNORED_UNITS} accepts them)", new.join(" "));
+        let mut list = new.join(" ");
+        if let Some((end, _)) = list.char_indices().nth(UNIT_LIST_CHARS_MAX) {
+            list.replace_range(end.., "...");
+        }
+        let id = job.id();
+        let message = format!(
+            "newly failed units: {list} (see deploy --log); to accept them: collective jobs continue {id} {name}"
+        );
         rollout.note_broken_units(new);
         Report::Failed(message)
+    }
+
+    /// Returns a warning if nodes have failed units already that would stop a rollout.
+    pub(crate) fn note_on_failed_units(self, nodes: &[NodeName]) -> Option<String> {
+        let mut affected = Vec::new();
+        let mut units = Units::new();
+        let mut ignored = Units::new();
+        for node in nodes {
+            let Some(boot) = self.stored_boot(node) else { continue };
+            let unaccepted = &self.failed_units(node, &boot) - &self.accepted_after(node, &boot);
+            if !unaccepted.is_empty() {
+                affected.push(node.clone());
+                units.extend(unaccepted);
+                let own = value_of(self.values, node, IGNORED_UNITS);
+                ignored.extend(overlay_names(&own).into_iter().map(str::to_owned));
+            }
+        }
+        if affected.is_empty() {
+            return None;
+        }
+        // The names come from the nodes, and the user pastes the command into a shell.
+        let assignment = shell_word(&format!("{IGNORED_UNITS}={}", Vec::from_iter(&ignored | &units).join(",")));
+        Some(format!(
+            "{WARNING_PREFIX}units have already failed on {}, and stop the rollout if they fail again: {}; \
+             if they are unrelated, accept them: collective attrib {} {assignment}",
+            some_of(&affected),
+            Vec::from_iter(units).join(" "),
+            shell_word(&fold(&affected))
+        ))
     }
 
     /// Returns what a node reports of the boot after this one.
@@ -72,6 +113,7 @@ impl BootData<'_> {
         versions: Option<&Versions>,
         name: &NodeName,
         old_boot: Option<&BootMark>,
+        is_outdated: bool,
     ) -> Report {
         let Some(found) = self.deployment(name).filter(|found| found.state != DeploymentState::Cancelled) else {
             return Report::Failed("the deployment was cancelled".to_owned());
@@ -92,6 +134,8 @@ impl BootData<'_> {
             {
                 Report::Failed(format!("the node runs version {version} instead of {own}"))
             }
+            // The job has accepted another overlay while the node was booting.
+            (DeploymentState::Done, _) if is_outdated => Report::Up,
             (DeploymentState::Done, _) => self.report_of_overlays(versions, name),
             _ => Report::Pending(BootState::Begun),
         }

@@ -8,6 +8,7 @@ pub mod validation;
 use std::collections::BTreeSet;
 
 use collective_api::operation::{Operation, POWER_ACTION};
+use collective_api::revision::Channel;
 use collective_api::{
     ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait,
 };
@@ -22,7 +23,7 @@ use crate::jobs::firmware_files::nodes_with_other_file;
 use crate::jobs::holds::held_nodes;
 use crate::jobs::plans::validation::validate;
 use crate::jobs::reads::{find_job, report};
-use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, one_line};
+use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, Versions, one_line};
 use crate::jobs::steps::{Layout, Step, steps_of};
 use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::{fold, some_of, unserved};
@@ -43,6 +44,8 @@ pub struct OtherMembers {
     pub has_older_release: bool,
     /// Whether one runs a release that does not know the assigned revisions of nodes.
     pub lacks_revisions: bool,
+    /// Whether one is known to run release 0.7 or older, whose jobs pin the newest version of everything.
+    pub lacks_releases: bool,
     /// Whether one may have other files of actions.
     pub has_other_files: bool,
 }
@@ -134,7 +137,9 @@ impl Planner {
             }
             return Ok(Plan::Reply(response(&job)));
         }
-        let spec = &spec.clone().with_defaults();
+        let mut spec = spec.clone().with_defaults();
+        let channel = take_channel(&mut spec);
+        let spec = &spec;
         let nodes = self.some_machines(&spec.nodes)?;
         if spec.named_at.is_some() && self.values.named_at(&nodes).map(|time| time.0) > spec.named_at {
             let message = "nothing was done: a selected name now belongs to another node";
@@ -154,7 +159,8 @@ impl Planner {
             if !waits_for_other_jobs(spec) && !spec.anyway {
                 self.refuse_held(&nodes)?;
             }
-            notes = self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
+            notes = self.check_arming(&nodes, &deployment.profile, channel, spec.anyway)?;
+            self.check_versions(&nodes, &deployment.profile, channel, spec.canary.is_some())?;
         }
         let layout = self.layout_of(spec, actions);
         if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
@@ -169,7 +175,7 @@ impl Planner {
         // Nothing can be stored on the nodes of a partitioned site. They fail at their turn.
         let reachable: Vec<_> = nodes.iter().filter(|node| !self.is_unreachable(node)).cloned().collect();
         let mut withdrawals = PlannedWrite::default();
-        if let Some(withdrawal) = Withdrawal::caused_by(Operation::from_job(spec)) {
+        if let Some(withdrawal) = Withdrawal::caused_by(&stored_spec) {
             self.withdraw_from_jobs(withdrawal, &reachable, &mut withdrawals);
         }
         let disarmed = self.disarm_older_installers(spec, &reachable, &mut withdrawals)?;
@@ -178,8 +184,12 @@ impl Planner {
             notes.extend(withdrawals.notes);
             notes.extend(self.notes_on_job(&stored_spec, layout, &nodes));
             let steps: Vec<_> = steps_of(&stored_spec, layout).iter().map(Step::label).collect();
+            let mut changes = vec![message.clone(), format!("{}: {}", fold(&nodes), steps.join(", "))];
+            if let Some(deployment) = &spec.deploy {
+                changes.extend(self.boot_data().preview_versions(&nodes, &deployment.profile, channel));
+            }
             return Ok(Plan::Reply(Response::Done(Done {
-                changes: vec![message.clone(), format!("{}: {}", fold(&nodes), steps.join(", "))],
+                changes,
                 changed: Some(true),
                 message,
                 notes,
@@ -188,8 +198,11 @@ impl Planner {
             })));
         }
         let targets = self.targets_of(spec, layout, &nodes);
-        let assigns = spec.deploy.is_some() || layout.assigns_overlays;
-        let parts = if assigns { self.boot_data().parts_of_job(spec, &nodes) } else { BTreeSet::new() };
+        let versions = if spec.deploy.is_some() || layout.assigns_overlays {
+            self.boot_data().versions_of_job(spec, &nodes, channel, !self.others.lacks_releases)
+        } else {
+            self.boot_data().present_versions(spec, &Versions::default())
+        };
         let mut definition = Definition {
             spec: stored_spec,
             digest,
@@ -205,7 +218,7 @@ impl Planner {
             pieces: 0,
             layout,
             repeatable: actions.iter().filter(|it| it.is_repeatable).map(|it| it.call.action.clone()).collect(),
-            versions: Some(self.boot_data().versions_for(spec, parts.iter())),
+            versions: Some(versions),
         };
         let name = JobName::new(id, site);
         let new = name.put_new(&mut definition, &targets);
@@ -344,6 +357,14 @@ impl Planner {
 
 fn response(job: &StoredJob) -> Response {
     Response::Jobs(StoredJobs { jobs: vec![report(job)], ..StoredJobs::default() })
+}
+
+/// Removes the channel from the name of the profile that a job deploys, and returns it.
+fn take_channel(spec: &mut JobSpec) -> Channel {
+    let Some(deployment) = &mut spec.deploy else { return Channel::Newest };
+    let (name, channel) = Channel::split(&deployment.profile);
+    deployment.profile.truncate(name.len());
+    channel
 }
 
 /// Returns a spec without the parts that grow with the number of nodes.

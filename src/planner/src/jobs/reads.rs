@@ -166,11 +166,15 @@ pub(crate) fn is_expired(values: &Values, name: &JobName, job: Option<&StoredJob
 pub(crate) fn report(job: &StoredJob) -> JobReport {
     let state = job.status.state();
     let is_stopped = matches!(state, JobState::Paused | JobState::Cancelled);
+    let mut spec = job.definition.spec.clone();
+    if let Some(deployment) = &mut spec.deploy {
+        deployment.profile = job.channel().name_for(&deployment.profile);
+    }
     JobReport {
         id: job.name.id().to_owned(),
         owner: job.definition.owner.clone(),
         submitted: time_text(WallTime(job.definition.submitted_ms)),
-        spec: job.definition.spec.clone(),
+        spec,
         state,
         reason: if is_stopped { job.status.stopped.clone() } else { None },
         pending: job.order.as_ref().map(Order::kind),

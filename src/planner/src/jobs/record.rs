@@ -15,11 +15,12 @@
 //! counts.
 //!
 //! A job with steps that release 0.5 does not know has its definition under `!job/2`, so that no such member drives it.
-//! `!job/3` does the same for release 0.6.
+//! `!job/3` does the same for release 0.6, and `!job/4` for release 0.7.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::Operation;
+use collective_api::revision::Channel;
 use collective_api::{ErrorCode, JobCounts, JobNodeState, JobOrder, JobSpec, JobState, Person};
 use collective_db::{Entity, JOB_PREFIX, Put, Values};
 use collective_types::identity::MemberId;
@@ -33,6 +34,7 @@ use crate::jobs::steps::{Layout, Step, steps_of};
 const DEFINITION: &str = "!job";
 const DEFINITION_2: &str = "!job/2";
 const DEFINITION_3: &str = "!job/3";
+const DEFINITION_4: &str = "!job/4";
 const NODES: &str = "!job/nodes/";
 const ORDER: &str = "!job/order";
 const PROGRESS: &str = "!job/progress/";
@@ -116,6 +118,14 @@ pub struct Versions {
     /// The exact version of each profile and named overlay that it assigns; empty for a job of release 0.6.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<String, String>,
+    /// The named overlays that it neither pins nor watches. Its nodes follow their defaults.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unpinned: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Channel::is_newest")]
+    pub(crate) channel: Channel,
+    /// For a sync: the parts that canaries must receive, each with the number of nodes on which it changes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) changes: BTreeMap<String, usize>,
 }
 
 fn write_member<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
@@ -145,6 +155,9 @@ pub struct Order {
     /// For a retry: whether the revision has changed, so that a node which has failed its check starts over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) starts_over: bool,
+    /// Whether it accepts an overlay that the nodes which have begun so far have not tested.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) repeats_canaries: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<Selected>,
     /// The versions with which the job continues, if the order accepts changed ones.
@@ -163,7 +176,16 @@ pub(crate) struct Selected {
 
 impl Order {
     pub(crate) const fn new(term: u64, order: JobOrder, user: String) -> Self {
-        Self { term, order, user, is_abort: false, starts_over: false, selected: None, versions: None }
+        Self {
+            term,
+            order,
+            user,
+            is_abort: false,
+            starts_over: false,
+            repeats_canaries: false,
+            selected: None,
+            versions: None,
+        }
     }
 
     /// Returns the order as the API shows it.
@@ -216,7 +238,8 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub is_retrying: bool,
-    /// The units that have newly failed on its nodes. A retry must not take them for old failures.
+    /// The units that have newly failed on its nodes. A member of release 0.7 records them as accepted at the next boot,
+    /// which must not let a retry pass.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[doc(hidden)]
     pub broken_units: BTreeSet<String>,
@@ -355,6 +378,12 @@ pub struct NodeFacts {
     /// When the job last began to reboot it, in Unix seconds. Only a job with a check or `after` stores that.
     #[serde(rename = "rebooted", skip_serializing_if = "Option::is_none")]
     pub(crate) rebooted_at: Option<u64>,
+    /// Whether it began before the job accepted another overlay, and so is no canary for that.
+    #[serde(rename = "outdated", skip_serializing_if = "std::ops::Not::not")]
+    pub is_outdated: bool,
+    /// For the canary of a sync: the positions of the job's changes that it has received.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) received: Vec<usize>,
     #[serde(rename = "state", skip_serializing_if = "Convergence::is_blank")]
     pub convergence: Convergence,
 }
@@ -497,7 +526,9 @@ impl JobName {
         let is_for_all = definition.steps() == steps_of(&definition.spec, Layout::default())
             && !definition.spec.is_reboot()
             && !definition.spec.is_firmware_update();
-        let key = if definition.layout.assigns_overlays || definition.layout.converges {
+        let key = if definition.versions.as_ref().is_some_and(|own| own.channel == Channel::Released) {
+            DEFINITION_4
+        } else if definition.layout.assigns_overlays || definition.layout.converges {
             DEFINITION_3
         } else if is_for_all {
             DEFINITION
@@ -547,7 +578,7 @@ impl JobName {
     pub fn written_ms(&self, values: &Values) -> u64 {
         let entity = self.entity();
         let written = |key| values.author(&entity, key).map(|(_, time)| time.0);
-        [DEFINITION, DEFINITION_2, DEFINITION_3, ORDER, STATUS]
+        [DEFINITION, DEFINITION_2, DEFINITION_3, DEFINITION_4, ORDER, STATUS]
             .into_iter()
             .filter_map(written)
             .max()
@@ -555,7 +586,9 @@ impl JobName {
     }
 
     pub(crate) fn definition(&self, values: &Values) -> Option<Definition> {
-        let text = [DEFINITION_3, DEFINITION_2, DEFINITION].into_iter().find_map(|key| self.text(values, key))?;
+        let text = [DEFINITION_4, DEFINITION_3, DEFINITION_2, DEFINITION]
+            .into_iter()
+            .find_map(|key| self.text(values, key))?;
         serde_json::from_str(&text).ok()
     }
 
@@ -646,6 +679,10 @@ impl StoredJob {
     /// Returns what it rolls out; none for a job of release 0.5.
     pub(crate) fn versions(&self) -> Option<&Versions> {
         self.status.versions.as_ref().or(self.definition.versions.as_ref())
+    }
+
+    pub(crate) fn channel(&self) -> Channel {
+        self.definition.versions.as_ref().map(|own| own.channel).unwrap_or_default()
     }
 
     /// Returns whether it is a rollout on which nodes have not succeeded, and nobody has closed it.

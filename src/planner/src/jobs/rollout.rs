@@ -153,11 +153,13 @@ impl Rollout {
         let rest_of_pause = every.zip(status.last_end_ms).map(|(every, last_end_ms)| {
             every.saturating_sub(Duration::from_millis(now.wall.0.saturating_sub(last_end_ms)))
         });
+        let canary = spec.canary.map_or(0, usize::from);
         let mut rollout = Self {
             steps: definition.steps(),
             repeatable: definition.repeatable.clone(),
             at_once: spec.nodes_at_once(nodes.len()),
-            canary: spec.canary.map_or(0, usize::from),
+            canary,
+            successes: Successes::none(status.versions.as_ref().or(definition.versions.as_ref()), canary),
             every,
             max_failures: spec.failure_limit(),
             lease,
@@ -283,6 +285,8 @@ impl Rollout {
             if selected.binary_search(&node).is_ok() {
                 let step = if let Progress::Retrying(step) = self.nodes[node] { step } else { 0 };
                 self.facts[node].is_canary = false;
+                // A node that is armed again gets the present versions.
+                self.facts[node].is_outdated &= self.steps[..step].iter().any(Step::is_arming);
 
                 self.enter(node, step, now);
             }

@@ -1,5 +1,6 @@
 //! Authorizes requests: maps each request to the right that it requires. `review.rs` also checks the resulting changes.
 
+use collective_api::revision::Channel;
 use collective_api::{
     BOOT_USER, CONSOLE_ACTION, JobOrder, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target,
 };
@@ -120,6 +121,7 @@ impl Held<'_> {
             // OS deployment.
             Request::Deploy { nodes, profile, .. } => {
                 on(Right::Deploy, "deploy", nodes)?;
+                let (profile, _) = Channel::split(profile);
                 // The plan reports a profile that does not exist.
                 if !crate::rights::private_files::exists(values, profile) {
                     return Ok(());
@@ -131,6 +133,8 @@ impl Held<'_> {
             | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }
             | Request::RollBackProfile { .. }
+            | Request::ReleaseProfile { .. }
+            | Request::AddOverlayToAllVersions { .. }
             | Request::RecordOverlayGroups { .. }
             | Request::RemoveProfile { .. } => everywhere(Programs, "change OS profiles"),
             Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),

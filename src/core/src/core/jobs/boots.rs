@@ -32,11 +32,17 @@ impl Core {
             (Step::AwaitBoot { .. }, Some(BootMark::Bmc(_))) => return Some(BootSource::Bmc.action()),
             (Step::AwaitBoot { .. }, None) => Report::Pending(BootState::Unseen),
             (Step::AwaitBoot { .. }, Some(old_boot)) => data.report_of_reboot(name, &old_boot),
-            (_, old_boot) => data.report_of_deployment(spec, driver.versions(), name, old_boot.as_ref()),
+            (_, old_boot) => {
+                let is_outdated = driver.rollout.facts(task.node).is_outdated;
+                data.report_of_deployment(spec, driver.versions(), name, old_boot.as_ref(), is_outdated)
+            }
         };
         let is_back = matches!(report, Report::Up) && driver.rollout.steps[task.step].is_wait();
-        let report =
-            if is_back && spec.is_rollout() { data.report_of_units(&mut driver.rollout, task, name) } else { report };
+        let report = if is_back && spec.is_rollout() {
+            data.report_of_units(&driver.name, &mut driver.rollout, task, name)
+        } else {
+            report
+        };
         self.on_report(driver, task, name.clone(), report);
         None
     }

@@ -139,7 +139,7 @@ impl Driver {
         self.compare_at = view.cx.now.boot + check_interval(view.cx);
         let spec = &self.definition.spec;
         let own = self.versions()?;
-        let replacement = own.replacement(&view.boot_data().versions_for(spec, own.parts.keys()), spec)?;
+        let replacement = own.replacement(&view.boot_data().present_versions(spec, own), spec)?;
         if !JOB_KEEPS_VERSION.forbids(true) {
             return None;
         }

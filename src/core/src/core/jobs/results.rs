@@ -64,6 +64,14 @@ impl Core {
         {
             failure.message = one_line(&Vec::from_iter(result.lines(false)).join("; "));
         }
+        if outcome == Outcome::Succeeded
+            && matches!(step, Step::Run(Role::Operation, _))
+            && driver.rollout.has_untested_changes()
+            && let Some(versions) = driver.versions()
+        {
+            let received = self.view().boot_data().revisions().changes_sent(&result.node, versions);
+            driver.rollout.note_received(task.node, received);
+        }
         let is_recovery = driver.rollout.running_step(task.node).is_some_and(|it| it.interrupted.is_some());
         // Whatever the outcome: a node also continues after an optional step that has failed.
         self.view().note_reported_boot(driver, task, &result.node);

@@ -90,7 +90,9 @@ impl Driver {
         Marks::of(values, name).for_job(&self.name).find(|withdrawal| match withdrawal {
             Withdrawal::PowerOff => matches!(task.kind, TaskKind::Perform | TaskKind::PowerOn),
             // A later deployment waits for a node on which the operation has begun.
-            Withdrawal::Deployment => leads_to_reboot && !self.rollout.has_begun(task.node),
+            Withdrawal::Deployment | Withdrawal::DisklessDeployment => {
+                leads_to_reboot && !self.rollout.has_begun(task.node)
+            }
             Withdrawal::Cancellation => leads_to_reboot,
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::operation::{Artifact, DeployMode};
-use collective_api::revision::Revision;
+use collective_api::revision::{Channel, Revision};
 use collective_api::{ErrorCode, JobSpec, Phase, Refusal, is_same_system, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
@@ -17,12 +17,41 @@ use crate::deployment::evidence::Observed;
 use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::revisions::{Assignment, Cause, Revisions};
 use crate::deployment::{BootData, DeploymentRecord, PROFILE, put, put_json, value_of};
-use crate::jobs::record::{JobName, Progress, StoredJob};
+use crate::jobs::record::{JobName, Progress, StoredJob, Versions};
 use crate::plans::PlannedWrite;
 
 impl BootData<'_> {
+    /// Returns what a new deployment or rollout of a sync rolls out. `may_unpin` is false while a member that might
+    /// drive the job would pin all overlays.
+    pub(crate) fn versions_of_job(
+        self,
+        spec: &JobSpec,
+        nodes: &[NodeName],
+        channel: Channel,
+        may_unpin: bool,
+    ) -> Versions {
+        let revisions = self.revisions();
+        let mut versions = Versions { channel, ..Versions::default() };
+        for name in self.parts_of_job(spec, nodes) {
+            let Some(releases) = revisions.releases(&name) else { continue };
+            let version = releases.version_for(channel);
+            // Such an overlay is not what a deployment tests, so its daily changes must neither pause the job nor wait
+            // for it.
+            let is_released_overlay = releases.profile.is_overlay() && *version == releases.default;
+            if may_unpin && spec.deploy.is_some() && is_released_overlay && self.is_in_service(&name, version) {
+                versions.unpinned.insert(name);
+            } else {
+                versions.parts.insert(name, version.clone());
+            }
+        }
+        if spec.deploy.is_none() {
+            versions.changes = revisions.changes_of_sync(nodes);
+        }
+        self.present_versions(spec, &versions)
+    }
+
     /// Returns the names of the profiles and overlays that a deployment or a sync gives to these nodes.
-    pub(crate) fn parts_of_job(self, spec: &JobSpec, nodes: &[NodeName]) -> BTreeSet<String> {
+    fn parts_of_job(self, spec: &JobSpec, nodes: &[NodeName]) -> BTreeSet<String> {
         let revisions = self.revisions();
         let mut names = BTreeSet::new();
         for node in nodes {
@@ -63,9 +92,10 @@ impl BootData<'_> {
                 }
                 let mut hold = revisions.pin(node, &kept, Cause::Hold, Some(job));
                 hold.is_trial = old.as_ref().is_some_and(|old| old.is_trial);
+                hold.awaits_boot &= !is_disarmed;
                 // A deployment that the node has not booted may still be cancelled.
                 if self.last_boot(node).is_none() {
-                    hold.former = old.and_then(|old| old.former);
+                    hold.former = old.and_then(Assignment::before_deployment);
                 }
                 puts.push(put_json(node, ASSIGNED_REVISION, &hold));
             }
@@ -136,13 +166,17 @@ impl Deployer<'_> {
     ) -> Vec<Put> {
         let mut assignment = revisions.pin(node, revision, cause, self.job);
         let is_pending = |old: &Assignment| match old.cause {
-            Cause::Deployment => self.unbooted_diskless(node).is_some() || self.data.armed(node).is_some(),
+            Cause::Deployment => self.data.unbooted_diskless(node).is_some() || self.data.armed(node).is_some(),
             Cause::Sync => old.job == assignment.job,
             Cause::Hold => false,
         };
         let former = match self.data.assignment(node) {
             Some(old) if is_pending(&old) => old.former,
-            old => old.map(|old| Box::new(Assignment { former: None, ..old })),
+            // Until the node boots, syncs need the assignment from before its deployment.
+            Some(old) if old.awaits_boot && self.data.is_deployment_pending(node) => {
+                Some(Box::new(Assignment { former: old.clone().before_deployment(), ..old }))
+            }
+            old => old.map(|old| Box::new(Assignment { former: None, awaits_boot: false, ..old })),
         };
         assignment.former = former;
         let mut puts = vec![put_json(node, ASSIGNED_REVISION, &assignment)];
@@ -170,7 +204,7 @@ impl Deployer<'_> {
         // The driver has checked both, but without the write lock. It checks again after this refusal.
         let outdated = |message: String| Refusal::new(ErrorCode::ConditionFailed, message, "");
         if let Some(own) = job.versions()
-            && let Some(replacement) = own.replacement(&self.data.versions_for(spec, own.parts.keys()), spec)
+            && let Some(replacement) = own.replacement(&self.data.present_versions(spec, own), spec)
             && JOB_KEEPS_VERSION.forbids(replacement.is_operation)
         {
             return Err(outdated(format!("{} was replaced", replacement.what)));
@@ -179,7 +213,7 @@ impl Deployer<'_> {
             return Err(outdated(why.to_owned()));
         }
         if let Some(deployment) = &spec.deploy {
-            let mut plan = self.arm(nodes, &deployment.profile, spec.anyway, false)?;
+            let mut plan = self.arm(nodes, &deployment.profile, job.channel(), spec.anyway, false)?;
             if spec.is_rollout() {
                 plan.puts.extend(self.discard_first_boots(job, &deployment.profile, nodes));
             }
@@ -188,12 +222,7 @@ impl Deployer<'_> {
         let revisions = self.data.revisions();
         let mut puts = Vec::new();
         for node in nodes {
-            let Some(assigned) = revisions.assigned(node) else { continue };
-            let Some(mut revision) = revisions.newest(node, &assigned.profile) else { continue };
-            // The overlay of a staged image belongs to that image, which only a deployment assigns.
-            if !is_same_system(&revision.version, &assigned.version) {
-                revision.version = assigned.version;
-            }
+            let Some(revision) = revisions.for_sync_rollout(node) else { continue };
             self.refuse_broken_revision(job, node, &revision)?;
             puts.extend(self.assign(&revisions, node, &revision, Cause::Sync));
         }
@@ -210,7 +239,7 @@ impl Deployer<'_> {
         };
         let mut selected = Vec::new();
         for node in nodes {
-            let pending = self.data.armed(node).or_else(|| self.unbooted_diskless(node));
+            let pending = self.data.armed(node).or_else(|| self.data.unbooted_diskless(node));
             let must_stay = pending.is_some_and(|record| {
                 // Release 0.6 did not record the job.
                 let is_own = record.job.as_ref() == Some(&job.name)
@@ -222,7 +251,9 @@ impl Deployer<'_> {
                 selected.push(node.clone());
             }
         }
-        self.cancel(&selected)
+        let mut plan = self.cancel(&selected);
+        plan.puts.extend(self.record_hung_boots(job, nodes));
+        plan
     }
 
     /// Records that a running node has received the overlays of a revision.
@@ -243,8 +274,10 @@ impl Deployer<'_> {
         let parts: Vec<_> = boot.version.split('.').take(1).chain(synced.version.split('.').skip(1)).collect();
         synced.version = parts.join(".");
         let omitted = crate::deployment::plans::reports::name_list(omitted);
+        let mut puts = Vec::from_iter(self.data.revisions().put_boot_result(node, &boot));
         boot.observed = Some(Observed { synced: Some(synced.clone()), omitted, ..boot.observed() });
-        let mut plan = plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node} runs {synced}"));
+        puts.push(put_json(node, LAST_BOOT, &boot));
+        let mut plan = plan(puts, format!("{node} runs {synced}"));
         if self.data.is_good(node, &boot) {
             self.promote(node, &synced, &mut plan);
         }

@@ -19,6 +19,7 @@ use crate::deployment::evidence::{Observed, parse_failed_units};
 use crate::deployment::plans::reports::{FailureReport, host_key, name_list, one_line};
 use crate::deployment::plans::{Deployer, HOST_KEY, plan};
 use crate::deployment::{BootRecord, DeploymentRecord, put, put_json, short_hash, trusts_every_boot};
+use crate::jobs::withdrawals::Marks;
 use crate::plans::PlannedWrite;
 
 /// With this many boots of one version that never came up, a node has failed. Each boot would otherwise renew its
@@ -49,7 +50,7 @@ impl Deployer<'_> {
             puts.push(self.data.expect_boot(node));
         }
         // A key that was set by hand for this profile stays, because a profile that does not report may keep its own.
-        if self.unbooted_diskless(node).is_some_and(|record| record.former_profile != Some(record.profile)) {
+        if self.data.unbooted_diskless(node).is_some_and(|record| record.former_profile != Some(record.profile)) {
             puts.push(put(node, HOST_KEY, None));
         }
         let version = version.map_or_else(|| profile.version(), one_line);
@@ -75,7 +76,8 @@ impl Deployer<'_> {
             attempts,
             ..self.new_boot(node, profile.name, version, ticket)
         };
-        puts.extend(self.keep_good_revision(node));
+        puts.extend(self.keep_result(node));
+        puts.extend(Marks::put_powered_on(self.data.values, node));
         puts.push(put_json(node, LAST_BOOT, &boot));
         puts.extend(self.state_attributes(node, phase, &boot.detail));
         let message = format!("{node} boots version {} of {} from {}", boot.version, boot.profile, client.address);
@@ -92,14 +94,20 @@ impl Deployer<'_> {
             ..self.new_boot(node, record.profile.clone(), record.version.clone().unwrap_or_default(), ticket)
         };
         let mut puts = vec![put_json(node, LAST_BOOT, &boot), self.data.expect_boot(node)];
-        puts.extend(self.keep_good_revision(node));
+        puts.extend(self.keep_result(node));
         puts
     }
 
-    /// Returns the put that remembers the revision of a good boot whose record is about to be replaced.
-    fn keep_good_revision(&self, node: &NodeName) -> Option<Put> {
-        let good = self.data.good_revision(node)?;
-        (self.data.stored_good_revision(node).as_ref() != Some(&good)).then(|| put_json(node, GOOD_REVISION, &good))
+    /// Returns the puts that remember the result of a boot whose record is about to be replaced.
+    fn keep_result(&self, node: &NodeName) -> Vec<Put> {
+        let mut puts = Vec::new();
+        if let Some(good) = self.data.good_revision(node)
+            && self.data.stored_good_revision(node).as_ref() != Some(&good)
+        {
+            puts.push(put_json(node, GOOD_REVISION, &good));
+        }
+        puts.extend(self.data.stored_boot(node).and_then(|boot| self.data.revisions().put_boot_result(node, &boot)));
+        puts
     }
 
     /// Returns what the next boot of a node is to be compared with.
@@ -113,14 +121,8 @@ impl Deployer<'_> {
             .any(|(name, version)| revisions.releases(name).is_some_and(|it| it.is_staged() && it.newest == *version));
         let is_trial = good.as_ref().is_none_or(|good| good.revision != assigned)
             && (is_staged || self.data.assignment(node).is_some_and(|assignment| assignment.is_trial));
-        let known_units = match (last, good) {
-            // The node received the revision before its rollout, so its last boot is not a valid baseline.
-            (Some(last), Some(good)) if is_trial && !last.observed().is_trial && last.booted_revision() == assigned => {
-                good.failed_units
-            }
-            (last, _) => last.map(|last| last.units_known_afterwards()).unwrap_or_default(),
-        };
-        Observed { is_trial, known_units, overlays: assigned.overlays, ..Observed::default() }
+        let accepted_units = last.map(|last| self.data.accepted_after(node, &last)).unwrap_or_default();
+        Observed { is_trial, accepted_units, overlays: assigned.overlays, ..Observed::default() }
     }
 
     fn new_boot(&self, node: &NodeName, profile: String, version: String, ticket: &str) -> BootRecord {
@@ -218,6 +220,7 @@ impl Deployer<'_> {
         detail.clone_into(&mut boot.detail);
         let mut puts = vec![put_json(node, LAST_BOOT, &boot)];
         puts.extend(self.state_attributes(node, phase, detail));
+        puts.extend(self.data.revisions().put_boot_result(node, &boot));
         let separator = if detail.is_empty() { "" } else { ": " };
         let message = format!("{node}: {}{separator}{detail}", phase.word());
         let mut plan = plan(puts, message);

@@ -4,17 +4,20 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::revision::is_same_overlay;
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_sha256, overlay_names,
-    stored_name,
+    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_same_system, is_sha256,
+    overlay_names, stored_name,
 };
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
 use collective_types::name::NodeName;
 
-use crate::deployment::plans::versions::Change;
+use crate::deployment::plans::versions::{refuse_blocked, store};
 use crate::deployment::plans::{Deployer, plan, select};
 use crate::deployment::profiles::{STAGED, StoredVersion, version_key};
+use crate::deployment::releases::Releases;
+use crate::deployment::version_rules::{Audience, Change};
 use crate::deployment::{PROFILE, value_of};
 use crate::lookups::some_of;
 use crate::plans::PlannedWrite;
@@ -32,8 +35,8 @@ impl Deployer<'_> {
         Ok(plan(vec![staged], format!("version {} of profile {} is staged", profile.version(), profile.name)))
     }
 
-    /// Makes a version the newest one. With `stages`, nodes get it only when it is assigned to them.
-    pub(super) fn add_profile(&self, profile: &OsProfile, stages: bool) -> Result<PlannedWrite, Refusal> {
+    /// Makes a version the newest one.
+    pub(super) fn add_profile(&self, profile: &OsProfile, audience: Audience) -> Result<PlannedWrite, Refusal> {
         let text = self.check_replacement(profile)?;
         let name = &profile.name;
         let kind = if profile.is_overlay() { "overlay" } else { "profile" };
@@ -46,20 +49,28 @@ impl Deployer<'_> {
             }
         }
         let revisions = self.data.revisions();
-        match revisions.releases(name) {
-            Some(old) if old.profile != *profile => {
-                let mut change = Change::new(&revisions, name).expect("the profile exists");
-                change.add(profile, stages);
-                change.finish(&revisions, &mut plan);
+        let old = revisions.releases(name);
+        if audience == Audience::Default {
+            plan.notes.extend(old.as_ref().and_then(|old| note_on_staged_image(old, profile)));
+        }
+        match old {
+            Some(old) if old.profile != *profile || audience == Audience::All => {
+                let survey = revisions.survey();
+                if audience == Audience::All {
+                    require_overlay_change(&old, profile)?;
+                } else if audience == Audience::Default && !old.is_own_overlay(profile) {
+                    let hint = "replace the part that has failed, or add --stage and try it on a canary";
+                    refuse_blocked(&survey, &old, &profile.version(), &[], hint)?;
+                }
+                let mut change = Change::new(&old, &survey);
+                change.add(profile, audience);
+                store(change, &revisions, &mut plan);
             }
             old => {
                 plan.message = format!("{kind} {name} {}", if old.is_some() { "is unchanged" } else { "added" });
                 plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text)));
-                if let Some(old) = old.filter(|old| old.is_staged()) {
-                    let version = &old.newest;
-                    plan.notes.push(format!(
-                        "it is still staged; to make it the default: collective os rollback {name} {version}"
-                    ));
+                if old.is_some_and(|old| old.is_staged()) {
+                    plan.notes.push(format!("it is still staged; to release it: collective os release {name}"));
                 }
             }
         }
@@ -130,6 +141,30 @@ impl Deployer<'_> {
         }
         Ok(())
     }
+}
+
+/// Refuses to give all versions anything but a new overlay. An import may have come between the client's read and its
+/// request.
+fn require_overlay_change(old: &Releases, profile: &OsProfile) -> Result<(), Refusal> {
+    if old.is_own_overlay(profile) || (old.profile.is_overlay() && profile.is_overlay()) {
+        return Ok(());
+    }
+    let name = &profile.name;
+    let message = format!("nothing was changed: this is not the newest version of {name} with another overlay");
+    Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective os show {name}")))
+}
+
+/// Returns a warning if a new overlay misses the released system of its image.
+fn note_on_staged_image(old: &Releases, profile: &OsProfile) -> Option<String> {
+    let version = profile.version();
+    let is_missed = !is_same_system(&version, &old.default) && !is_same_overlay(&version, &old.default);
+    (old.is_own_overlay(profile) && is_missed).then(|| {
+        format!(
+            "{WARNING_PREFIX}only the staged image has this overlay; to give it to all nodes: \
+             collective os overlay {} DIR --all",
+            profile.name
+        )
+    })
 }
 
 /// Returns a warning about an installer that seems never to report its end.

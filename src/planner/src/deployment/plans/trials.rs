@@ -1,22 +1,95 @@
 //! Keeps a rollout from passing a revision that is known to be bad, and records those that fail a check.
 
-use collective_api::revision::Revision;
-use collective_api::{ErrorCode, Refusal};
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::operation::DeployMode;
+use collective_api::revision::{Channel, Revision};
+use collective_api::{ErrorCode, Phase, Refusal};
 use collective_db::Put;
 use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT, REJECTED_REVISIONS};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use crate::deployment::evidence::{IGNORED_UNITS, Observed, Units};
+use crate::deployment::plans::versions::refuse_blocked;
 use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::revision_reads::running_boot;
-use crate::deployment::{put, put_json};
-use crate::jobs::record::{StoredJob, Target};
+use crate::deployment::{BootData, put, put_json};
+use crate::jobs::record::{Progress, RunningStep, StoredJob, Target};
+use crate::lookups::some_of;
 use crate::plans::PlannedWrite;
 
+impl BootData<'_> {
+    /// Refuses to deploy the newest versions without a canary, if one of them is staged and has failed.
+    pub(crate) fn refuse_failed_versions(self, nodes: &[NodeName], profile: &str) -> Result<(), Refusal> {
+        // A wipe uses only the first stage of an image.
+        if DeployMode::from_name(profile) == DeployMode::Wipe {
+            return Ok(());
+        }
+        let revisions = self.revisions();
+        let mut staged: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+        for node in nodes {
+            for (name, _) in revisions.newest(node, profile).iter().flat_map(Revision::parts) {
+                if revisions.releases(name).is_some_and(|releases| releases.is_staged()) {
+                    staged.entry(name.clone()).or_default().push(node.clone());
+                }
+            }
+        }
+        if staged.is_empty() {
+            return Ok(());
+        }
+        let survey = revisions.survey();
+        let hint = "deploy the released versions with --released, or try the staged ones again with --canary 1";
+        for (name, targets) in staged {
+            let releases = revisions.releases(&name).expect("it is staged");
+            refuse_blocked(&survey, &releases, &releases.newest, &targets, hint)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a line for each revision that a deployment would assign, with its nodes.
+    pub(crate) fn preview_versions(self, nodes: &[NodeName], profile: &str, channel: Channel) -> Vec<String> {
+        if DeployMode::from_name(profile) == DeployMode::Wipe {
+            return Vec::new();
+        }
+        let revisions = self.revisions();
+        let mut groups: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+        for node in nodes {
+            let mut parts = Vec::new();
+            for (name, version) in revisions.to_deploy(node, profile, channel, None).iter().flat_map(Revision::parts) {
+                let is_staged = revisions.releases(name).is_some_and(|releases| releases.default != *version);
+                parts.push(format!("{name}@{version} ({})", if is_staged { "staged" } else { "released" }));
+            }
+            groups.entry(parts.join(", ")).or_default().push(node.clone());
+        }
+        groups.iter().map(|(versions, nodes)| format!("{} would get {versions}", some_of(nodes))).collect()
+    }
+}
+
 impl Deployer<'_> {
+    /// Returns the puts that record a failure on those of these nodes whose boot has outlasted the timeout of a job.
+    pub(super) fn record_hung_boots(&self, job: &StoredJob, nodes: &[NodeName]) -> Vec<Put> {
+        let mut timed_out = BTreeSet::new();
+        for (id, progress) in job.nodes(self.data.values) {
+            if let Progress::Running(RunningStep { exit: Some(exit), .. }) = progress
+                && matches!(&*exit.progress, Progress::Failed(failure) if failure.code == Some(ErrorCode::TimedOut))
+            {
+                timed_out.insert(id);
+            }
+        }
+        let revisions = self.data.revisions();
+        let mut puts = Vec::new();
+        for node in nodes.iter().filter(|node| timed_out.contains(self.data.values.node_id(node))) {
+            if let Some(boot) = self.data.last_boot(node).filter(|boot| boot.phase == Phase::Booting) {
+                puts.extend(revisions.put_failure(node, &boot.booted_revision()));
+            }
+        }
+        puts
+    }
+
     /// Records that the revisions which these nodes run have failed the check of a job.
     pub(super) fn reject_revisions(&self, job: &StoredJob, nodes: &[NodeName]) -> PlannedWrite {
+        let revisions = self.data.revisions();
         let mut puts = Vec::new();
         for node in nodes {
             let Some(boot) = running_boot(self.data, node) else { continue };
@@ -31,6 +104,7 @@ impl Deployer<'_> {
             // good.
             let mut rejected = self.data.rejected_revisions(node);
             rejected.retain(|revision| *revision == boot.booted_revision() && *revision != running);
+            puts.extend(revisions.put_failure(node, &running));
             rejected.push(running);
             puts.push(put_json(node, REJECTED_REVISIONS, &rejected));
         }
@@ -44,15 +118,16 @@ impl Deployer<'_> {
         let mut puts = Vec::new();
         for node in nodes {
             if let Some(good) = self.data.good_revision(node).filter(|good| good.is_unproven)
-                && revisions.newest(node, profile) == Some(good.revision)
+                && revisions.to_deploy(node, profile, job.channel(), job.versions()) == Some(good.revision)
                 && let Some(mut boot) = self.data.stored_boot(node)
             {
-                boot.observed = Some(Observed { is_trial: true, known_units: Units::new(), ..boot.observed() });
+                boot.observed = Some(Observed { is_trial: true, accepted_units: Units::new(), ..boot.observed() });
                 puts.extend([put_json(node, LAST_BOOT, &boot), put(node, GOOD_REVISION, None)]);
             }
         }
         let gets_another = |node: &NodeName| {
-            self.data.stored_boot(node).map(|boot| boot.booted_revision()) != revisions.newest(node, profile)
+            self.data.stored_boot(node).map(|boot| boot.booted_revision())
+                != revisions.to_deploy(node, profile, job.channel(), job.versions())
         };
         // If all nodes already run the revision, the rollout tests nothing new.
         if !puts.is_empty() && !self.nodes_of(job).iter().any(gets_another) {

@@ -1,304 +1,132 @@
-//! Plans the changes of the newest and the default version of a profile or overlay: imports, promotions and rollbacks.
+//! Plans imports, releases and rollbacks: it stores what `version_rules` decides, and explains that to the user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::operation::Artifact;
-use collective_api::revision::Revision;
-use collective_api::{ErrorCode, OsProfile, Phase, Refusal, WARNING_PREFIX, is_same_system, stored_name};
+use collective_api::revision::{Revision, is_same_overlay};
+use collective_api::{ErrorCode, OsProfile, Refusal, WARNING_PREFIX, is_same_system, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::PROFILE_PREFIX;
 use collective_types::name::NodeName;
-use collective_types::safeguards::ROLLBACK_TO_GOOD;
 
 use crate::deployment::plans::{Deployer, plan};
-use crate::deployment::profiles::{StoredVersion, Verdict, version_key};
-use crate::deployment::releases::{Releases, Substitution};
+use crate::deployment::profiles::version_key;
+use crate::deployment::releases::Releases;
 use crate::deployment::revisions::{Cause, Revisions};
+use crate::deployment::version_rules::{Change, Survey};
 use crate::lookups::some_of;
 use crate::plans::PlannedWrite;
 
-/// How many substitutions of one profile are stored. They end with its next import for all nodes.
-const SUBSTITUTIONS_MAX: usize = 400;
-
-/// The usage and boot results of each version of a profile or overlay, collected from the nodes.
-#[derive(Default)]
-struct Survey {
-    /// The nodes that have it, with their assigned revisions.
-    users: Vec<(NodeName, Revision)>,
-    /// The versions that are assigned, running or last good on any node.
-    in_use: BTreeSet<String>,
-    evidence: BTreeMap<String, Evidence>,
+/// Adds the writes and the notes of a change to a plan.
+pub(super) fn store(change: Change<'_>, revisions: &Revisions<'_>, plan: &mut PlannedWrite) {
+    let mut new = change.finish();
+    if new.log.rolled_back == new.log.last {
+        new.log.rolled_back_ms = revisions.data.now.0;
+    }
+    let name = &new.profile.name;
+    let old = revisions.releases(name).expect("only stored versions change");
+    plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), serde_json::to_string(&new.profile).ok()));
+    plan.puts.extend(new.put_state());
+    for (version, _) in old.former.iter().filter(|(old, _)| new.former.iter().all(|(version, _)| version != old)) {
+        plan.puts.push(Put::setting(version_key(name, version), None));
+    }
+    for (version, stored) in new.former.iter().filter(|entry| !old.former.contains(entry)) {
+        plan.puts.push(Put::setting(version_key(name, version), serde_json::to_string(stored).ok()));
+    }
+    revisions.assume(new.clone());
+    plan.notes.extend(if new.is_staged() { vec![note_on_staging(&new)] } else { notes_on_holds(revisions, &new) });
 }
 
-/// The numbers of nodes on which a version has worked and failed.
-#[derive(Default)]
-struct Evidence {
-    good: usize,
-    /// The nodes that have had failed units since their first boot, which was of this version.
-    unproven: usize,
-    /// A sync is weaker evidence than a boot: the files have arrived, but no service has read them.
-    synced: usize,
-    bad: usize,
-    /// The nodes that have loaded it, and have not come up so far.
-    booting: usize,
-    /// The versions of the named overlays on the nodes where it works.
-    overlays: BTreeMap<String, String>,
+/// Explains how to roll out the newest version, which is staged.
+fn note_on_staging(releases: &Releases) -> String {
+    let Releases { profile, newest, default, .. } = releases;
+    let command = if profile.is_overlay() || is_same_system(newest, default) {
+        "os sync NODES".to_owned()
+    } else {
+        format!("deploy NODES {}", profile.name)
+    };
+    format!("version {newest} is staged, so nodes keep their revision; to roll it out: collective {command} --canary 1")
 }
 
-impl Survey {
-    fn new(revisions: &Revisions<'_>, name: &str) -> Self {
-        let data = revisions.data;
-        let mut survey = Self::default();
-        for node in data.values.nodes() {
-            if let Some(assigned) = revisions.assigned(node)
-                && let Some(version) = assigned.version_of(name)
-            {
-                survey.in_use.insert(version.clone());
-                survey.users.push((node.clone(), assigned));
-            }
-            if let Some(good) = data.good_revision(node)
-                && let Some(evidence) = survey.evidence_for(&good.revision, name)
-            {
-                evidence.good += usize::from(!good.is_unproven);
-                evidence.unproven += usize::from(good.is_unproven);
-                evidence.overlays.extend(good.revision.overlays);
-            }
-            let Some(boot) = data.stored_boot(node) else { continue };
-            if let Some(evidence) = survey.evidence_for(&boot.booted_revision(), name) {
-                evidence.bad += usize::from(data.is_bad(node, &boot));
-                evidence.booting += usize::from(boot.phase == Phase::Booting);
-            }
-            if let Some(synced) = boot.observed().synced
-                && let Some(evidence) = survey.evidence_for(&synced, name)
-            {
-                if data.is_rejected(node, &synced) {
-                    evidence.bad += 1;
-                } else if data.is_good(node, &boot) {
-                    evidence.synced += 1;
-                    evidence.overlays.extend(synced.overlays);
-                }
-            }
+/// Names the nodes that do not get the newest version, although it is released.
+fn notes_on_holds(revisions: &Revisions<'_>, releases: &Releases) -> Vec<String> {
+    let mut held: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+    for node in revisions.data.values.nodes() {
+        let Some(assigned) = revisions.assigned(node) else { continue };
+        if assigned.version_of(&releases.profile.name).is_some_and(|version| *version != releases.newest) {
+            let job = revisions.data.assignment(node).and_then(|assignment| assignment.job);
+            let holder = job.map_or_else(|| "a rollout".to_owned(), |job| format!("job {}", job.id()));
+            held.entry(holder).or_default().push(node.clone());
         }
-        // A unit may have failed on all nodes from the start, and a rollback needs a target then, too.
-        if survey.evidence.values().all(|evidence| evidence.good == 0) {
-            for evidence in survey.evidence.values_mut() {
-                evidence.good = evidence.unproven;
-            }
-        }
-        survey
     }
-
-    fn evidence_for(&mut self, revision: &Revision, name: &str) -> Option<&mut Evidence> {
-        let version = revision.version_of(name)?;
-        self.in_use.insert(version.clone());
-        Some(self.evidence.entry(version.clone()).or_default())
-    }
-
-    /// Returns whether a version works. Among thousands of nodes some always fail, so the majority decides.
-    fn is_good(&self, version: &str) -> bool {
-        self.evidence.get(version).is_some_and(|it| it.good > 0 && it.good >= it.bad)
-    }
-
-    /// Returns whether nodes have got a version by a sync, and none has failed to boot it.
-    fn is_synced(&self, version: &str) -> bool {
-        self.evidence.get(version).is_some_and(|it| it.synced > 0 && it.bad + it.booting == 0)
-    }
-
-    fn has_failed(&self, version: &str) -> bool {
-        !self.is_good(version) && self.evidence.get(version).is_some_and(|it| it.bad + it.booting > 0)
-    }
+    let note = |(holder, nodes): (String, Vec<NodeName>)| {
+        let nodes = some_of(&nodes);
+        format!("{WARNING_PREFIX}{holder} keeps {nodes} on an earlier version; see: collective deploy --revisions")
+    };
+    held.into_iter().map(note).collect()
 }
 
-/// One change of the versions of a profile or overlay.
-pub(super) struct Change {
-    releases: Releases,
-    survey: Survey,
-    /// The former versions as they are stored.
-    stored: Vec<(String, StoredVersion)>,
+/// Names the nodes whose assigned revision differs from that in the survey.
+fn note_on_assignments(revisions: &Revisions<'_>, before: &Survey) -> String {
+    let changed = before.nodes.iter().filter(|it| revisions.assigned(&it.node) != it.assigned);
+    let nodes: Vec<_> = changed.map(|it| it.node.clone()).collect();
+    let nodes = if nodes.is_empty() { "no node".to_owned() } else { some_of(&nodes) };
+    format!("this changes the assigned revision of {nodes}")
 }
 
-impl Change {
-    /// Begins a change; none if nothing is stored under the name.
-    pub(super) fn new(revisions: &Revisions<'_>, name: &str) -> Option<Self> {
-        let mut releases = Releases::clone(&*revisions.releases(name)?);
-        releases.log.last += 1;
-        let mut change = Self { stored: releases.former.clone(), releases, survey: Survey::new(revisions, name) };
-        change.record_evidence();
-        Some(change)
+/// Refuses to spread a staged version that has failed. `targets` is empty if all nodes would get it.
+pub(super) fn refuse_blocked(
+    survey: &Survey,
+    releases: &Releases,
+    version: &str,
+    targets: &[NodeName],
+    hint: &str,
+) -> Result<(), Refusal> {
+    let failed = survey.blocking_nodes(releases, version, targets);
+    if failed.is_empty() {
+        return Ok(());
     }
-
-    /// Records which former versions work, because this evidence is lost once the nodes run another version.
-    fn record_evidence(&mut self) {
-        for (version, stored) in &mut self.releases.former {
-            let works = match stored.verdict {
-                Verdict::Untested | Verdict::Good => self.survey.is_good(version) || self.survey.is_synced(version),
-                Verdict::Abandoned => self.survey.is_good(version),
-                Verdict::Rejected => false,
-            };
-            if works {
-                stored.verdict = Verdict::Good;
-                stored.overlays.clone_from(&self.survey.evidence[version].overlays);
-            }
-        }
-    }
-
-    /// Makes a version the newest one. The one that it replaces gets the verdict, unless node reports contradict it.
-    fn replace_newest(&mut self, profile: OsProfile, verdict: Verdict) {
-        let releases = &mut self.releases;
-        let old_version = std::mem::replace(&mut releases.newest, profile.version());
-        let old = std::mem::replace(&mut releases.profile, profile);
-        let order = releases.former.first().map_or(0, |(_, stored)| stored.order + 1);
-        // A version that a rollback has restored is still known to be good, even if no node has booted it since.
-        let verdict =
-            if verdict == Verdict::Untested && releases.log.was_newest_good { Verdict::Good } else { verdict };
-        releases.former.insert(0, (old_version, StoredVersion { verdict, ..StoredVersion::new(order, old) }));
-        releases.log.was_newest_good =
-            releases.former.iter().any(|(version, it)| *version == releases.newest && it.verdict == Verdict::Good);
-        releases.former.retain(|(version, _)| *version != releases.newest);
-        self.record_evidence();
-    }
-
-    /// Gives the newest version to the nodes whose assigned version meets a condition.
-    fn substitute(&mut self, is_rollback: bool, is_replaced: impl Fn(&str) -> bool) {
-        let Releases { former, newest, log, .. } = &mut self.releases;
-        for (from, _) in former.iter().filter(|(version, _)| is_replaced(version)) {
-            let substitution = Substitution { change: log.last, from: from.clone(), to: newest.clone(), is_rollback };
-            log.substitutions.push(substitution);
-        }
-        log.substitutions.drain(..log.substitutions.len().saturating_sub(SUBSTITUTIONS_MAX));
-    }
-
-    /// Adds a new version. A staged one changes no assignment.
-    pub(super) fn add(&mut self, profile: &OsProfile, stages: bool) {
-        let version = profile.version();
-        let was_staged = self.releases.is_staged();
-        let is_new_overlay = profile.is_image() && is_same_system(&version, &self.releases.newest);
-
-        self.replace_newest(profile.clone(), if was_staged { Verdict::Abandoned } else { Verdict::Untested });
-        if stages {
-            if !was_staged {
-                self.releases.log.staged = self.releases.log.last;
-            }
-        } else if is_new_overlay {
-            // The new version applies only to nodes that already have this image.
-            self.substitute(false, |assigned| is_same_system(assigned, &version));
-            if is_same_system(&version, &self.releases.default) {
-                self.releases.default = version;
-            }
-        } else {
-            self.releases.release();
-        }
-    }
-
-    /// Returns the version that a rollback returns to by default: the last one that worked, or else the last untested
-    /// one.
-    fn rollback_target(&self) -> Option<String> {
-        let Releases { former, default, .. } = &self.releases;
-        let last_with = |verdict| former.iter().find(|(_, stored)| stored.verdict == verdict);
-        let is_back_at_good = self.releases.log.was_newest_good && !self.releases.is_staged();
-        let found = match last_with(Verdict::Good) {
-            // A repeated rollback must not leave a good version for one that nobody has tried.
-            None if is_back_at_good => None,
-            None => former.iter().find(|(version, _)| version == default).or_else(|| last_with(Verdict::Untested)),
-            good => good,
-        };
-        ROLLBACK_TO_GOOD.prefers(found, || former.first()).map(|(version, _)| version.clone())
-    }
-
-    /// Returns to a stored version. A version that the user has named becomes the default for all nodes.
-    fn roll_back(&mut self, target: OsProfile, is_named: bool) {
-        let Releases { former, default, newest, profile, .. } = &self.releases;
-        let good = former.iter().filter(|(_, stored)| stored.verdict == Verdict::Good);
-        let good: BTreeSet<_> = good.map(|(version, _)| version.clone()).collect();
-        // The target is an earlier staged version, which must not reach the nodes that have never had it.
-        let stays_staged = !is_named && good.contains(default) && *default != target.version();
-        let could_be_good = profile.is_overlay() || (profile.artifact() == Artifact::Diskless && profile.reports());
-        let is_rejected = self.releases.is_staged() || (could_be_good && !self.survey.is_good(newest));
-        self.replace_newest(target, if is_rejected { Verdict::Rejected } else { Verdict::Untested });
-        if stays_staged {
-            self.substitute(true, |assigned| !good.contains(assigned));
-        } else {
-            self.releases.release();
-            self.releases.log.rolled_back = self.releases.log.last;
-            self.releases.log.substitutions.clear();
-        }
-    }
-
-    /// Adds the writes and the notes of the change to a plan. Versions that neither a node nor a rollback needs are
-    /// deleted.
-    pub(super) fn finish(mut self, revisions: &Revisions<'_>, plan: &mut PlannedWrite) {
-        let mut kept = std::mem::take(&mut self.survey.in_use);
-        kept.extend(self.rollback_target());
-        let Releases { former, default, newest, log, .. } = &mut self.releases;
-        kept.insert(default.clone());
-        kept.extend(former.first().map(|(version, _)| version.clone()));
-        // Retain the previous system image, however many overlay versions have been added since.
-        kept.extend(former.iter().map(|(version, _)| version).find(|it| !is_same_system(it, newest)).cloned());
-        former.retain(|(version, _)| kept.contains(version));
-        log.substitutions.retain(|it| it.is_rollback || it.change > log.released);
-        if log.rolled_back == log.last {
-            log.rolled_back_ms = revisions.data.now.0;
-        }
-
-        let Releases { profile, former, .. } = &self.releases;
-        let name = &profile.name;
-        plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), serde_json::to_string(profile).ok()));
-        plan.puts.extend(self.releases.put_state());
-        for (version, _) in self.stored.iter().filter(|(old, _)| former.iter().all(|(version, _)| version != old)) {
-            plan.puts.push(Put::setting(version_key(name, version), None));
-        }
-        for (version, stored) in former.iter().filter(|entry| !self.stored.contains(entry)) {
-            plan.puts.push(Put::setting(version_key(name, version), serde_json::to_string(stored).ok()));
-        }
-        revisions.assume(self.releases.clone());
-        plan.notes.extend(self.notes(revisions));
-    }
-
-    /// Explains which nodes do not get the newest version, and how to deploy it to them.
-    fn notes(&self, revisions: &Revisions<'_>) -> Vec<String> {
-        let Releases { profile, newest, default, .. } = &self.releases;
-        if self.releases.is_staged() {
-            let command = if profile.is_overlay() || is_same_system(newest, default) {
-                "os sync NODES".to_owned()
-            } else {
-                format!("deploy NODES {}", profile.name)
-            };
-            return vec![format!(
-                "version {newest} is staged, so nodes keep their revision; to roll it out: collective {command} \
-                 --canary 1"
-            )];
-        }
-        let mut held: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
-        for (node, _) in &self.survey.users {
-            if revisions.assigned(node).is_some_and(|it| it.version_of(&profile.name) != Some(newest)) {
-                let job = revisions.data.assignment(node).and_then(|assignment| assignment.job);
-                let holder = job.map_or_else(|| "a rollout".to_owned(), |job| format!("job {}", job.id()));
-                held.entry(holder).or_default().push(node.clone());
-            }
-        }
-        let note = |(holder, nodes): (String, Vec<NodeName>)| {
-            let nodes = some_of(&nodes);
-            format!("{WARNING_PREFIX}{holder} keeps {nodes} on an earlier version; see: collective deploy --revisions")
-        };
-        held.into_iter().map(note).collect()
-    }
+    let message = format!(
+        "nothing was changed: a staged part of {}@{version} has failed on {}",
+        releases.profile.name,
+        some_of(&failed)
+    );
+    Err(Refusal::new(ErrorCode::ConditionFailed, message, hint))
 }
 
 impl Deployer<'_> {
-    /// Returns a profile or overlay to an earlier version, and an image also to the named overlays that it ran with.
+    /// Makes the newest version the default for all nodes.
+    pub(super) fn release(&self, name: &str) -> Result<PlannedWrite, Refusal> {
+        let name = stored_name(name);
+        let profile = self.data.profile_named(name)?;
+        let revisions = self.data.revisions();
+        let releases = revisions.releases(name).expect("the profile exists");
+        let survey = revisions.survey();
+        let newest = &releases.newest;
+        let hint = format!("to release it anyway: collective os rollback {name} {newest}");
+        refuse_blocked(&survey, &releases, newest, &[], &hint)?;
+        let mut plan = plan(Vec::new(), format!("version {newest} of {name} is released"));
+        plan.changes.push(format!("{name}@{newest}"));
+        let mut change = Change::new(&releases, &survey);
+        change.roll_back(profile, true);
+        store(change, &revisions, &mut plan);
+        plan.notes.push(note_on_assignments(&revisions, &survey));
+        Ok(plan)
+    }
+
+    /// Returns a profile or overlay to an earlier version, and with an image the suspect overlays of its nodes.
     pub(super) fn roll_back(&self, name: &str, version: Option<&str>) -> Result<PlannedWrite, Refusal> {
         let name = stored_name(name);
         self.data.profile_named(name)?;
         let revisions = self.data.revisions();
-        let mut change = Change::new(&revisions, name).expect("the profile exists");
+        let releases = revisions.releases(name).expect("the profile exists");
+        let survey = revisions.survey();
+        let mut change = Change::new(&releases, &survey);
         let missing = |message| Refusal::new(ErrorCode::NotFound, message, format!("collective os show {name}"));
         let mut plan = plan(Vec::new(), String::new());
-        let mut overlays = if version.is_none() { suspect_overlays(&revisions, &change) } else { BTreeMap::new() };
+        let overlays = if version.is_none() { suspect_overlays(&revisions, &survey, name) } else { BTreeMap::new() };
 
-        let old = change.releases.newest.clone();
-        let has_worked = change.survey.is_good(&old) || change.releases.log.was_newest_good;
-        if !overlays.is_empty() && !change.releases.is_staged() && has_worked {
-            plan.message = format!("profile {name} stays at version {old}");
+        if !overlays.is_empty() && change.is_established() {
+            plan.message = format!("profile {name} stays at version {}", releases.newest);
         } else {
             let target = version.map(str::to_owned).or_else(|| change.rollback_target());
             let target =
@@ -306,7 +134,7 @@ impl Deployer<'_> {
             let profile = change.releases.find(&target).cloned();
             let profile = profile.ok_or_else(|| missing(format!("version {target} of profile {name} not found")))?;
             self.check_replacement(&profile)?;
-            if profile.is_image() && target.split('.').nth(1) != old.split('.').nth(1) {
+            if profile.is_image() && !is_same_overlay(&target, &releases.newest) {
                 plan.notes.push(format!(
                     "{WARNING_PREFIX}the overlay of that version returns with it, including any secret that was \
                      replaced since"
@@ -314,19 +142,20 @@ impl Deployer<'_> {
             }
             // The rollback of a staged image leaves the other nodes as they are.
             if profile.is_image() && !change.releases.is_staged() {
-                add_former_overlays(&revisions, &change, &target, &mut overlays, &mut plan.notes);
+                plan.notes.extend(notes_on_spared_overlays(&revisions, &change.releases, &target, &overlays));
             }
             plan.message = format!("profile {name} is back at version {target}");
             plan.changes.push(format!("{name}@{target}"));
             change.roll_back(profile, version.is_some());
-            change.finish(&revisions, &mut plan);
+            store(change, &revisions, &mut plan);
         }
         for (overlay, (mut change, target)) in overlays {
             plan.message += &format!("; overlay {overlay} is back at version {}", target.version());
             plan.changes.push(format!("{overlay}@{}", target.version()));
             change.roll_back(target, false);
-            change.finish(&revisions, &mut plan);
+            store(change, &revisions, &mut plan);
         }
+        plan.notes.push(note_on_assignments(&revisions, &survey));
         Ok(plan)
     }
 
@@ -346,9 +175,11 @@ impl Deployer<'_> {
             let nodes: Vec<_> = self.data.values.nodes().collect();
             let is_complete =
                 !nodes.iter().rev().any(|other| *other != node && lacks(&revisions, other, name, version));
-            if is_complete && let Some(mut change) = Change::new(&revisions, name) {
+            if is_complete && let Some(releases) = revisions.releases(name) {
+                let survey = revisions.survey();
+                let mut change = Change::new(&releases, &survey);
                 change.releases.release();
-                change.finish(&revisions, plan);
+                store(change, &revisions, plan);
                 plan.message += &format!("; version {version} of {name} is now the default");
             }
         }
@@ -364,26 +195,24 @@ fn lacks(revisions: &Revisions<'_>, node: &NodeName, name: &str, version: &Strin
     let Some(assigned) = revisions.assigned(node).filter(|it| it.version_of(name).is_some()) else { return false };
     let Some(boot) = data.stored_boot(node) else { return true };
     let has_received = boot.running_revision().version_of(name) == Some(version)
-        || data.assignment(node).is_some_and(|assignment| assignment.cause == Cause::Sync);
+        || data.assignment(node).is_some_and(|assignment| assignment.cause == Cause::Sync && !assignment.awaits_boot);
     let has_failed = data.is_bad(node, &boot) || data.is_rejected(node, &boot.running_revision());
     assigned.version_of(name) != Some(version) || !has_received || has_failed
 }
 
 /// The named overlays that a rollback includes, each with the version that it returns to.
-type OverlayRollbacks = BTreeMap<String, (Change, OsProfile)>;
+type OverlayRollbacks<'a> = BTreeMap<String, (Change<'a>, OsProfile)>;
 
 /// Returns the named overlays whose newest version has reached nodes of an image, and is staged or has failed.
-fn suspect_overlays(revisions: &Revisions<'_>, image: &Change) -> OverlayRollbacks {
+fn suspect_overlays<'a>(revisions: &Revisions<'_>, survey: &'a Survey, image: &str) -> OverlayRollbacks<'a> {
+    let users = survey.nodes.iter().filter_map(|node| node.assigned.as_ref()).filter(|it| it.profile == image);
+    let assigned: BTreeSet<_> = users.flat_map(|revision| &revision.overlays).collect();
     let mut found = OverlayRollbacks::new();
-    if !image.releases.profile.is_image() {
-        return found;
-    }
-    let assigned: BTreeSet<_> = image.survey.users.iter().flat_map(|(_, revision)| &revision.overlays).collect();
     for (name, version) in assigned {
-        if let Some(change) = Change::new(revisions, name)
-            && change.releases.newest == *version
-            && (change.releases.is_staged() || change.survey.has_failed(version))
-            && let Some(target) = change.rollback_target().and_then(|target| change.releases.find(&target).cloned())
+        let Some(releases) = revisions.releases(name).filter(|it| it.newest == *version) else { continue };
+        let change = Change::new(&releases, survey);
+        if change.is_suspect()
+            && let Some(target) = change.rollback_target().and_then(|target| releases.find(&target).cloned())
         {
             found.insert(name.clone(), (change, target));
         }
@@ -391,28 +220,24 @@ fn suspect_overlays(revisions: &Revisions<'_>, image: &Change) -> OverlayRollbac
     found
 }
 
-/// Adds the named overlays that have changed since a version of an image last ran, or a warning if one cannot return.
-fn add_former_overlays(
+/// Names the overlays that have changed since a version of an image last ran, and that do not return with it.
+fn notes_on_spared_overlays(
     revisions: &Revisions<'_>,
-    image: &Change,
+    image: &Releases,
     version: &str,
-    found: &mut OverlayRollbacks,
-    notes: &mut Vec<String>,
-) {
-    let Some((_, stored)) = image.releases.former.iter().find(|(name, _)| name == version) else { return };
-    for (name, former) in &stored.overlays {
-        let Some(change) = Change::new(revisions, name).filter(|it| it.releases.default != *former) else { continue };
-        let is_shared = change.survey.users.iter().any(|(_, revision)| revision.profile != stored.profile.name);
-        match change.releases.find(former).cloned() {
-            Some(target) if !is_shared => drop(found.insert(name.clone(), (change, target))),
-            _ if found.contains_key(name) => {}
-            Some(_) => notes.push(format!(
-                "{WARNING_PREFIX}overlay {name} stays, because other images use it; to return it too: \
+    returning: &OverlayRollbacks<'_>,
+) -> Vec<String> {
+    let Some((_, stored)) = image.former.iter().find(|(name, _)| name == version) else { return Vec::new() };
+    let mut notes = Vec::new();
+    for (name, former) in stored.overlays.iter().filter(|(name, _)| !returning.contains_key(*name)) {
+        let Some(overlay) = revisions.releases(name).filter(|it| it.default != *former) else { continue };
+        notes.push(match overlay.find(former) {
+            Some(_) => format!(
+                "overlay {name} stays; to return it to the version that this image ran with: \
                  collective os rollback {name} {former}"
-            )),
-            None => {
-                notes.push(format!("{WARNING_PREFIX}overlay {name} stays, because its version {former} is deleted"));
-            }
-        }
+            ),
+            None => format!("overlay {name} stays; its version {former}, which this image ran with, is deleted"),
+        });
     }
+    notes
 }

@@ -9,7 +9,7 @@ use crate::jobs::firmware_files::has_wrong_file;
 use crate::jobs::plans::response;
 use crate::jobs::reads::find_job;
 use crate::jobs::record::{Order, Progress, Selected, StoredJob};
-use crate::jobs::withdrawals::{Marks, Withdrawal};
+use crate::jobs::withdrawals::Marks;
 use crate::planner::Planner;
 use crate::planning::{Plan, Subject};
 
@@ -57,27 +57,7 @@ impl Planner {
                 let hint = format!("end it, and start a new job with the right file: collective jobs cancel {id}");
                 return Err(Refusal { hint, ..refuse("its firmware file is not the baseline") });
             }
-            let parts = job.versions().into_iter().flat_map(|own| own.parts.keys());
-            let present = self.boot_data().versions_for(&job.definition.spec, parts);
-            let replacement = job.versions().and_then(|own| own.replacement(&present, &job.definition.spec));
-            if let Some(replacement) = replacement {
-                // The other nodes would get a version that no canary has tested.
-                if replacement.is_operation && job.status.counts.done + job.status.counts.running > 0 {
-                    let why = format!("{} was replaced, and nodes have the former version already", replacement.what);
-                    let hint = format!("start a new job, and end this one: collective jobs cancel {id}");
-                    return Err(Refusal { hint, ..refuse(&why) });
-                }
-                let mut own_actions = job.versions().into_iter().flat_map(|own| own.actions.keys());
-                if let Some(removed) = own_actions.find(|action| !present.actions.contains_key(*action)) {
-                    let hint = "add it again: collective action add FILE".to_owned();
-                    return Err(Refusal { hint, ..refuse(&format!("the action {removed} was removed")) });
-                }
-                // The check would pass for a version that the node does not have. A second installation needs a new
-                // job.
-                let is_diskless = job.definition.spec.deploy.as_ref().is_some_and(|it| it.persistent);
-                order.starts_over = replacement.is_operation && (is_diskless || job.definition.layout.assigns_overlays);
-                order.versions = Some(present);
-            }
+            self.accept_replacement(&job, &mut order, refuse)?;
         }
         let mut puts = self.puts_on_nodes(&job, &order, request)?;
         puts.push(job.name.put_order(&order));
@@ -85,15 +65,69 @@ impl Planner {
         self.write_job(puts, Vec::new(), format!("job {id} was told to {word}"), &job)
     }
 
+    /// Lets an order that continues a job accept the versions that have replaced those of the job.
+    fn accept_replacement(
+        &self,
+        job: &StoredJob,
+        order: &mut Order,
+        refuse: impl Fn(&str) -> Refusal,
+    ) -> Result<(), Refusal> {
+        let spec = &job.definition.spec;
+        let Some(own) = job.versions() else { return Ok(()) };
+        let mut present = self.boot_data().present_versions(spec, own);
+        let Some(replacement) = own.replacement(&present, spec) else { return Ok(()) };
+        let start_again = format!("start a new job, and end this one: collective jobs cancel {}", job.name.id());
+        // The other nodes must not get a version that no canary has tested.
+        if replacement.is_operation && job.status.counts.done + job.status.counts.running > 0 {
+            order.repeats_canaries = replacement.is_overlay && spec.deploy.is_some() && !self.others.lacks_releases;
+            if !order.repeats_canaries {
+                let why = format!("{} was replaced, and nodes have the former version already", replacement.what);
+                return Err(Refusal { hint: start_again, ..refuse(&why) });
+            }
+        }
+        if let Some(removed) = own.actions.keys().find(|action| !present.actions.contains_key(*action)) {
+            let hint = "add it again: collective action add FILE".to_owned();
+            return Err(Refusal { hint, ..refuse(&format!("the action {removed} was removed")) });
+        }
+        if replacement.is_operation {
+            let unfinished = job.nodes(&self.values).filter(|(_, progress)| *progress != Progress::Done);
+            let nodes: Vec<_> = unfinished.filter_map(|(id, _)| self.values.node_name(&id).cloned()).collect();
+            if let Some(deployment) = &spec.deploy {
+                self.check_versions(&nodes, &deployment.profile, own.channel, spec.canary.is_some())
+                    .map_err(|refusal| Refusal { hint: start_again, ..refusal })?;
+                // The check would pass for a version that the node does not have. A second installation needs a new
+                // job.
+                order.starts_over = deployment.persistent;
+            } else if job.definition.layout.assigns_overlays {
+                present.changes = self.boot_data().revisions().changes_of_sync(&nodes);
+                order.starts_over = true;
+            }
+        }
+        order.versions = Some(present);
+        Ok(())
+    }
+
     /// Returns what an order changes on the nodes that have not succeeded.
     fn puts_on_nodes(&self, job: &StoredJob, order: &Order, request: &Request) -> Result<Vec<Put>, Refusal> {
         let names_nodes = matches!(request, Request::RetryJobNodes { nodes: Some(_), .. });
         let mut puts = Vec::new();
         let mut armed = Vec::new();
+        let steps = job.definition.steps();
+        let skips_step = order.selected.as_ref().is_some_and(|selected| selected.skips_step);
         let facts = job.states(&self.values).facts;
         for (number, (id, progress)) in job.nodes(&self.values).enumerate() {
             let Some(node) = self.values.node_name(&id) else { continue };
-            if !matches!(progress, Progress::Failed(_) | Progress::Unknown(_)) || self.is_unreachable(node) {
+            if self.is_unreachable(node) {
+                continue;
+            }
+            // Otherwise the job would skip the node at its turn, and need another retry.
+            if progress == Progress::Waiting && matches!(order.kind(), JobOrder::Retry | JobOrder::RetryUnknown) {
+                let marks = Marks::of(&self.values, node);
+                if marks.is_powered_on {
+                    puts.extend(marks.put_reinstated(&job.name, node));
+                }
+            }
+            if !matches!(progress, Progress::Failed(_) | Progress::Unknown(_)) {
                 continue;
             }
             let is_retried = match (&order.selected, order.kind()) {
@@ -109,16 +143,20 @@ impl Planner {
             {
                 puts.extend(self.boot_data().forget_rejection(node, &boot.running_revision()));
             }
+            if is_retried && skips_step && matches!(&progress, Progress::Failed(it) if steps[it.step].is_wait()) {
+                puts.extend(self.boot_data().accept_failed_units(node));
+            }
             if order.kind() == JobOrder::Cancel
                 && self.boot_data().deployment(node).is_some_and(|it| it.state.is_armed())
             {
                 // The consent ends with its job.
                 armed.push(node.clone());
-            } else if is_retried && (names_nodes || !facts[number].is_in_service) {
-                // A retry is newer than the power-off. But a node that the job has only skipped must be named.
+            } else if is_retried {
+                // A retry is newer than the power-off. But a node that the job has only skipped must be named while it
+                // is off.
                 let marks = Marks::of(&self.values, node);
-                if marks.for_job(&job.name).any(|withdrawal| withdrawal == Withdrawal::PowerOff) {
-                    puts.push(marks.put_reinstated(&job.name, node));
+                if names_nodes || !facts[number].is_in_service || marks.is_powered_on {
+                    puts.extend(marks.put_reinstated(&job.name, node));
                 }
             }
         }

@@ -101,6 +101,9 @@ impl Planner {
                  upgrade or drain it first"
             ));
         }
+        if spec.is_rollout() && steps.iter().any(Step::is_wait) {
+            notes.extend(self.boot_data().note_on_failed_units(nodes));
+        }
         let has_check = steps.iter().any(|step| matches!(step, Step::Run(Role::Check(_), _)));
         let is_timed = steps.iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. }));
         let when = if is_timed {
@@ -125,7 +128,7 @@ impl Planner {
         let mut notes = Vec::new();
         for job in jobs.filter(|job| job.status.is_unfinished()) {
             // The note on the withdrawal names such a job.
-            if Withdrawal::caused_by(Operation::from_job(spec)).is_some_and(|it| it.overrules(&job.definition)) {
+            if Withdrawal::caused_by(spec).is_some_and(|it| it.overrules(&job.definition)) {
                 continue;
             }
             let is_ahead = |progress: &Progress| {

@@ -27,6 +27,8 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
         is_skipped: true,
         is_in_service: true,
         is_still_drained: true,
+        is_outdated: true,
+        received: Vec::new(),
         convergence: Convergence {
             found: Some(collective_types::bmc::Conformance::Differs),
             checkpoint: "f".repeat(64),
@@ -37,9 +39,14 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
             proves_nothing: true,
         },
     };
-    let states = NodeStates { progress: vec![Progress::Running(step); PAGE_NODES], facts: vec![facts; PAGE_NODES] };
-    let put = JobName::new("7f3a", None).put_page(0, u64::MAX, states);
-    assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);
+    // A sync has no firmware state, and may change the overlay of an image and 32 named ones.
+    let of_sync = NodeFacts { received: (100..133).collect(), convergence: Convergence::default(), ..facts.clone() };
+    for facts in [facts, of_sync] {
+        let states =
+            NodeStates { progress: vec![Progress::Running(step.clone()); PAGE_NODES], facts: vec![facts; PAGE_NODES] };
+        let put = JobName::new("7f3a", None).put_page(0, u64::MAX, states);
+        assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);
+    }
 }
 
 #[test]

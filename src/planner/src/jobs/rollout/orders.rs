@@ -4,6 +4,7 @@ use collective_api::{ErrorCode, JobOrder};
 use collective_types::time::{Instant, Now};
 
 use crate::jobs::record::{Failure, Order, Progress, one_line};
+use crate::jobs::rollout::canaries::Successes;
 use crate::jobs::rollout::{RETRY_PAUSE, Rollout, Task, TaskKind, is_left_behind};
 use crate::jobs::steps::{Role, Step};
 
@@ -62,6 +63,17 @@ impl Rollout {
         self.status.is_retrying = order.kind() != JobOrder::Resume;
         if order.versions.is_some() {
             self.status.versions.clone_from(&order.versions);
+        }
+        if order.repeats_canaries {
+            self.repeat_canaries();
+        } else if order.starts_over {
+            // What the failed canaries of a sync have received says nothing about the new versions.
+            self.successes = Successes::none(order.versions.as_ref(), self.canary);
+            for node in 0..self.nodes.len() {
+                if !self.facts[node].received.is_empty() {
+                    self.note_received(node, Vec::new());
+                }
+            }
         }
         self.accept_desired();
         match (&order.selected, order.order) {
@@ -149,7 +161,11 @@ impl Rollout {
         if self.is_exiting(node) {
             return false;
         }
-        if self.has_begun(node) { self.status.is_aborted } else { self.withdraws_nodes() }
+        if self.has_begun(node) {
+            return self.status.is_aborted;
+        }
+        // A node that was draining when the job accepted another overlay must wait for the new canary.
+        self.withdraws_nodes() || self.facts[node].is_outdated
     }
 
     /// Returns the withdrawals of the actions that were sent, when that is due.
