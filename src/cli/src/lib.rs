@@ -39,6 +39,7 @@ mod timeouts;
 mod typed_command;
 mod unreachable;
 mod usage;
+mod versions;
 mod warnings;
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS};
+use collective_api::revision::Channel;
 use collective_api::{
     DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, OsProfile, Phase, Ran,
     Request, Response, Target, call,
@@ -64,6 +65,9 @@ pub(crate) struct DeployArgs {
     /// the audit log gets their serial numbers
     #[arg(long, requires = "profile", conflicts_with = "disk")]
     wipe: bool,
+    /// Deploy the released versions of the image and its overlays, even if newer ones are staged
+    #[arg(long, requires = "profile", conflicts_with = "wipe")]
+    released: bool,
     /// Print the end of the log of each failed boot or installation, or the causes of failed units
     #[arg(long, requires = "noderange", conflicts_with_all = ["profile", "cancel", "wait"])]
     log: bool,
@@ -119,6 +123,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         mut run_options,
         disk,
         wipe,
+        released,
         log,
         revisions,
         prepare,
@@ -162,7 +167,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         Some(_) => BootMethod::VirtualMedia,
         None => BootMethod::Pxe,
     };
-    let dry_run = arming(&noderange, &profile, &run_options, true);
+    if released {
+        // A member of release 0.7 would only report an unknown profile. It does not know this request.
+        cx.call(call::ProfileVersions { job: None }, MANY_TIMEOUT)?;
+    }
+    let selection = if released { Channel::Released } else { Channel::Newest }.name_for(&profile);
+    let dry_run = arming(&noderange, &selection, &run_options, true);
     check_permission(cx, dry_run.clone())?;
     if !has_preflight(cx)? {
         cx.request(&dry_run, MANY_TIMEOUT)?;
@@ -193,7 +203,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         }
         let mut notes = Done::try_from(checked)?.notes;
         notes.extend(erases);
-        let armed = arm(cx, &run_options, &machines, &profile, &notes)?;
+        let armed = arm(cx, &run_options, &machines, &selection, &notes)?;
         return if wait { follow(cx, Some(&fold(&armed)), armed.len()) } else { Ok(0) };
     }
     let first =
@@ -203,8 +213,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let is_paced = run_options.is_paced() || rollout.is_set();
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
     let install_timeout_ms = awaits_installers.then(|| install_timeout.map_or(INSTALL_TIMEOUT_MS, millis));
-    let deploy =
-        Some(JobDeployment { profile: profile.clone(), media_url, install_timeout_ms, ..JobDeployment::default() });
+    let deploy = Some(JobDeployment { profile: selection, media_url, install_timeout_ms, ..JobDeployment::default() });
     let operation = JobSpec { nodes: noderange.clone(), deploy, ..JobSpec::default() };
     run_options.operation = Some(operation.clone());
     let run_options = run_options.with_rollout(rollout).preceded_by(Some(first));

@@ -16,6 +16,7 @@ use crate::options::Format;
 use crate::polling::{is_transient, pause};
 use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
+use crate::versions::suggest_releases;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a control command may take to reach the job's driver. That covers a failover with the longest lease.
@@ -156,6 +157,7 @@ fn show(cx: &mut Context<'_, '_>, job: Option<String>) -> Result<u8, Failure> {
         cx.note("no jobs are stored")?;
     }
     cx.print(&Response::Jobs(found), Form::Plain)?;
+    job.iter().try_for_each(|job| suggest_releases(cx, job))?;
     if let Some(JobReport { reason: Some(reason), state, .. }) = job {
         cx.note(&format!("! the job is {}: {reason}", state.word()))?;
     }

@@ -11,6 +11,7 @@ pub(crate) mod progress;
 mod publish;
 mod push;
 mod rehearse;
+mod repairs;
 mod rollback;
 mod serve;
 mod show;
@@ -29,6 +30,7 @@ use crate::format::{fold_for_people, table};
 use crate::options::Format;
 use crate::render::Form;
 use crate::timeouts::MANY_TIMEOUT;
+use crate::versions::{self, Versions};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OsAction {
@@ -60,6 +62,8 @@ pub(crate) enum OsAction {
     Relay { port: u16 },
     /// Return to the last version of a profile or overlay that has worked
     Rollback(rollback::RollbackArgs),
+    /// Give the newest version of a profile or overlay to all nodes, including absent and new ones
+    Release(rollback::ReleaseArgs),
     /// Send running nodes their overlay, secrets and host certificate
     Sync(Box<sync::SyncArgs>),
     /// Let nodes get the private files of an image or overlay that their tenant has chosen
@@ -98,7 +102,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Fail
         OsAction::Render(args) => show::render(cx, &args),
         OsAction::Test(args) => rehearse::run(cx, &args),
         OsAction::Relay { port } => Ok(rehearse::relay(port).map(|()| 0)?),
-        OsAction::Rollback(args) => rollback::run(cx, args),
+        OsAction::Rollback(args) => rollback::run(cx, &args),
+        OsAction::Release(args) => rollback::release(cx, &args),
         OsAction::Sync(args) => sync::run(cx, *args),
         OsAction::Allow { profile, noderange } => {
             cx.change(&Request::AllowPrivateFiles { profile, nodes: noderange }, MANY_TIMEOUT)
@@ -125,6 +130,7 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         cx.note("there are no profiles; add one with: collective os import NAME SOURCE")?;
     }
     let servers = poll_servers(cx, &found);
+    let states = Versions::load(cx);
     let mut rows = Vec::new();
     let mut documents = Vec::new();
     for profile in &found.profiles {
@@ -132,15 +138,18 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         let lacking: Vec<_> = missing.iter().map(ToString::to_string).collect();
         let ready_on = fold_for_people(ready.iter().map(|member| member.as_str()));
         let kind = profile.kind_word();
-        rows.push(vec![profile.name.clone(), kind.to_owned(), ready_on, lacking.join("; ")]);
+        let in_use = states.current(&profile.name);
+        let summary: Vec<_> = in_use.iter().map(|it| format!("{} {}", it.version, versions::describe(it))).collect();
+        rows.push(vec![profile.name.clone(), kind.to_owned(), ready_on, lacking.join("; "), summary.join("; ")]);
         let OsProfile { name, files, .. } = profile;
         let current = found.versions.iter().find(|it| it.role == VersionRole::Current && it.profile.name == *name);
         documents.push(json!({
             "name": name, "kind": kind, "files": files, "ready_on": ready, "missing": missing,
             "version": current.map(|it| &it.version),
+            "versions": Vec::from_iter(in_use.into_iter().map(versions::to_json)),
         }));
     }
-    let header: &[&str] = &["PROFILE", "KIND", "READY ON", "MISSING"];
+    let header: &[&str] = &["PROFILE", "KIND", "READY ON", "MISSING", "VERSIONS"];
     let text = table((cx.header && !rows.is_empty()).then_some(header), rows);
     cx.print_document(
         &json!({ "schema": "collective.os-list/1", "stale": found.stale, "profiles": documents }),

@@ -39,6 +39,7 @@ use crate::permissions::check_permission;
 use crate::render::{self, Form};
 use crate::suggestions;
 use crate::text::{Text, shown};
+use crate::versions::suggest_releases;
 
 /// How long the command may take. Each action has a deadline of its own.
 pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -245,6 +246,8 @@ pub(crate) struct Run {
     pub(crate) is_detached: bool,
     /// How to go on with a job that has not succeeded. It replaces the command line for a retry.
     next_step: Option<String>,
+    /// The job that the command has followed.
+    job: Option<collective_api::JobReport>,
     /// Why the command runs without the job that it should have.
     pub(crate) job_refusal: Option<String>,
 }
@@ -288,6 +291,7 @@ impl Run {
             interrupt,
             is_detached: false,
             next_step: None,
+            job: None,
             job_refusal: None,
         }))
     }
@@ -432,6 +436,7 @@ impl Run {
         }
         if !matches!(cx.format, Format::Table | Format::Wide) {
             self.next_step.iter().try_for_each(|next_step| cx.note(next_step))?;
+            self.job.iter().try_for_each(|job| suggest_releases(cx, job))?;
             return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });
         }
         // Many nodes usually fail in the same way, so equal messages are folded.
@@ -490,6 +495,7 @@ impl Run {
         // A retry with the same arguments would fail again.
         let is_mistyped = exit_code(ran) == ErrorCode::Usage.exit()
             || trailing::has_misplaced_option(&cx.typed, &self.order.arguments);
+        self.job.iter().try_for_each(|job| suggest_releases(cx, job))?;
         if let Some(next_step) = &self.next_step {
             cx.note(next_step)?;
         } else if changes && !is_mistyped {

@@ -53,12 +53,16 @@ pub(crate) struct OverlayArgs {
     /// Let nodes keep their overlay until a deployment or a rollout of `os sync` reaches them
     #[arg(long)]
     stage: bool,
+    /// Give the overlay to all nodes, even if an image is staged or a rollout holds them on an earlier version
+    #[arg(long, conflicts_with = "stage")]
+    all: bool,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Failure> {
     let name = &args.profile;
     let mut publisher = Publisher::prepare(cx, name, true)?;
     publisher.only_for_deployments = args.stage;
+    publisher.for_all_versions = args.all;
     if args.stage {
         // A member of release 0.6 would serve the overlay at once. It does not know this request.
         cx.call(call::Revisions { nodes: None }, crate::timeouts::MANY_TIMEOUT)?;

@@ -39,13 +39,19 @@ pub(super) struct Publisher {
     service: Option<SocketAddr>,
     /// Whether nodes get the new version only when it is deployed to them.
     pub(super) only_for_deployments: bool,
+    /// Whether its overlay replaces that of all versions in use.
+    pub(super) for_all_versions: bool,
 }
 
 impl Publisher {
     /// Fails early if the user may not change profiles, or if there is nowhere to store files.
     pub(super) fn prepare(cx: &mut Context<'_, '_>, name: &str, has_files: bool) -> Result<Self, Failure> {
         check_permission(cx, Request::RemoveProfile { profile: name.to_owned() })?;
-        Ok(Self { service: if has_files { Some(own_service(cx)?) } else { None }, only_for_deployments: false })
+        Ok(Self {
+            service: if has_files { Some(own_service(cx)?) } else { None },
+            only_for_deployments: false,
+            for_all_versions: false,
+        })
     }
 
     /// Publishes a profile. `paths` has the local copies of its new files, by their names.
@@ -75,6 +81,8 @@ impl Publisher {
         let (profile, is_firmware) = (profile.clone(), profile.is_firmware());
         let request = if self.only_for_deployments {
             Request::AddProfileForDeployment { profile }
+        } else if self.for_all_versions {
+            Request::AddOverlayToAllVersions { profile }
         } else {
             Request::AddProfile { profile }
         };

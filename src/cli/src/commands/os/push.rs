@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
-use collective_api::revision::{RUNNING, Revision, TO_SYNC, WITHHELD, entry};
+use collective_api::revision::{RUNNING, Revision, TO_SYNC, UNSENT, WITHHELD, entry};
 use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery, for_dry_run, for_renewal};
 use collective_nodes::interfaces::interfaces;
@@ -228,6 +228,9 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
             };
         // The boot service takes the first line of a failed action for its cause.
         if part != Part::Boot {
+            for line in entry(&found, UNSENT).unwrap_or_default().lines() {
+                cx.note(&format!("! it does not get the newest overlay of {line}"))?;
+            }
             for overlay in stripped {
                 cx.note(&format!(
                     "! it gets no private files of {overlay} until: collective os allow {overlay} {name}"

@@ -1,17 +1,14 @@
-//! `collective os rollback`: makes an earlier version of a profile the current one.
-
-use std::collections::BTreeMap;
+//! `collective os rollback` and `collective os release`: choose the version of a profile that nodes get.
 
 use clap::Args;
-use collective_api::revision::{ASSIGNED, RUNNING, Revision, entry};
-use collective_api::{Done, ErrorCode, Phase, Response, VersionRole, call, is_same_system};
+use collective_api::{Done, ErrorCode, Request, Response, VersionRole, call, is_same_system};
 
 use super::availability::require_server;
 use super::preview::stored_profile;
+use super::repairs::suggest_repairs;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::hints::shell_word;
 use crate::timeouts::MANY_TIMEOUT;
+use crate::versions::Versions;
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArgs {
@@ -20,51 +17,52 @@ pub(crate) struct RollbackArgs {
     /// One of the versions in `collective os show`; default: the last one that has worked
     #[arg(id = "to", value_name = "VERSION")]
     version: Option<String>,
+    /// Only show which versions and nodes would change
+    #[arg(long)]
+    dry_run: bool,
 }
 
-pub(super) fn run(
-    cx: &mut Context<'_, '_>,
-    RollbackArgs { profile: name, version }: RollbackArgs,
-) -> Result<u8, Failure> {
-    let request = call::RollBackProfile { profile: name.clone(), version: version.clone() };
+#[derive(Debug, Args)]
+pub(crate) struct ReleaseArgs {
+    /// The profile or named overlay
+    profile: String,
+    /// Only show which version and nodes would change
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &RollbackArgs) -> Result<u8, Failure> {
+    let request = call::RollBackProfile { profile: args.profile.clone(), version: args.version.clone() };
+    if args.dry_run {
+        return preview(cx, request.into());
+    }
+    let before = Versions::load(cx);
     let done = match cx.call(request, MANY_TIMEOUT) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => {
-            on_older_member(cx, &name, version)?
+            on_older_member(cx, &args.profile, args.version.clone())?
         }
         done => done?,
     };
     cx.print_change(&Response::Done(done))?;
-    for (command, nodes) in repairs(cx, &name)? {
-        let nodes = fold_for_people(nodes.iter().map(String::as_str));
-        let command = command.replacen("NODES", &shell_word(&nodes), 1);
-        cx.note(&format!("to give it to the nodes that have failed or have another version: collective {command}"))?;
-    }
+    suggest_repairs(cx, &args.profile, &before)?;
     Ok(0)
 }
 
-/// Returns the commands that make the nodes with a profile or overlay run their assigned revisions, each with its
-/// nodes.
-fn repairs(cx: &mut Context<'_, '_>, name: &str) -> Result<BTreeMap<String, Vec<String>>, Failure> {
-    let revisions = cx.call_optional(call::Revisions { nodes: None }, MANY_TIMEOUT).map(|found| found.nodes);
-    let revisions: BTreeMap<_, _> = revisions.iter().flatten().map(|node| (node.node.as_str(), node)).collect();
-    let mut commands: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for found in cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes {
-        let [assigned, running] =
-            [ASSIGNED, RUNNING].map(|key| Revision::parse(entry(revisions.get(found.node.as_str())?, key)?));
-        let Some(assigned) = assigned.filter(|revision| revision.version_of(name).is_some()) else { continue };
-        let Some(running) = running.filter(|running| *running != assigned || found.phase() == Phase::Failed) else {
-            continue;
-        };
-        let command = if found.diskless {
-            format!("deploy NODES {}", assigned.profile)
-        } else if found.phase() == Phase::Running && is_same_system(&running.version, &assigned.version) {
-            "os sync NODES".to_owned()
-        } else {
-            format!("deploy NODES {} --disk", assigned.profile)
-        };
-        commands.entry(command).or_default().push(found.node.to_string());
+pub(super) fn release(cx: &mut Context<'_, '_>, args: &ReleaseArgs) -> Result<u8, Failure> {
+    let request = Request::ReleaseProfile { profile: args.profile.clone() };
+    if args.dry_run {
+        return preview(cx, request);
     }
-    Ok(commands)
+    let before = Versions::load(cx);
+    cx.change(&request, MANY_TIMEOUT)?;
+    suggest_repairs(cx, &args.profile, &before)?;
+    Ok(0)
+}
+
+fn preview(cx: &mut Context<'_, '_>, request: Request) -> Result<u8, Failure> {
+    let done = cx.call(call::Preview { question: Box::new(request) }, MANY_TIMEOUT)?;
+    let message = format!("dry run; the result would be: {}", done.message);
+    cx.print_change(&Response::Done(Done { message, ..done }))
 }
 
 /// Rolls back through a member of release 0.6, which does not know which versions have worked.

@@ -20,6 +20,7 @@ use crate::format::{fold_for_people, table};
 use crate::render::shortened;
 use crate::text::shown;
 use crate::timeouts::MANY_TIMEOUT;
+use crate::versions::{self, Versions};
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
@@ -51,6 +52,7 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
     let servers = poll_servers(cx, &found);
     let deployments = cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes;
     let name = args.profile.split('/').next().unwrap_or_default();
+    let states = Versions::load(cx);
     let (mut rows, mut versions) = (Vec::new(), Vec::new());
     for stored in found.versions.iter().filter(|stored| stored.profile.name == name) {
         let has_it = |it: &&collective_api::Deployment| {
@@ -62,10 +64,26 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
         let mib = stored.profile.files.values().map(|file| file.bytes).sum::<u64>().div_ceil(1 << 20);
         let ready_on = fold_for_people(ready.iter().map(|member| member.as_str()));
         let booted = shortened(&fold_for_people(nodes.iter().copied()));
-        rows.push(vec![stored.version.clone(), stored.role.word().to_owned(), format!("{mib} MiB"), ready_on, booted]);
-        versions.push(json!({ "version": stored.version, "role": stored.role, "ready_on": ready, "nodes": nodes }));
+        let status = states.find(name, &stored.version);
+        let state = match stored.role {
+            VersionRole::Staged => "uploading".to_owned(),
+            _ => status.map(versions::describe).unwrap_or_default(),
+        };
+        rows.push(vec![
+            stored.version.clone(),
+            stored.role.word().to_owned(),
+            format!("{mib} MiB"),
+            ready_on,
+            booted,
+            state,
+        ]);
+        let mut document = status.map_or_else(|| json!({ "version": stored.version }), versions::to_json);
+        document["role"] = json!(stored.role);
+        document["ready_on"] = json!(ready);
+        document["nodes"] = json!(nodes);
+        versions.push(document);
     }
-    let mut text = table(cx.header.then_some(&["VERSION", "ROLE", "SIZE", "READY ON", "NODES"]), rows);
+    let mut text = table(cx.header.then_some(&["VERSION", "ROLE", "SIZE", "READY ON", "NODES", "STATE"]), rows);
     let mut files: Vec<_> = profile.files.keys().map(|name| vec![name.clone(), "file".to_owned()]).collect();
     files.extend(profile.templates.keys().map(|name| vec![name.clone(), "template".to_owned()]));
     let entries =

@@ -21,6 +21,7 @@ use super::{ActionCall, Run, RunOptions, failover, interrupt, known_actions};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unique_number};
 use crate::options::Format;
 use crate::polling::is_transient;
+use crate::prompts::is_interactive;
 use crate::render::Form;
 use crate::timeouts::MANY_TIMEOUT;
 
@@ -83,6 +84,10 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     match cx.call(call::Preview { question }, MANY_TIMEOUT) {
         Ok(mut done) => {
             done.notes.retain(|note| Some(note) != options.printed_note.as_ref());
+            if is_deployment && (options.dry_run || (is_interactive(cx) && !options.yes)) {
+                // The versions follow the lines with the number of nodes and the steps.
+                done.notes.extend(done.changes.into_iter().skip(2));
+            }
             done.notes.iter().try_for_each(|note| cx.note(note))
         }
         // Never ask the user to confirm a deployment that has not passed its checks.
@@ -236,6 +241,7 @@ impl Run {
         if self.next_step.is_none() && is_rollout && job.state == JobState::Failed {
             self.next_step = Some(format!("job {}: {}; {}", job.id, job.counts.words(), way_forward(&job)));
         }
+        self.job = Some(job);
         results.sort_by(|a, b| a.node.cmp(&b.node));
         Ok(self.with_left_out(Ran { results, ..Ran::default() }))
     }
