@@ -13,6 +13,7 @@ mod pool;
 mod prerequisites;
 mod readiness;
 mod revisions;
+mod rollback_hints;
 mod routes;
 mod states;
 mod tickets;
