@@ -75,6 +75,12 @@ pub(crate) enum Rule {
     OffStaysOff,
     /// I28: after a rollback, every machine boots a revision that has been good.
     RollbackIsGood,
+    /// I31: a released overlay reaches each running node at its next sync, or the sync says why not.
+    SyncDelivers,
+    /// I32: the rollback of an image spares a named overlay that is in service.
+    RollbackSpares,
+    /// I33: a rollout can be resumed after an overlay has changed, and its release reaches absent and new nodes.
+    RolloutFinishes,
     /// I29: an acknowledged assignment of a manager takes effect once that member is available.
     AssignmentTakesEffect,
     /// An incarnation is durable before other members see it, and is never used twice.
@@ -121,6 +127,9 @@ impl Rule {
             Self::ConsentHolds => ("I26 consent holds", 2),
             Self::OffStaysOff => ("I27 off stays off", 2),
             Self::RollbackIsGood => ("I28 rollback is good", 2),
+            Self::SyncDelivers => ("I31 sync delivers", 4),
+            Self::RollbackSpares => ("I32 rollback spares", 2),
+            Self::RolloutFinishes => ("I33 rollout finishes", 4),
             Self::DoneRunsVersion => ("I24 done runs version", 2),
             Self::AssignmentTakesEffect => ("I29 assignment takes effect", 4),
             Self::Incarnation => ("incarnation", 2),

@@ -1,18 +1,21 @@
 //! A seeded operator, who gives one order after another while machines reboot by themselves and members fail.
 //!
-//! Some images and overlays hang at boot, and some boot with a failed unit. The invariants are in `ledger.rs`. An order
+//! Some images and overlays hang at boot, and some boot with a failed unit. The invariants are in `ledger.rs` and
+//! `routine.rs`. An order
 //! whose outcome is unknown may take effect at any later time, so it ends the operator's session unless it can be
 //! repeated safely.
 
 mod boots;
 mod ledger;
+mod routine;
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use collective_api::{
     ActionDescription, BOOT_SCRIPT, ErrorCode, JobAction, JobDeployment, JobNodeState, JobOrder, JobReport, JobSpec,
-    OsProfile, ProfileKind, Request, Response, Target,
+    JobState, OsProfile, ProfileKind, Request, Response, Target,
 };
 use collective_types::name::NodeName;
 
@@ -20,6 +23,7 @@ pub(super) use self::ledger::Ledger;
 use self::ledger::{Build, Flaw, Part};
 use super::boots::address_of;
 use super::{Fleet, MACHINES, POLL};
+use crate::check::Rule;
 use crate::fault::{MS, SECOND};
 use crate::machine::{DRAIN, Defect, Evidence, Machine, State};
 use crate::member::name;
@@ -47,6 +51,8 @@ struct Job {
     number: usize,
     kind: Kind,
     canaries: usize,
+    /// The image at its submission; none once an order may have accepted another one, or has cancelled the job.
+    image: Option<Part>,
 }
 
 struct Operator<P: Platform> {
@@ -60,6 +66,14 @@ struct Operator<P: Platform> {
     /// The newest version of the image.
     newest: Build,
     jobs: Vec<Job>,
+    /// The newest version of the named overlay with the accounts. It is never bad and never staged.
+    accounts: String,
+    /// The nodes of rollouts that began with untested accounts, and may therefore hold those back.
+    may_lack_accounts: BTreeSet<NodeName>,
+    /// The node that is out for repair, which syncs and rollouts of the rack leave out.
+    absent: Option<NodeName>,
+    /// A node that is defined, and whose machine has not arrived yet.
+    ordered: Option<NodeName>,
 }
 
 impl<P: Platform> Runner<P> {
@@ -96,7 +110,20 @@ impl<P: Platform> Operator<P> {
         }
         let nodes = fleet.machines.keys().cloned().collect();
         runner.lock().fleets.insert(turn, fleet);
-        Self { runner, turn, mix, draws: 0, end, nodes, newest: Build::default(), jobs: Vec::new() }
+        Self {
+            runner,
+            turn,
+            mix,
+            draws: 0,
+            end,
+            nodes,
+            newest: Build::default(),
+            jobs: Vec::new(),
+            accounts: String::new(),
+            may_lack_accounts: BTreeSet::new(),
+            absent: None,
+            ordered: None,
+        }
     }
 
     fn draw(&mut self, end: usize) -> usize {
@@ -105,7 +132,7 @@ impl<P: Platform> Operator<P> {
     }
 
     fn draw_node(&mut self) -> NodeName {
-        let index = self.draw(MACHINES);
+        let index = self.draw(self.nodes.len());
         self.nodes[index].clone()
     }
 
@@ -217,6 +244,7 @@ impl<P: Platform> Operator<P> {
                 }
             }
             self.runner.lock().count("operator order");
+            self.do_routine_work().await?;
             let most_ms = if self.draw(3) == 0 { 10_000 } else { 1_500 };
             let pause = Duration::from_millis(self.draw(most_ms) as u64);
             self.runner.sleep(pause).await;
@@ -233,22 +261,28 @@ impl<P: Platform> Operator<P> {
         for profile in [image, installer] {
             self.order(&Request::AddProfile { profile }).await?;
         }
-        let candidates: Vec<_> = (0..self.runner.lock().members()).map(name).collect();
+        self.change_accounts().await?;
         for (index, node) in self.nodes.clone().into_iter().enumerate() {
-            let assignments = vec![
-                format!("net.ipv4_address={}", address_of(self.turn, index)),
-                format!("collective.managercandidates={}", candidates.join(",")),
-                format!("deployment.profile={}", self.image_name()),
-                format!("id.serial=first-{node}"),
-            ];
-            self.runner.lock().reset_quiescence();
-            self.order(&Request::DefineNodes { nodes: node.to_string(), assignments }).await?;
+            self.define(&node, index).await?;
         }
         self.fleet(|fleet| fleet.machines.values_mut().for_each(Machine::crash));
         while self.has_time() && self.fleet(|fleet| fleet.machines.values().any(|it| it.reported_boot == 0)) {
             self.runner.sleep(POLL).await;
         }
         Some(())
+    }
+
+    async fn define(&mut self, node: &NodeName, index: usize) -> Option<()> {
+        let candidates: Vec<_> = (0..self.runner.lock().members()).map(name).collect();
+        let assignments = vec![
+            format!("net.ipv4_address={}", address_of(self.turn, index)),
+            format!("collective.managercandidates={}", candidates.join(",")),
+            format!("deployment.profile={}", self.image_name()),
+            format!("deployment.overlays={}", self.accounts_name()),
+            format!("id.serial=first-{node}"),
+        ];
+        self.runner.lock().reset_quiescence();
+        self.order(&Request::DefineNodes { nodes: node.to_string(), assignments }).await.map(drop)
     }
 
     /// Imports a new image or stores a new overlay, mostly as a staged version.
@@ -270,13 +304,22 @@ impl<P: Platform> Operator<P> {
         self.tell(&format!("publishes {} as {build:?}, staged: {is_staged}", profile.version()));
         let request =
             if is_staged { Request::AddProfileForDeployment { profile } } else { Request::AddProfile { profile } };
-        self.newest = build;
-        matches!(self.order(&request).await?, Response::Done(_)).then_some(())
+        // An import is refused if it would release an overlay that has failed.
+        if let Response::Done(_) = self.order(&request).await? {
+            self.newest = build;
+        }
+        Some(())
     }
 
     async fn submit(&mut self, kind: Kind) -> Option<()> {
-        let nodes = if self.draw(4) == 0 { vec![self.draw_node()] } else { self.nodes.clone() };
-        let job = Job { id: String::new(), number: self.jobs.len(), kind, canaries: 1 + self.draw(4) / 3 };
+        let nodes = if self.draw(4) == 0 { vec![self.draw_node()] } else { self.present_nodes() };
+        let job = Job {
+            id: String::new(),
+            number: self.jobs.len(),
+            kind,
+            canaries: 1 + self.draw(4) / 3,
+            image: Some(self.newest.image),
+        };
         let drain = (self.draw(3) == 0).then(|| JobAction::new(DRAIN, &[]));
         let mut spec = JobSpec {
             nodes: Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(","),
@@ -305,11 +348,15 @@ impl<P: Platform> Operator<P> {
         });
         let power = ActionDescription { call: JobAction::new("power", &[]), is_built_in: true, ..Default::default() };
         let request = Request::SubmitDescribedJob { job: Box::new(spec), idempotency_key: None, actions: vec![power] };
+        let witnesses = self.witnesses_of_accounts().await?;
         let Response::Jobs(mut found) = self.order(&request).await? else { return None };
         self.ledger(|ledger| superseded.iter().for_each(|(node, job)| ledger.end_consent(node, Some(*job))));
         let job = Job { id: found.jobs.pop()?.id, ..job };
         self.tell(&format!("has submitted {job:?} for {nodes:?}"));
         self.jobs.push(job);
+        if kind == Kind::Diskless && witnesses.is_disjoint(&self.witnesses_of_accounts().await?) {
+            self.may_lack_accounts.extend(nodes);
+        }
         Some(())
     }
 
@@ -355,7 +402,12 @@ impl<P: Platform> Operator<P> {
             Request::ControlJob { job: job.id.clone(), order }
         };
         self.tell(&format!("orders {request:?}"));
-        self.order(&request).await?;
+        let response = self.order(&request).await?;
+        if order == JobOrder::Cancel || job.image != Some(self.newest.image) {
+            self.jobs[job.number].image = None;
+        } else if order == JobOrder::Resume && job.kind == Kind::Diskless {
+            self.check_resumption(&job, &response).await?;
+        }
         if order == JobOrder::Cancel && job.kind == Kind::Installation {
             while !self.report(&job).await?.is_at_rest() {
                 self.runner.sleep(POLL).await;
@@ -366,16 +418,32 @@ impl<P: Platform> Operator<P> {
         Some(())
     }
 
+    /// I33: checks that a paused rollout whose image is still the newest one could be resumed.
+    async fn check_resumption(&mut self, job: &Job, response: &Response) -> Option<()> {
+        let Response::Error(refused) = response else { return Some(()) };
+        let Response::Jobs(found) = self.query(&report_request(&job.id)).await? else { return None };
+        let is_paused = found.jobs.first()?.state == JobState::Paused;
+        self.require(!is_paused, Rule::RolloutFinishes, &refused.error.message)
+    }
+
+    /// Ends the run unless an invariant holds.
+    fn require(&self, holds: bool, rule: Rule, what: &str) -> Option<()> {
+        self.runner.stop_on_violation(if holds { Ok(()) } else { Err((rule, what.to_owned())) })
+    }
+
     /// Rolls a bad version back, and reboots all machines.
     async fn roll_back(&mut self) -> Option<()> {
-        if self.newest.flaws().next().is_none() {
+        if self.newest.is_sound() {
             return Some(());
         }
         let name = self.image_name();
+        let witnesses = self.witnesses_of_accounts().await?;
         let response = self.order(&Request::RollBackProfile { profile: name.clone(), version: None }).await?;
         self.tell(&format!("rolls back: {response:?}"));
+        self.check_accounts_after_rollback(&witnesses).await?;
         let target = self.newest_version(&name).await?;
         self.newest = self.ledger(|ledger| ledger.build_of(&target));
+        self.replace_unproven_release(target).await?;
         self.await_members().await?;
         self.ledger(Ledger::on_rolled_back);
         self.runner.lock().count("operator rollback");
@@ -440,7 +508,7 @@ impl<P: Platform> Operator<P> {
             }
         }
         if !self.has_time() && !self.runner.is_over() {
-            self.runner.fail(crate::check::Rule::JobEnds, "a cancelled job of an operator does not end".to_owned());
+            self.runner.fail(Rule::JobEnds, "a cancelled job of an operator does not end".to_owned());
         }
         self.runner.lock().fleets.remove(&self.turn);
     }

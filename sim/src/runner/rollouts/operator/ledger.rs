@@ -35,6 +35,10 @@ pub(super) struct Build {
 }
 
 impl Build {
+    pub(super) const fn is_sound(self) -> bool {
+        self.image.flaw.is_none() && self.overlay.flaw.is_none()
+    }
+
     /// Returns its bad parts.
     pub(super) fn flaws(self) -> impl Iterator<Item = Part> {
         [self.image, self.overlay].into_iter().filter(|part| part.flaw.is_some())
@@ -54,10 +58,12 @@ struct Exposure {
 /// acknowledged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
-    /// By the names of their versions.
-    builds: BTreeMap<String, Build>,
-    /// Those that have come up on a machine without a failed unit.
-    good: BTreeSet<Build>,
+    /// By the halves of the names of versions. A sync combines any image with any overlay.
+    images: BTreeMap<String, Part>,
+    overlays: BTreeMap<String, Part>,
+    publications: usize,
+    /// The builds without a flaw that have run on a machine.
+    pub(super) good: BTreeSet<Build>,
     staged: BTreeMap<Part, Exposure>,
     /// Each machine whose disk may be erased, with the number of the job that may do so.
     consents: BTreeSet<(NodeName, usize)>,
@@ -77,13 +83,18 @@ impl Ledger {
         let files = [(IMAGE_FILE.to_owned(), file(build.image)), (OVERLAY_FILE.to_owned(), file(build.overlay))].into();
         let templates = [(BOOT_SCRIPT.to_owned(), "boot".to_owned())].into();
         let profile = OsProfile { name: name.to_owned(), kind: ProfileKind::Diskless, files, templates };
-        self.builds.insert(profile.version(), build);
+        let version = profile.version();
+        let (image, overlay) = version.split_once('.').expect("the image has an overlay");
+        self.images.insert(image.to_owned(), build.image);
+        self.overlays.insert(overlay.to_owned(), build.overlay);
+        self.publications += 1;
         self.rollback = None;
         profile
     }
 
     pub(super) fn build_of(&self, version: &str) -> Build {
-        self.builds[version]
+        let (image, overlay) = version.split_once('.').expect("the image has an overlay");
+        Build { image: self.images[image], overlay: self.overlays[overlay] }
     }
 
     pub(super) fn on_staged(&mut self, part: Part) {
@@ -113,7 +124,7 @@ impl Ledger {
     }
 
     pub(super) fn on_rolled_back(&mut self) {
-        self.rollback = Some(self.builds.len());
+        self.rollback = Some(self.publications);
     }
 
     /// I25, I28: checks what a machine has loaded. `rollback` is the one that was in effect when the machine asked.
@@ -133,7 +144,7 @@ impl Ledger {
     }
 
     pub(super) fn on_came_up(&mut self, build: Build) {
-        if build.flaws().next().is_none() {
+        if build.is_sound() {
             self.good.insert(build);
         }
     }

@@ -1,0 +1,261 @@
+//! The operator's daily work, which goes on during rollouts, and the invariants on its progress.
+//!
+//! - I31: a released overlay reaches each running node at its next sync, or the sync says why not. Only a rollout that
+//!   began with untested accounts is a reason to withhold those.
+//! - I32: the rollback of an image spares accounts that are in service.
+//! - I33: a rollout can be resumed after an overlay has changed, and its release reaches absent and new nodes.
+
+use std::collections::BTreeSet;
+
+use collective_api::revision::{
+    ASSIGNED, Channel, RUNNING, Revision, TO_SYNC, UNSENT, VersionState, VersionStatus, entry,
+};
+use collective_api::{
+    BOOT_SCRIPT, EntityAttributes, OVERLAY_FILE, OsProfile, Phase, ProfileFile, ProfileKind, Request, Response,
+};
+use collective_types::name::NodeName;
+
+use super::ledger::{Build, Part};
+use super::{FIRST_TURN, Operator};
+use crate::check::Rule;
+use crate::machine::{Evidence, Machine, State};
+use crate::mix::Purpose;
+use crate::runner::Platform;
+use crate::runner::rollouts::{MACHINES, POLL};
+
+/// How many machines an operator adds.
+const NEW_MACHINES_MAX: usize = 2;
+
+/// A boot that has come up, by its node and its number.
+type Boot = (NodeName, u64);
+
+fn revision(node: &EntityAttributes, key: &str) -> Option<Revision> {
+    Revision::parse(entry(node, key)?)
+}
+
+impl<P: Platform> Operator<P> {
+    pub(super) async fn do_routine_work(&mut self) -> Option<()> {
+        match self.draw(24) {
+            0..=3 => {
+                self.change_accounts().await?;
+                self.sync().await?;
+            }
+            4 => self.change_accounts().await?,
+            5..=7 => self.sync().await?,
+            8 => self.prepare_deployment().await?,
+            9 => self.add_machine().await?,
+            10 => self.absent = Some(self.draw_node()),
+            11 => self.change_key().await?,
+            12 | 13 => self.release().await?,
+            _ => {}
+        }
+        Some(())
+    }
+
+    pub(super) fn accounts_name(&self) -> String {
+        format!("accounts{}", self.turn)
+    }
+
+    pub(super) fn present_nodes(&self) -> Vec<NodeName> {
+        self.nodes.iter().filter(|node| self.absent.as_ref() != Some(*node)).cloned().collect()
+    }
+
+    fn build_of(&self, version: &str) -> Build {
+        self.ledger(|ledger| ledger.build_of(version))
+    }
+
+    fn noderange(&self) -> String {
+        Vec::from_iter(self.nodes.iter().chain(&self.ordered).map(NodeName::as_str)).join(",")
+    }
+
+    async fn revisions(&mut self, nodes: String) -> Option<Vec<EntityAttributes>> {
+        let request = Request::Revisions { nodes: Some(nodes) };
+        let Response::Attributes(found) = self.query(&request).await? else { return None };
+        Some(found.nodes)
+    }
+
+    /// Returns the number of a machine's boot, if that has come up and has been reported.
+    fn running_boot(&self, node: &NodeName) -> Option<u64> {
+        self.fleet(|fleet| {
+            let machine = fleet.machines.get(node)?;
+            (machine.state == State::Running && machine.reported_boot == machine.boot).then_some(machine.boot)
+        })
+    }
+
+    pub(super) async fn change_accounts(&mut self) -> Option<()> {
+        let file = ProfileFile { sha256: format!("{:08x}", self.draws).repeat(8), bytes: 1 };
+        let profile = OsProfile {
+            name: self.accounts_name(),
+            kind: ProfileKind::Diskless,
+            files: [(OVERLAY_FILE.to_owned(), file)].into(),
+            templates: [(BOOT_SCRIPT.to_owned(), String::new())].into(),
+        };
+        self.accounts = profile.version();
+        self.tell(&format!("changes the accounts to {}", self.accounts));
+        matches!(self.order(&Request::AddProfile { profile }).await?, Response::Done(_)).then_some(())
+    }
+
+    /// Syncs the running machines, with the requests that the action `os-sync` would send.
+    async fn sync(&mut self) -> Option<()> {
+        for node in self.present_nodes() {
+            let Some(boot) = self.running_boot(&node) else { continue };
+            let Some(found) = self.revisions(node.to_string()).await?.pop() else { continue };
+            let Some(sent) = revision(&found, TO_SYNC) else { continue };
+            self.check_sync(&node, &found, &sent)?;
+            // A reboot ends the connection, and a bad overlay fails the sync just as it fails a boot.
+            let overlay = self.build_of(&sent.version).overlay;
+            if self.running_boot(&node) != Some(boot) || overlay.flaw.is_some() {
+                continue;
+            }
+            self.tell(&format!("syncs {node} to {sent}"));
+            let record = Request::RecordSync { node: node.clone(), revision: sent.to_string(), omitted: String::new() };
+            self.order(&record).await?;
+            self.runner.lock().count("operator sync");
+            // The machine may have rebooted before the sync was recorded.
+            let afterwards = self.revisions(node.to_string()).await?;
+            for running in afterwards.iter().chain([&found]).filter_map(|it| revision(it, RUNNING)) {
+                let build = Build { overlay, ..self.build_of(&running.version) };
+                self.ledger(|ledger| ledger.on_came_up(build));
+            }
+        }
+        Some(())
+    }
+
+    /// I31: checks what a sync sends to a node.
+    fn check_sync(&self, node: &NodeName, found: &EntityAttributes, sent: &Revision) -> Option<()> {
+        let unsent = entry(found, UNSENT).unwrap_or_default();
+        let is_explained = |name: &str| unsent.lines().any(|line| line.split(':').next() == Some(name));
+        let accounts = self.accounts_name();
+        let may_lack = self.may_lack_accounts.contains(node) && is_explained(&accounts);
+        let what = format!("a sync of {node} sends {sent} without the accounts {}", self.accounts);
+        self.require(sent.version_of(&accounts) == Some(&self.accounts) || may_lack, Rule::SyncDelivers, &what)?;
+
+        let has_overlay = self.build_of(&sent.version).overlay == self.newest.overlay;
+        let what = format!("a sync of {node} sends {sent}, and is silent about the newer overlay of its image");
+        self.require(has_overlay || is_explained(&sent.profile), Rule::SyncDelivers, &what)
+    }
+
+    /// Returns the healthy boots that run the newest accounts. If one is found both before and after an order, the
+    /// accounts were in service when that order took effect.
+    pub(super) async fn witnesses_of_accounts(&mut self) -> Option<BTreeSet<Boot>> {
+        let mut boots = BTreeSet::new();
+        for node in &self.nodes {
+            boots.extend(self.running_boot(node).map(|boot| (node.clone(), boot)));
+        }
+        let request = Request::Deployments { nodes: Some(self.noderange()) };
+        let Response::Deployments(deployments) = self.query(&request).await? else { return None };
+        let revisions = self.revisions(self.noderange()).await?;
+        boots.retain(|(node, boot)| {
+            let deployment = deployments.nodes.iter().find(|it| it.node == *node && it.phase() == Phase::Running);
+            let booted = deployment.and_then(|it| it.version.as_ref());
+            let running = revisions.iter().find(|it| it.node == node.as_str()).and_then(|it| revision(it, RUNNING));
+            booted.is_some_and(|version| self.build_of(version).is_sound())
+                && running.is_some_and(|it| it.version_of(&self.accounts_name()) == Some(&self.accounts))
+                && self.running_boot(node) == Some(*boot)
+        });
+        Some(boots)
+    }
+
+    /// I32: checks the accounts after the rollback of the image. `witnesses` are from before it.
+    pub(super) async fn check_accounts_after_rollback(&mut self, witnesses: &BTreeSet<Boot>) -> Option<()> {
+        let were_untested = witnesses.is_disjoint(&self.witnesses_of_accounts().await?);
+        let accounts = self.newest_version(&self.accounts_name()).await?;
+        let what = format!("the rollback of an image has reverted the accounts {}", self.accounts);
+        self.require(were_untested || accounts == self.accounts, Rule::RollbackSpares, &what)?;
+        self.accounts = accounts;
+        Some(())
+    }
+
+    /// Returns the builds that are assigned to the nodes with the image, including absent and new ones.
+    async fn assigned_builds(&mut self) -> Option<Vec<Build>> {
+        let nodes = self.revisions(self.noderange()).await?;
+        Some(nodes.iter().filter_map(|node| revision(node, ASSIGNED)).map(|it| self.build_of(&it.version)).collect())
+    }
+
+    /// I31: gives an urgent overlay to all versions of the image.
+    async fn change_key(&mut self) -> Option<()> {
+        let overlay = Part { number: self.draws, flaw: None };
+        self.newest.overlay = overlay;
+        let profile = self.ledger(|ledger| ledger.on_published(self.newest, &self.image_name()));
+        self.tell(&format!("gives the overlay of {} to all versions", profile.version()));
+        let Response::Done(_) = self.order(&Request::AddOverlayToAllVersions { profile }).await? else { return None };
+        let builds = self.assigned_builds().await?;
+        let what = format!("after {overlay:?} was given to all versions, nodes are assigned {builds:?}");
+        self.require(builds.iter().all(|build| build.overlay == overlay), Rule::SyncDelivers, &what)
+    }
+
+    /// I33: releases the newest version if it has worked.
+    async fn release(&mut self) -> Option<()> {
+        if !self.ledger(|ledger| ledger.good.contains(&self.newest)) {
+            return Some(());
+        }
+        let response = self.order(&Request::ReleaseProfile { profile: self.image_name() }).await?;
+        self.tell(&format!("releases: {response:?}"));
+        // One of its parts may have failed together with a bad one.
+        let Response::Done(_) = response else { return Some(()) };
+        let builds = self.assigned_builds().await?;
+        let what = format!("after the release of {:?}, nodes are assigned {builds:?}", self.newest);
+        self.require(builds.iter().all(|build| *build == self.newest), Rule::RolloutFinishes, &what)
+    }
+
+    /// Completes a rollback whose target has stayed staged beside a released version that has never worked. Only an
+    /// explicit order gives that target to the other nodes.
+    pub(super) async fn replace_unproven_release(&mut self, target: String) -> Option<()> {
+        let profile = self.image_name();
+        let Response::Attributes(found) = self.query(&Request::ProfileVersions { job: None }).await? else {
+            return None;
+        };
+        let mut versions = found.nodes.iter().filter_map(VersionStatus::from_entry);
+        let released =
+            self.build_of(&versions.find(|it| it.name == profile && it.state == VersionState::Released)?.version);
+        if released != self.newest && !self.ledger(|ledger| ledger.good.contains(&released)) {
+            self.tell(&format!("releases {target} in place of {released:?}"));
+            self.order(&Request::RollBackProfile { profile, version: Some(target) }).await?;
+        }
+        Some(())
+    }
+
+    /// Arms a deployment for whenever the machine reboots.
+    async fn prepare_deployment(&mut self) -> Option<()> {
+        let node = self.draw_node();
+        let channel = if self.newest.is_sound() { Channel::Newest } else { Channel::Released };
+        let profile = channel.name_for(&self.image_name());
+        self.tell(&format!("prepares {profile} on {node}"));
+        self.order(&Request::Deploy { nodes: node.to_string(), profile, anyway: false, dry_run: false }).await.map(drop)
+    }
+
+    /// Defines a further node, and boots it if the released version is sound. A first boot sets the baseline of failed
+    /// units, so the machine stays in its box otherwise.
+    async fn add_machine(&mut self) -> Option<()> {
+        let index = self.nodes.len();
+        if index == MACHINES + NEW_MACHINES_MAX {
+            return Some(());
+        }
+        let node = NodeName::new(&format!("o{}n{index}", self.turn - FIRST_TURN)).expect("a valid name");
+        if self.ordered.is_none() {
+            self.define(&node, index).await?;
+            self.ordered = Some(node.clone());
+        }
+        let assigned = revision(self.revisions(node.to_string()).await?.first()?, ASSIGNED)?;
+        let build = self.build_of(&assigned.version);
+        self.runner.stop_on_violation(self.ledger(|ledger| ledger.on_loaded(&node, build, ledger.rollback)))?;
+        if !build.is_sound() {
+            return Some(());
+        }
+        self.await_members().await?;
+        let mut machine = Machine::new(self.mix.fork(Purpose::Machine, index as u64), Evidence::BootId, None);
+        machine.boots_from_network = true;
+        machine.crash();
+        self.fleet(|fleet| {
+            fleet.machines.insert(node.clone(), machine);
+            fleet.at_once += 1;
+        });
+        self.nodes.extend(self.ordered.take());
+        self.runner.lock().count("operator new machine");
+        while self.running_boot(&node).is_none() {
+            self.has_time().then_some(())?;
+            self.runner.sleep(POLL).await;
+        }
+        Some(())
+    }
+}
