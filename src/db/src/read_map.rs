@@ -432,6 +432,12 @@ impl Values {
         self.nodes.absent_ids()
     }
 
+    /// Returns the reserved names of the stored jobs, in a time that does not depend on the number of deleted ones.
+    #[doc(hidden)]
+    pub fn job_ids(&self) -> impl Iterator<Item = &NodeName> {
+        self.nodes.job_ids()
+    }
+
     /// Returns the logical time of the definition of the node with this ID; none if it does not exist.
     pub fn defined_at(&self, id: &NodeName) -> Option<LogicalTime> {
         self.nodes.by_id(id)?.defined_at()

@@ -14,7 +14,8 @@ use collective_types::name::NAME_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 
-use super::internal_keys::{LAST_HOLDER, NAME, PRESENT};
+use super::internal_keys::{LAST_HOLDER, NAME, PRESENT, REQUESTER};
+use super::key::JOB_PREFIX;
 use super::logical_time::LogicalTime;
 use super::record::Record;
 use super::shared_map::{Seen, SharedMap};
@@ -31,6 +32,8 @@ pub(super) struct Table<N> {
     named: SharedMap<N, Record>,
     /// The records of removed and hidden entities, by ID.
     unnamed: SharedMap<N, Record>,
+    /// The IDs in `unnamed` under which a job is stored. Deleted jobs and removed nodes stay there as tombstones.
+    jobs: SharedMap<N, ()>,
     /// The name of each ID and the ID of each name, where they differ.
     names: SharedMap<N, N>,
     ids: SharedMap<N, N>,
@@ -40,8 +43,8 @@ pub(super) struct Table<N> {
 
 impl<N> Default for Table<N> {
     fn default() -> Self {
-        let (named, unnamed, names, ids, displaced) = Default::default();
-        Self { named, unnamed, names, ids, displaced }
+        let (named, unnamed, jobs, names, ids, displaced) = Default::default();
+        Self { named, unnamed, jobs, names, ids, displaced }
     }
 }
 
@@ -64,6 +67,25 @@ impl<N: Name> Table<N> {
     /// Returns the IDs under which values are stored, but no entity exists.
     pub(super) fn absent_ids(&self) -> impl Iterator<Item = &N> {
         self.unnamed.iter().map(|(id, _)| id)
+    }
+
+    /// Returns the IDs of the stored jobs.
+    pub(super) fn job_ids(&self) -> impl Iterator<Item = &N> {
+        self.jobs.iter().map(|(id, ())| id)
+    }
+
+    /// Updates the index of jobs after the record with this ID has changed.
+    fn index_job(&mut self, id: &N) {
+        if !id.as_ref().starts_with(JOB_PREFIX) {
+            return;
+        }
+        // The change that deletes a job may store its requester there.
+        let has_values = |record: &Record| record.visible.iter().any(|cell| &*cell.attribute != REQUESTER);
+        if !self.unnamed.get(id).is_some_and(has_values) {
+            self.jobs.remove(id);
+        } else if self.jobs.get(id).is_none() {
+            self.jobs.insert(id.clone(), ());
+        }
     }
 
     /// Returns the number of entities that exist.
@@ -168,6 +190,7 @@ impl<N: Name> Table<N> {
         if record.is_empty() {
             self.unnamed.remove(id);
         }
+        self.index_job(id);
         (result, None)
     }
 
@@ -209,6 +232,7 @@ impl<N: Name> Table<N> {
             self.displaced.insert(id.clone());
             self.insert(former.filter(|name| self.named.get(name).is_none()), id, record, &mut affected);
         }
+        self.index_job(id);
         (result, affected)
     }
 

@@ -483,7 +483,7 @@ impl JobName {
 
     /// Returns the names of all jobs of which anything is stored.
     pub fn all(values: &Values) -> impl Iterator<Item = Self> {
-        values.absent_ids().filter_map(Self::of)
+        values.job_ids().filter_map(Self::of)
     }
 
     pub(crate) fn find(values: &Values, id: &str) -> Option<Self> {
