@@ -16,6 +16,7 @@ mod fast_path;
 mod json_stream;
 mod limits;
 mod metrics;
+mod offload;
 mod resources;
 mod routes;
 mod scrape_targets;

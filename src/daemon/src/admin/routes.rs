@@ -32,7 +32,8 @@ use super::json_stream::{Pieces, json};
 use super::limits::{Connection, Kind};
 use super::resources::{entities, jobs, pages};
 use super::{
-    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, metrics, scrape_targets, status_of, tokens,
+    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, metrics, offload, scrape_targets, status_of,
+    tokens,
 };
 use crate::memory;
 
@@ -42,6 +43,9 @@ const REQUESTS_ROUTE: &str = "/v1/requests";
 const IDEMPOTENCY_HEADER: &str = "idempotency-key";
 /// The maximum size of a request in bytes, except for imports.
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
+/// Requests up to this size are parsed, and lists up to this length are encoded, without a change of threads.
+const SMALL_REQUEST_BYTES: usize = 16 << 10;
+const SMALL_LIST: usize = 100;
 /// The maximum size of an import in bytes, except for restores.
 const IMPORT_BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of values in the JSON of a request. Only an import can be long enough, and it needs far fewer.
@@ -65,6 +69,7 @@ pub(super) fn watching() -> Router<Api> {
         .route("/page.css", get(dashboard::style))
         .route("/page.js", get(dashboard::script))
         .route("/metrics", get(metrics))
+        .route_layer(middleware::from_fn(offload::handler))
         .merge(probes())
 }
 
@@ -82,7 +87,7 @@ async fn livez(State(api): State<Api>, caller: Caller, uri: Uri) -> (StatusCode,
 }
 
 /// `GET /v1/openapi.json`.
-async fn openapi() -> HttpResponse {
+fn openapi() -> HttpResponse {
     static TEXT: LazyLock<String> = LazyLock::new(|| collective_api::openapi().to_string());
     ([(header::CONTENT_TYPE, "application/json")], TEXT.as_str()).into_response()
 }
@@ -98,7 +103,7 @@ pub(super) fn routes(api: Api) -> Router {
 
 /// Creates the routes of the HTTPS API. Only the probes and the description need no token.
 pub(super) fn remote_routes(api: Api) -> Router {
-    let protected = api_routes().route("/metrics", get(metrics));
+    let protected = api_routes().route("/metrics", get(metrics).route_layer(middleware::from_fn(offload::handler)));
     complete(
         protected.route_layer(middleware::from_fn_with_state(api.clone(), tokens::require_token)).merge(probes()),
         api,
@@ -106,15 +111,13 @@ pub(super) fn remote_routes(api: Api) -> Router {
 }
 
 fn complete(router: Router<Api>, api: Api) -> Router {
-    let router = router.route("/v1/openapi.json", get(openapi));
+    let router = router.route("/v1/openapi.json", get(|| offload::respond(openapi)));
     router.fallback(unknown_route).method_not_allowed_fallback(wrong_method).with_state(api)
 }
 
 fn api_routes() -> Router<Api> {
     let entity = get(entities::get).put(entities::put).patch(entities::patch).delete(entities::delete);
     let mut router = Router::new()
-        .route(REQUESTS_ROUTE, post(requests))
-        .route(&format!("{REQUESTS_ROUTE}/{{name}}"), post(requests))
         .route("/v1/nodes/{node}", entity.clone())
         .route("/v1/groups/{group}", entity)
         .route("/v1/jobs", get(jobs::list).post(jobs::submit))
@@ -147,7 +150,11 @@ fn api_routes() -> Router<Api> {
         };
         router = router.route(path, get(view));
     }
+    // Most requests and their responses are small, so `requests` offloads only the others.
     router
+        .route_layer(middleware::from_fn(offload::handler))
+        .route(REQUESTS_ROUTE, post(requests))
+        .route(&format!("{REQUESTS_ROUTE}/{{name}}"), post(requests))
 }
 
 /// Creates a request from the parameters of a query.
@@ -263,7 +270,22 @@ async fn requests(
     // The lookup runs beside the request, so that it never delays a power command.
     let armed = armed_nodes::warning(&api, &caller, armed_nodes::booted_by(&request));
     let (armed, outcome) = tokio::join!(armed, api.ask(request, &caller));
-    answer_with_warnings(outcome, warnings.into_iter().chain(armed).collect())
+    let warnings = warnings.into_iter().chain(armed).collect();
+    if is_quick_to_encode(&outcome) {
+        return answer_with_warnings(outcome, warnings);
+    }
+    offload::respond(move || answer_with_warnings(outcome, warnings)).await
+}
+
+/// Returns whether an answer is small, whatever the size of the database, or is streamed.
+fn is_quick_to_encode(answer: &Answer) -> bool {
+    let Answer::Whole(response) = answer else { return true };
+    match response {
+        Response::Done(done) => done.changes.len() <= SMALL_LIST && done.message.len() <= SMALL_REQUEST_BYTES,
+        Response::Attributes(found) => found.nodes.len() <= 1,
+        Response::Error(_) | Response::Show(_) | Response::Status(_) | Response::BootVersion(_) => true,
+        _ => false,
+    }
 }
 
 /// Copies the header `Idempotency-Key` into a request that submits a job.
@@ -296,7 +318,7 @@ async fn read_request(mut body: Body, uri: Uri, limit: u64) -> Result<ParsedRequ
         }
         read => read?,
     };
-    let is_small = bytes.len() as u64 <= REQUEST_BYTES_MAX;
+    let is_small = bytes.len() <= SMALL_REQUEST_BYTES;
     let parse = move || {
         let values = count_unquoted(&bytes, b",[{");
         if values > JSON_VALUES_MAX {
@@ -432,14 +454,7 @@ pub(super) fn answer(answer: impl Into<Answer>) -> HttpResponse {
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::SERVER, SERVER)];
     let response = match answer.into() {
         Answer::Whole(response) => response,
-        Answer::Parts(parts) => {
-            let pieces = stream::unfold(Pieces::new(&parts.frame(), parts), |mut pieces| async move {
-                // Other tasks may run between two pieces.
-                tokio::task::yield_now().await;
-                pieces.next().map(|piece| (Ok::<_, std::convert::Infallible>(piece), pieces))
-            });
-            return (headers, Body::from_stream(pieces)).into_response();
-        }
+        Answer::Parts(parts) => return (headers, offload::body(Pieces::new(&parts.frame(), parts))).into_response(),
     };
     let mut body = json(&response);
     body.push(b'\n');
