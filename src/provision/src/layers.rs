@@ -20,6 +20,8 @@ pub struct Layers {
     loaded: BTreeMap<String, Overlay>,
     /// Whether one of them is not stored yet. Its private files are not encrypted, so the others must be decrypted.
     has_replacement: bool,
+    /// Whether an overlay that no boot service has counts as empty.
+    skips_lost: bool,
     /// The names of the overlays whose private files are withheld, and of those among them that have private files.
     withheld: Vec<String>,
     pub(crate) stripped: Vec<String>,
@@ -30,6 +32,11 @@ impl Layers {
     pub fn with_replacement(name: &str, overlay: Overlay) -> Self {
         let has_replacement = overlay.has_private_files() && !overlay.is_sealed();
         Self { has_replacement, loaded: [(name.to_owned(), overlay)].into(), ..Self::default() }
+    }
+
+    /// Leaves out lost overlays with a warning. Otherwise neither of two lost ones could be stored again.
+    pub(crate) fn skipping_lost(self) -> Self {
+        Self { skips_lost: true, ..self }
     }
 
     /// Loads the named overlays of a revision.
@@ -77,7 +84,14 @@ impl Layers {
     }
 
     fn load(&mut self, session: &mut dyn Session, name: &str, profile: &OsProfile) -> Result<(), Refusal> {
-        let mut overlay = load(session, profile)?;
+        let mut overlay = match fetch(session, profile)? {
+            Some(overlay) => overlay,
+            None if self.skips_lost => {
+                session.note(&format!("! not checked together with the overlay of {name}, which no boot service has"));
+                Overlay::default()
+            }
+            None => return Err(lost(profile)),
+        };
         if overlay.has_private_files() && self.withheld.iter().any(|it| it == name) {
             overlay.entries.retain(|_, entry| !entry.is_private());
             self.stripped.push(name.to_owned());
@@ -92,16 +106,20 @@ impl Layers {
 
 /// Fetches the overlay of a profile from any boot service. Its private files stay encrypted.
 pub fn load(session: &mut dyn Session, profile: &OsProfile) -> Result<Overlay, Refusal> {
-    let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(Overlay::default()) };
-    let Some(stored) = fetch_small(session, file)? else {
-        let message = format!("no reachable boot service has the overlay of {}", profile.name);
-        return Err(Refusal::new(
-            ErrorCode::TryAgain,
-            message,
-            "collective os list; if it is lost, store it again with `os overlay` or --overlay",
-        ));
-    };
-    Overlay::from_reader(&stored[..]).map_err(|why| Refusal::new(ErrorCode::BadData, why, ""))
+    fetch(session, profile)?.ok_or_else(|| lost(profile))
+}
+
+/// Like [`load`]; none if no reachable boot service has the overlay.
+fn fetch(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<Overlay>, Refusal> {
+    let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(Some(Overlay::default())) };
+    let Some(stored) = fetch_small(session, file)? else { return Ok(None) };
+    Overlay::from_reader(&stored[..]).map(Some).map_err(|why| Refusal::new(ErrorCode::BadData, why, ""))
+}
+
+fn lost(profile: &OsProfile) -> Refusal {
+    let message = format!("no reachable boot service has the overlay of {}", profile.name);
+    let hint = "collective os list; if it is lost, store it again with `os overlay` or --overlay";
+    Refusal::new(ErrorCode::TryAgain, message, hint)
 }
 
 /// Decrypts the private files of an overlay, which needs the right `secrets`.

@@ -222,7 +222,7 @@ pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -
     let named = nodes_of_overlay(session, name)?.into_iter();
     users.extend(named.map(|(image, nodes)| (image, fold_for_people(nodes.iter().map(String::as_str)))));
     let stored = session.call(call::Profiles)?.profiles;
-    let mut layers = Layers::with_replacement(name, overlay.clone());
+    let mut layers = Layers::with_replacement(name, overlay.clone()).skipping_lost();
     for (image, nodes) in users.into_iter().filter(|(_, nodes)| !nodes.is_empty()) {
         let mut all = match Preview::without_overlay(session, &image, Some(&nodes)) {
             Err(refusal) if refusal.code == ErrorCode::NotFound => continue,
