@@ -5,6 +5,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY};
+use collective_db::internal_keys::TRUSTED_HOST_KEY;
 use collective_db::{Entity, PRESENT, Put};
 use collective_nodes::attributes::{Changed, EVERYTHING, Source};
 use collective_nodes::schema::CONTROLLER;
@@ -23,6 +24,8 @@ use crate::undo::as_typed;
 const LAST_AUTHORITY: &str = "!ssh-authority";
 /// The internal attribute of a removed node with its [`Rotation`]. A new node of the same name takes it over.
 const LAST_ROTATION: &str = "!bmc-password";
+/// The SSH host key of a node.
+const HOST_KEY: &str = "pubkeys.ssh";
 /// The attributes that `bmcpassword` writes.
 const ROTATED: [&str; 4] = [CURRENT, NEXT, PENDING, CHANGED];
 
@@ -122,10 +125,19 @@ impl Planner {
             let is_stored = || self.values.get(&put.entity, &put.attribute).is_some_and(|stored| !stored.is_empty());
             !([OVERLAY_KEY, OLD_SSH_AUTHORITY].contains(&&*put.attribute) && is_everything(&put.entity) && is_stored())
         });
+        if replay == Replay::Restore {
+            plan.puts.retain(|put| !self.replaces_trusted_host_key(put));
+        }
         self.keep_passwords(plan, replay);
         self.revive_passwords(plan, replay)?;
         self.revive_authorities(plan, replay);
         self.keep_authorities(plan, replay)
+    }
+
+    /// Returns whether a put replaces the host key that a node has reported. An image has a new one after each boot.
+    fn replaces_trusted_host_key(&self, put: &Put) -> bool {
+        let stored = |name| self.values.get(&put.entity, name);
+        &*put.attribute == HOST_KEY && stored(HOST_KEY).is_some() && stored(HOST_KEY) == stored(TRUSTED_HOST_KEY)
     }
 
     /// Keeps the rotated passwords of existing nodes.
