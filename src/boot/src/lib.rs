@@ -94,6 +94,8 @@ struct Service {
     is_current: AtomicBool,
     /// The profiles whose files are not all here.
     incomplete: RwLock<BTreeSet<String>>,
+    /// The hashes of the missing files that no other member has delivered when it was last asked.
+    unavailable: RwLock<BTreeSet<String>>,
     addresses: RwLock<Vec<LocalAddress>>,
     /// The image for virtual media, once a BMC has asked for it.
     cd_image: Mutex<Option<Arc<iso::Template>>>,
@@ -141,6 +143,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         last_update: Mutex::default(),
         is_current: AtomicBool::new(false),
         incomplete: RwLock::default(),
+        unavailable: RwLock::default(),
         cd_image: Mutex::default(),
         inventory: Mutex::default(),
         sightings: sightings::Pending::default(),
@@ -162,6 +165,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     }
     service.spawn("follow", |service| follow::run(service))?;
     service.spawn("replicate", |service| replicate::run(service))?;
+    service.spawn("scrub", |service| replicate::scrub(service))?;
     service.spawn("deadlines", |service| deadlines::run(service))?;
     for _ in 0..deliveries::WORKERS {
         service.spawn("deliveries", |service| deliveries::run(service))?;

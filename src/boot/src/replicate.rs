@@ -1,16 +1,18 @@
-//! Fetches the files of all versions of all profiles from the other members' HTTP ports, and deletes those that none
-//! uses.
+//! Fetches the files of all versions of all profiles from the other members' HTTP ports, verifies them, and deletes
+//! those that none uses.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{OsProfile, ProfileFile};
+use collective_api::{OsProfile, ProfileFile, ProfileVersion, VersionRole};
 
 use crate::http::client::download;
 use crate::{Catalog, Service, read, write};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// How often the files are checked for one whose verification is due.
+const SCRUB_EVERY: Duration = Duration::from_secs(1);
 /// A file that no member could deliver is requested again after at most this time.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
 
@@ -38,10 +40,39 @@ pub(crate) fn run(service: &Service) {
             continue;
         }
         missing.iter().for_each(|file| fetch(service, &catalog, file));
+        let unavailable = published_files(&catalog).filter(|(_, file)| !service.store.has(file));
+        let unavailable = unavailable.map(|(_, file)| file.sha256.clone()).collect();
+        *write(&service.unavailable) = unavailable;
         missing_before = missing;
         tried = Instant::now();
         pause = (pause * 3 / 2).min(RETRY_AFTER_MAX);
     }
+}
+
+/// Verifies all files in the background. Small ones go first, because nodes verify only the root file system themselves.
+pub(crate) fn scrub(service: &Service) {
+    loop {
+        sleep(SCRUB_EVERY);
+        let mut files: Vec<_> = read(&service.catalog).iter().flat_map(|it| it.profiles.files()).cloned().collect();
+        files.sort_by_key(|file| file.bytes);
+        files.iter().for_each(|file| service.store.scrub(file));
+    }
+}
+
+/// Returns the profiles with a file that is damaged, or that is missing and could not be fetched.
+pub(crate) fn lost_profiles(service: &Service, catalog: &Catalog) -> BTreeSet<String> {
+    let unavailable = read(&service.unavailable);
+    let is_lost = |file: &ProfileFile| {
+        service.store.is_damaged(file) || (unavailable.contains(&file.sha256) && !service.store.has(file))
+    };
+    let lost = published_files(catalog).filter(|(_, file)| is_lost(file));
+    lost.map(|(version, _)| format!("{}@{}", version.profile.name, version.version)).collect()
+}
+
+/// Returns the files of all versions, except for those that are still being uploaded.
+fn published_files(catalog: &Catalog) -> impl Iterator<Item = (&ProfileVersion, &ProfileFile)> {
+    let versions = catalog.profiles.versions.iter().filter(|version| version.role != VersionRole::Staged);
+    versions.flat_map(|version| version.profile.files.values().map(move |file| (version, file)))
 }
 
 pub(crate) fn is_complete(service: &Service, profile: &OsProfile) -> bool {

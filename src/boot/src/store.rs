@@ -2,6 +2,8 @@
 //!
 //! A file arrives as `HASH.part`, and gets its name only after it is complete, verified and synced.
 
+mod verification;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
@@ -13,6 +15,7 @@ use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
+use self::verification::LastVerification;
 use crate::lock;
 
 const PARTIAL: &str = ".part";
@@ -70,6 +73,9 @@ pub struct Status {
     /// The nodes whose firmware has sent a request, by their CPU architecture; only on request.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub architectures: BTreeMap<String, BTreeSet<String>>,
+    /// The profiles with a file that is lost or damaged here, and that no other member has supplied.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost_profiles: BTreeSet<String>,
     files: BTreeMap<String, FileStatus>,
 }
 
@@ -93,23 +99,41 @@ pub(crate) struct Store {
     receiving: Mutex<BTreeSet<String>>,
     transfer_ended: Condvar,
     errors: Mutex<BTreeMap<String, String>>,
+    verified: Mutex<BTreeMap<String, LastVerification>>,
+    /// The hashes of the files that were found damaged, and have not been replaced.
+    damaged: Mutex<BTreeSet<String>>,
 }
 
 impl Store {
     pub(crate) fn open(state_dir: &Path) -> io::Result<Self> {
         let dir = state_dir.join("files");
         fs::create_dir_all(&dir)?;
-        Ok(Self { dir, receiving: Mutex::default(), transfer_ended: Condvar::new(), errors: Mutex::default() })
+        Ok(Self {
+            dir,
+            receiving: Mutex::default(),
+            transfer_ended: Condvar::new(),
+            errors: Mutex::default(),
+            verified: Mutex::default(),
+            damaged: Mutex::default(),
+        })
     }
 
-    /// Opens a complete file.
-    pub(crate) fn read(&self, file: &ProfileFile) -> Option<File> {
+    /// Opens a complete file without verifying it.
+    fn open_complete(&self, file: &ProfileFile) -> Option<File> {
+        // A read-only file system keeps a damaged file.
+        if self.is_damaged(file) {
+            return None;
+        }
         let opened = File::open(self.path(file, "")?).ok()?;
         (opened.metadata().ok()?.len() == file.bytes).then_some(opened)
     }
 
     pub(crate) fn has(&self, file: &ProfileFile) -> bool {
-        self.read(file).is_some()
+        self.open_complete(file).is_some()
+    }
+
+    pub(crate) fn is_damaged(&self, file: &ProfileFile) -> bool {
+        lock(&self.damaged).contains(&file.sha256)
     }
 
     fn path(&self, file: &ProfileFile, suffix: &str) -> Option<PathBuf> {
@@ -176,7 +200,9 @@ impl Store {
             return Err(io::Error::new(ErrorKind::InvalidData, message));
         }
         output.sync_all()?;
-        fs::rename(partial, path)
+        fs::rename(partial, path)?;
+        lock(&self.damaged).remove(&file.sha256);
+        self.note_verified(file, &output)
     }
 
     fn check_space(&self, bytes: u64) -> io::Result<()> {
@@ -194,6 +220,8 @@ impl Store {
     /// Deletes the files, complete or not, whose hashes are not listed.
     pub(crate) fn retain(&self, is_used: impl Fn(&str) -> bool) -> io::Result<()> {
         lock(&self.errors).retain(|hash, _| is_used(hash));
+        lock(&self.verified).retain(|hash, _| is_used(hash));
+        lock(&self.damaged).retain(|hash| is_used(hash));
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -263,6 +291,27 @@ mod tests {
         assert!(store.has(&file));
         store.retain(|_| false).expect("writable");
         assert!(!store.has(&file));
+    }
+
+    #[test]
+    fn a_damaged_file_is_found_by_a_request_or_in_the_background_and_can_be_stored_again() {
+        for is_requested in [true, false] {
+            let (dir, store, file) = store();
+            store.receive(&file, 0, CONTENT).expect("writable");
+            let restart = || Store::open(dir.path()).expect("writable");
+            restart().scrub(&file);
+            assert!(restart().read(&file).is_some());
+            fs::write(store.path(&file, "").expect("a hash"), CONTENT.to_ascii_uppercase()).expect("writable");
+            let store = restart();
+            if is_requested {
+                assert!(store.read(&file).is_none());
+            } else {
+                store.scrub(&file);
+            }
+            assert!(store.is_damaged(&file) && !store.has(&file) && !restart().has(&file));
+            store.receive(&file, 0, CONTENT).expect("writable");
+            assert!(store.read(&file).is_some());
+        }
     }
 
     #[test]

@@ -14,6 +14,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// After an upload, the service hashes and syncs the whole file before it answers.
 const VERIFY_WITHIN: Duration = Duration::from_secs(600);
+/// The rate at which a slow service hashes a file.
+const VERIFIED_BYTES_PER_SECOND: u64 = 50_000_000;
 const TEXT_BYTES_MAX: u64 = 4 << 20;
 
 /// Returns which files a boot service has.
@@ -79,7 +81,11 @@ pub fn upload(address: SocketAddr, file: &ProfileFile, content: impl Read) -> io
 pub(crate) fn download(address: SocketAddr, file: &ProfileFile, offset: u64) -> io::Result<Option<impl Read + use<>>> {
     let (range, expected) =
         if offset > 0 { (format!("Range: bytes={offset}-\r\n"), 206) } else { (String::new(), 200) };
-    let (status, body) = response(request(address, &format!("GET /files/{}", file.sha256), &range, IDLE_MAX)?)?;
+    // A service that has just started verifies the file before it answers.
+    let first_byte_within = IDLE_MAX + Duration::from_secs(file.bytes / VERIFIED_BYTES_PER_SECOND);
+    let (status, body) =
+        response(request(address, &format!("GET /files/{}", file.sha256), &range, first_byte_within)?)?;
+    body.get_ref().set_read_timeout(Some(IDLE_MAX))?;
     Ok((status == expected).then_some(body))
 }
 

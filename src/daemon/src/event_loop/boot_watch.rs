@@ -72,6 +72,9 @@ fn faults_of(status: &Status) -> Faults {
     if !status.missing_loaders.is_empty() {
         faults.insert(Fault::BootLoaderMissing, status.missing_loaders.join("; "));
     }
+    if !status.lost_profiles.is_empty() {
+        faults.insert(Fault::DamagedBootFiles, Vec::from_iter(status.lost_profiles.iter().cloned()).join(", "));
+    }
     if !status.full_pools.is_empty() {
         faults.insert(Fault::BootPoolFull, String::new());
     }
