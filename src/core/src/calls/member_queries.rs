@@ -219,6 +219,13 @@ fn answer_of(results: &[ActionResult]) -> Response {
 
 /// Returns the audit records from the members' responses. The daemon merges them: [`Log::joined`].
 fn log_of(cx: &Context, query: AuditQuery, mut results: Vec<ActionResult>, unknown: Option<Refusal>) -> Response {
+    // Without the records of a member that is still searching, an empty result would wrongly say that there are none.
+    let timeout = results.iter().filter_map(|it| it.error.as_ref()).find(|error| error.code == ErrorCode::TimedOut);
+    let timeout = timeout.map(|error| {
+        let message = format!("the search of the audit log is incomplete, and has found nothing: {}", error.message);
+        Refusal::new(ErrorCode::TimedOut, message, "increase --timeout, or narrow the search with --since")
+    });
+    let unknown = timeout.or(unknown);
     let (mut log, mut answers) = (Log::default(), Vec::new());
     for member in cx.roster.members() {
         let name = member.name.clone();
