@@ -10,6 +10,9 @@ use super::{AuditRecord, ChangeLine};
 
 /// The request that removes nodes.
 const REMOVE_NODES: &str = "remove-nodes";
+/// How the lines for the start and the end of an action begin. Any other form is parsed.
+const BEGUN: &str = r#"{"receipt":"begun","id":""#;
+const ENDED: &str = r#"{"receipt":"ended","id":""#;
 /// Up to this number of names, searching the text of a line is quicker than parsing it.
 const NAMES_FEW: usize = 8;
 /// How many nodes that had the same result count as one line.
@@ -180,10 +183,47 @@ impl<'a> AuditSearch<'a> {
         self.more_ms.is_some()
     }
 
+    /// Returns the time of the latest line that was left out.
+    #[doc(hidden)]
+    pub const fn unread_until_ms(&self) -> Option<u64> {
+        self.more_ms
+    }
+
+    /// Processes the lines of the next older file, which has the oldest first.
+    ///
+    /// Most lines are the ends of actions on single nodes. They are not parsed unless their action and node may match.
+    #[doc(hidden)]
+    pub fn offer_file(&mut self, lines: &[&str]) {
+        let LogFilter { until_ms, user, words, .. } = &self.query.filter;
+        let mut unwanted = BTreeSet::new();
+        if until_ms.is_some() || user.is_some() || !words.is_empty() {
+            for line in lines {
+                if let Some(id) = id_after(BEGUN, line)
+                    && self.may_name(line)
+                    && serde_json::from_str(line).is_ok_and(|begun| !self.query.matches(&begun))
+                {
+                    unwanted.insert(id);
+                }
+            }
+        }
+        for line in lines.iter().rev() {
+            match id_after(ENDED, line).or_else(|| id_after(BEGUN, line)) {
+                Some(id) if unwanted.contains(id) => drop(self.ends.remove(id)),
+                Some(_) if node_of_end(line).is_some_and(|node| !self.query.has(node)) => {}
+                _ => self.offer(line),
+            }
+        }
+    }
+
+    /// Returns false if the text of a line shows that it concerns none of the wanted nodes and groups.
+    fn may_name(&self, text: &str) -> bool {
+        let few = self.query.names.as_ref().filter(|names| names.len() <= NAMES_FEW);
+        few.is_none_or(|names| names.iter().any(|name| text.contains(name)))
+    }
+
     /// Processes the next older line. Skips lines that a crash truncated or a later release wrote.
     pub fn offer(&mut self, text: &str) {
-        let few = self.query.names.as_ref().filter(|names| names.len() <= NAMES_FEW);
-        if few.is_some_and(|names| !names.iter().any(|name| text.contains(name))) {
+        if !self.may_name(text) {
             return;
         }
         let Ok(mut line) = serde_json::from_str::<AuditRecord>(text) else { return };
@@ -239,6 +279,16 @@ impl<'a> AuditSearch<'a> {
     }
 }
 
+/// Returns the ID of a line that begins with this text.
+fn id_after<'a>(beginning: &str, line: &'a str) -> Option<&'a str> {
+    line.strip_prefix(beginning)?.split('"').next()
+}
+
+/// Returns the node of a line for the end of an action. It follows the ID and the time.
+fn node_of_end(line: &str) -> Option<&str> {
+    line.strip_prefix(ENDED)?.split(',').nth(2)?.strip_prefix(r#""node":""#)?.split('"').next()
+}
+
 /// Returns the key by which equal records about different nodes are merged; `None` for a failure.
 fn likeness(line: &AuditRecord) -> Option<(u64, [&str; 3])> {
     match line {
@@ -274,4 +324,39 @@ fn together(lines: Vec<AuditRecord>) -> Vec<AuditRecord> {
         others.extend(nodes.chunks(ALIKE_MAX).map(part));
     }
     others
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn skipping_lines_finds_the_same_as_parsing_all_wherever_a_file_ends() {
+        let mut records = Vec::new();
+        for (at_ms, (id, user)) in [("on", "ann"), ("off", "bob"), ("reset", "ann")].into_iter().enumerate() {
+            records.push(json!({"receipt": "begun", "id": id, "at_ms": at_ms, "user": user, "member": "m",
+                "manager": "m", "action": "power", "arguments": [id], "nodes": {"0.1.1": ["n1", "n10"]}}));
+            records.extend(["n1", "n10"].map(|node| json!({"receipt": "ended", "id": id, "at_ms": 9, "node": node})));
+        }
+        let records: Vec<AuditRecord> = serde_json::from_value(records.into()).expect("records");
+        let texts: Vec<_> = records.iter().map(|record| serde_json::to_string(record).expect("data")).collect();
+        let lines: Vec<_> = texts.iter().map(String::as_str).collect();
+        assert_eq!((id_after(BEGUN, lines[0]), node_of_end(lines[2])), (Some("on"), Some("n10")));
+        for filter in [json!({}), json!({"user": "ann"}), json!({"words": ["OFF"]}), json!({"until_ms": 2})] {
+            for names in [json!(null), json!(["n1"])] {
+                let query = json!({"names": names, "last": 99, "filter": filter});
+                let query: AuditQuery = serde_json::from_value(query).expect("a query");
+                let mut parsing = AuditSearch::new(&query);
+                lines.iter().rev().for_each(|line| parsing.offer(line));
+                let expected = parsing.finish();
+                for length in 1..=lines.len() {
+                    let mut skipping = AuditSearch::new(&query);
+                    lines.chunks(length).rev().for_each(|file| skipping.offer_file(file));
+                    assert_eq!(skipping.finish(), expected, "{query:?} in files of {length}");
+                }
+            }
+        }
+    }
 }
