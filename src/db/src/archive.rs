@@ -8,17 +8,17 @@
 //!
 //! The format is specified at <https://automerge.org/automerge-binary-format-spec/>.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+mod operations;
 
 use automerge::ChangeHash;
 
+pub(super) use self::operations::Collector;
+use self::operations::Operations;
 use super::chunk::{CHANGE, DELETE, DOCUMENT, PUT, STRING, chunk, hash};
 use super::columns::{Columns, Deltas, Runs, put_bytes, put_signed, put_unsigned};
-use super::decode::{self, GENESIS, OpId, Raw, RawOps};
+use super::decode::GENESIS;
 use super::genesis::GENESIS_DOCUMENT;
-use super::key::{Actor, BUCKETS};
-use super::record::TOMBSTONE;
+use super::key::BUCKETS;
 
 /// The operation that creates a bucket.
 const MAKE_MAP: u64 = 0;
@@ -33,128 +33,16 @@ pub(super) struct Archive {
     pub(super) head: ChangeHash,
 }
 
-/// An operation.
-struct Op<'a> {
-    counter: u32,
-    /// The index of its author in [`Ops::authors`].
-    author: u32,
-    /// The index of its change.
-    change: u32,
-    /// The number of the operation that created its bucket.
-    bucket: u64,
-    key: &'a str,
-    /// `None` deletes.
-    value: Option<&'a str>,
-    /// The range of [`Ops::replaced`] that holds its predecessors.
-    replaces: Range<usize>,
-}
-
-/// All operations of a document, in their order.
-struct Ops<'a> {
-    /// The authors, sorted by their bytes.
-    authors: Vec<Actor>,
-    ops: Vec<Op<'a>>,
-    /// The times of the changes, in seconds.
-    times: Vec<i64>,
-    /// The indexes of the predecessors of all operations; `None` for an unknown one.
-    replaced: Vec<Option<usize>>,
-    /// The new number of each operation; none for those that do nothing.
-    numbers: Vec<Option<u64>>,
-}
-
-/// Encodes a document that consists of the genesis change and these changes.
-pub(super) fn write<'a>(changes: impl Iterator<Item = &'a [u8]>) -> Option<Archive> {
-    let all = Ops::new(changes)?;
-    let mut history = History::new(&all, all.author_of(GENESIS)?);
-    let effective: Vec<_> = (0..all.ops.len()).filter(|index| all.numbers[*index].is_some()).collect();
-    for same in effective.chunk_by(|one, other| all.ops[*one].change == all.ops[*other].change) {
+/// Encodes a document that consists of the genesis change and these operations.
+pub(super) fn write(all: &Operations) -> Option<Archive> {
+    let mut history = History::new(all, all.author_of(GENESIS)?);
+    for same in all.order.chunk_by(|one, other| all.change(*one) == all.change(*other)) {
         history.add(same);
     }
     Some(history.finish())
 }
 
-impl<'a> Ops<'a> {
-    fn new(changes: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
-        let mut indexes = BTreeMap::from([(GENESIS, 0)]);
-        let mut ops = Vec::new();
-        let mut preds = Vec::new();
-        let mut times = Vec::new();
-        for Raw { actor, start_op, time, ops: RawOps { ops: own, preds: replaced } } in changes.filter_map(decode::raw)
-        {
-            let next = u32::try_from(indexes.len()).ok()?;
-            let author = *indexes.entry(actor).or_insert(next);
-            let change = u32::try_from(times.len()).ok()?;
-            for (counter, op) in (start_op..).zip(own) {
-                let replaces = preds.len() + op.preds.start..preds.len() + op.preds.end;
-                let counter = u32::try_from(counter).ok()?;
-                let (_, bucket) = op.object;
-                let value = op.value.filter(|value| *value != TOMBSTONE);
-                ops.push(Op { counter, author, change, bucket, key: op.key, value, replaces });
-            }
-            preds.extend(replaced);
-            times.push(time);
-        }
-        // Automerge sorts the authors, and so do all members.
-        let mut sorted = vec![0; indexes.len()];
-        (0..).zip(indexes.values()).for_each(|(new, index)| sorted[*index as usize] = new);
-        ops.iter_mut().for_each(|op| op.author = sorted[op.author as usize]);
-        ops.sort_by_key(|op| (op.counter, op.author, op.key));
-        // A crash may have stored a change twice.
-        ops.dedup_by_key(|op| (op.counter, op.author, op.key));
-
-        let authors = indexes.into_keys().collect();
-        let mut all = Self { authors, ops, times, replaced: Vec::new(), numbers: Vec::new() };
-        all.replaced = preds.iter().map(|id| all.index_of(*id)).collect();
-        all.number();
-        Some(all)
-    }
-
-    /// Returns the index of the operation that wrote a value.
-    fn index_of(&self, id: OpId) -> Option<usize> {
-        let author = self.author_of(id.actor)?;
-        let index = self.ops.binary_search_by_key(&(id.counter, author), |op| (op.counter, op.author)).ok()?;
-        self.ops[index].value.is_some().then_some(index)
-    }
-
-    fn author_of(&self, actor: Actor) -> Option<u32> {
-        self.authors.binary_search(&actor).ok().and_then(|index| u32::try_from(index).ok())
-    }
-
-    /// Numbers the operations that have an effect: those that write a value or delete a known one.
-    fn number(&mut self) {
-        let genesis = self.author_of(GENESIS);
-        let is_synthetic = |op: &&Op<'_>| Some(op.author) == genesis;
-        // A synthetic deletion is redundant if the real change was backfilled later.
-        let recorded: BTreeSet<usize> = if self.ops.iter().any(|op| is_synthetic(&op)) {
-            let known = self.ops.iter().filter(|op| !is_synthetic(op));
-            known.flat_map(|op| self.replaced_by(op)).collect()
-        } else {
-            BTreeSet::new()
-        };
-        let mut next = u64::from(BUCKETS);
-        let numbers = self.ops.iter().map(|op| {
-            let deletes_something =
-                || self.replaced_by(op).any(|index| !is_synthetic(&op) || !recorded.contains(&index));
-            (op.value.is_some() || deletes_something()).then(|| {
-                next += 1;
-                next
-            })
-        });
-        self.numbers = numbers.collect();
-    }
-
-    /// Returns the new number of an operation that has one.
-    fn number_of(&self, index: usize) -> u64 {
-        self.numbers[index].unwrap_or_default()
-    }
-
-    /// Returns the indexes of an operation's predecessors.
-    fn replaced_by(&self, op: &Op<'_>) -> impl Iterator<Item = usize> {
-        self.replaced[op.replaces.clone()].iter().copied().flatten()
-    }
-}
-
-/// The columns of operations that change chunks and document chunks have in common.
+/// The columns of operations that change chunks and document chunks have in common, except for the values.
 #[derive(Default)]
 struct Written<'a> {
     object_author: Runs<u64>,
@@ -163,28 +51,24 @@ struct Written<'a> {
     action: Runs<u64>,
     /// The kind and the length of the value.
     value_meta: Runs<u64>,
-    value: Vec<u8>,
 }
 
 impl<'a> Written<'a> {
     /// Adds an operation. `genesis` is the author of all buckets.
-    fn push(&mut self, op: &Op<'a>, genesis: u64) {
+    fn push(&mut self, all: &'a Operations, index: u32, genesis: u64) {
+        let (bucket, key) = all.bucket_and_key(index);
         self.object_author.push(genesis);
-        self.object.push(op.bucket);
-        self.key.push(op.key);
-        self.action.push(if op.value.is_some() { PUT } else { DELETE });
-        self.value_meta.push(op.value.map_or(0, |value| (value.len() as u64) << 4 | STRING));
-        self.value.extend_from_slice(op.value.unwrap_or_default().as_bytes());
+        self.object.push(*bucket);
+        self.key.push(key);
+        self.action.push(if all.is_put(index) { PUT } else { DELETE });
+        self.value_meta.push(if all.is_put(index) { (all.value(index).len() as u64) << 4 | STRING } else { 0 });
     }
-}
 
-impl Written<'_> {
     fn clear(&mut self) {
         for column in [&mut self.object_author, &mut self.object, &mut self.action, &mut self.value_meta] {
             column.clear();
         }
         self.key.clear();
-        self.value.clear();
     }
 }
 
@@ -217,7 +101,7 @@ impl References {
 
 /// The changes of the new document.
 struct History<'a> {
-    all: &'a Ops<'a>,
+    all: &'a Operations,
     genesis: u32,
     /// The number of changes of each author.
     seqs: Vec<u64>,
@@ -236,13 +120,14 @@ struct History<'a> {
 struct Draft<'a> {
     body: Vec<u8>,
     written: Written<'a>,
+    values: Vec<u8>,
     references: References,
     columns: Columns,
 }
 
 impl<'a> History<'a> {
     /// Begins with the change that created the buckets.
-    fn new(all: &'a Ops<'a>, genesis: u32) -> Self {
+    fn new(all: &'a Operations, genesis: u32) -> Self {
         let (seqs, last) = (vec![0; all.authors.len()], GENESIS_DOCUMENT.heads.first().copied());
         let (author, seq, max_op, time, draft) = Default::default();
         let last = last.unwrap_or(ChangeHash([0; 32]));
@@ -263,30 +148,31 @@ impl<'a> History<'a> {
     }
 
     /// Adds a change with these operations, which follow each other.
-    fn add(&mut self, indexes: &[usize]) {
+    fn add(&mut self, indexes: &[u32]) {
         let all = self.all;
-        let first = &all.ops[indexes[0]];
-        let author = first.author;
-        let time = all.times[first.change as usize];
-        let start_op = all.number_of(indexes[0]);
+        let author = all.author(indexes[0]);
+        let time = all.seconds(indexes[0]);
+        let start_op = all.number(indexes[0]);
         let seq = self.count(author, start_op + indexes.len() as u64 - 1, time);
 
-        let replaced = indexes.iter().flat_map(|index| all.replaced_by(&all.ops[*index]));
-        let mut others: Vec<_> = replaced.map(|index| all.ops[index].author).chain([self.genesis]).collect();
+        let replaced = indexes.iter().flat_map(|index| all.replaced_by(*index));
+        let mut others: Vec<_> = replaced.map(|index| all.author(index)).chain([self.genesis]).collect();
         others.sort_unstable();
         others.dedup();
         others.retain(|other| *other != author);
         // In a change, its author has the number 0.
         let number_of = |other: u32| others.binary_search(&other).map_or(0, |index| index as u64 + 1);
 
-        let Draft { body, written, references, columns } = &mut self.draft;
+        let Draft { body, written, values, references, columns } = &mut self.draft;
+        values.clear();
         written.clear();
         references.clear();
         for index in indexes {
-            written.push(&all.ops[*index], number_of(self.genesis));
-            let mut replaced: Vec<_> = all.replaced_by(&all.ops[*index]).collect();
-            replaced.sort_unstable();
-            references.push(replaced.into_iter().map(|index| (number_of(all.ops[index].author), all.number_of(index))));
+            written.push(all, *index, number_of(self.genesis));
+            values.extend_from_slice(all.value(*index));
+            let mut replaced: Vec<_> = all.replaced_by(*index).collect();
+            replaced.sort_unstable_by_key(|index| all.number(*index));
+            references.push(replaced.into_iter().map(|index| (number_of(all.author(index)), all.number(index))));
         }
         columns.clear();
         let all_columns = [
@@ -296,7 +182,7 @@ impl<'a> History<'a> {
             (0x34, &insert_column(indexes.len())),
             (0x42, written.action.finish()),
             (0x56, written.value_meta.finish()),
-            (0x57, &written.value),
+            (0x57, values.as_slice()),
             (0x70, references.count.finish()),
             (0x71, references.author.finish()),
             (0x73, references.number.finish()),
@@ -360,13 +246,14 @@ impl<'a> History<'a> {
 }
 
 /// Returns the columns of all operations that wrote something, by bucket and key, each with those that replaced it.
-fn document_ops(all: &Ops<'_>, genesis: u32) -> Columns {
-    let written = (0..all.ops.len()).filter(|index| all.ops[*index].value.is_some());
-    let mut written: Vec<_> = written.collect();
-    written.sort_unstable_by_key(|index| (all.ops[*index].bucket, all.ops[*index].key, *index));
-    let effective = (0..all.ops.len()).filter(|index| all.numbers[*index].is_some());
-    let mut successors: Vec<_> =
-        effective.flat_map(|index| all.replaced_by(&all.ops[index]).map(move |earlier| (earlier, index))).collect();
+fn document_ops(all: &Operations, genesis: u32) -> Columns {
+    let mut written: Vec<u32> = all.order.iter().copied().filter(|index| all.is_put(*index)).collect();
+    written.sort_unstable_by_key(|index| (all.key_rank(*index), all.number(*index)));
+    // The index of an operation, and the position of its successor in the order.
+    let mut successors = Vec::new();
+    for (position, index) in (0_u32..).zip(&all.order) {
+        successors.extend(all.replaced_by(*index).map(|earlier| (earlier, position)));
+    }
     successors.sort_unstable();
 
     let names: Vec<_> = (0..BUCKETS).map(|bucket| format!("{bucket:02x}")).collect();
@@ -383,15 +270,16 @@ fn document_ops(all: &Ops<'_>, genesis: u32) -> Columns {
         references.push([].into_iter());
     }
     for index in &written {
-        let op = &all.ops[*index];
-        columns.push(op, genesis.into());
-        author.push(op.author.into());
-        number.push(all.number_of(*index) as i64);
+        columns.push(all, *index, genesis.into());
+        author.push(all.author(*index).into());
+        number.push(all.number(*index) as i64);
         let first = successors.partition_point(|(earlier, _)| earlier < index);
         let own = successors[first..].iter().take_while(|(earlier, _)| earlier == index);
-        references.push(own.map(|(_, successor)| (all.ops[*successor].author.into(), all.number_of(*successor))));
+        let own = own.map(|(_, position)| all.order[*position as usize]);
+        references.push(own.map(|successor| (all.author(successor).into(), all.number(successor))));
     }
-    let columns = [
+    drop(successors);
+    let before_values = [
         (0x01, columns.object_author.finish()),
         (0x02, columns.object.finish()),
         (0x15, columns.key.finish()),
@@ -400,14 +288,14 @@ fn document_ops(all: &Ops<'_>, genesis: u32) -> Columns {
         (0x34, &insert_column(names.len() + written.len())),
         (0x42, columns.action.finish()),
         (0x56, columns.value_meta.finish()),
-        (0x57, &columns.value),
-        (0x80, references.count.finish()),
-        (0x81, references.author.finish()),
-        (0x83, references.number.finish()),
     ];
-    let mut all = Columns::default();
-    all.add(&columns, true);
-    all
+    let after_values =
+        [(0x80, references.count.finish()), (0x81, references.author.finish()), (0x83, references.number.finish())];
+    let mut encoded = Columns::default();
+    encoded.add(&before_values, true);
+    encoded.add_pieces(0x57, written.iter().map(|index| all.value(*index)));
+    encoded.add(&after_values, true);
+    encoded
 }
 
 /// Returns the `insert` column, which is false for every operation because documents contain no lists.
@@ -422,8 +310,9 @@ mod tests {
     use automerge::Automerge;
     use automerge::legacy::{Key, OpType};
 
+    use super::super::decode::{self, OpId};
     use super::super::shard_history::tests::Pair;
-    use super::super::{Entity, Values};
+    use super::super::{Entity, ReadHistory, Saved, Values};
     use super::*;
 
     /// Returns who wrote which value when, in the order of the changes.
@@ -449,7 +338,8 @@ mod tests {
             let pair = Pair::busy(seed);
             for without in [0, 15] {
                 let document = pair.history(without).shard_histories().next().expect("one");
-                let Archive { bytes, head } = document.archive(pair.members[0].values()).expect("sound");
+                let Saved { bytes, heads, .. } = pair.history(without).take_first().expect("one");
+                let head = heads[0];
                 let read = Automerge::load(&bytes).expect("a document");
                 assert_eq!(read.get_heads(), [head]);
                 assert!(read.save() == bytes, "seed {seed}: Automerge writes other bytes");
@@ -487,8 +377,28 @@ mod tests {
     }
 
     #[test]
+    fn an_archive_has_the_values_of_its_moment_whatever_the_history_on_disk_has() {
+        for seed in 0..30 {
+            let mut pair = Pair::busy(seed);
+            let mut history = pair.history(0);
+            let moment = pair.members[0].values().clone();
+            pair.go_on(seed + 100);
+            // The disk has later changes, lacks a third of all, and has the others twice and out of order.
+            let (all, _) = pair.history(0).part(0).expect("a document");
+            let left: Vec<_> = all.chunks(6).flat_map(|block| block.iter().take(4)).rev().cloned().collect();
+            history.remember(ReadHistory::new(move |_, after| (left.clone(), (after == 0).then_some(1))));
+            let mut values = Values::default();
+            values.add_saved(&history.take_first().expect("one").bytes, &[]).expect("readable");
+            for name in (0..5).map(|number| format!("custom.{number}")) {
+                assert_eq!(values.all(&Entity::Settings, &name), moment.all(&Entity::Settings, &name), "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
     fn an_empty_archive_equals_the_genesis_document() {
-        let Archive { bytes, head } = write([].into_iter()).expect("nothing is wrong");
+        let empty = Collector::default().finish([].into_iter()).expect("small");
+        let Archive { bytes, head } = write(&empty).expect("nothing is wrong");
         assert_eq!(Automerge::load(&bytes).expect("a document").get_heads(), [head]);
         assert!(GENESIS_DOCUMENT.heads.contains(&head));
         assert!(GENESIS_DOCUMENT.doc.save() == bytes);

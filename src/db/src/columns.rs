@@ -1,6 +1,6 @@
 //! Encoders for Automerge's columnar format: LEB128 numbers, run-length encoded columns and delta columns.
 
-use std::io::Write;
+use std::io::{BufWriter, Write};
 
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
@@ -219,6 +219,18 @@ impl Columns {
             }
             self.note(if is_deflated { number | IS_DEFLATED } else { *number }, start);
         }
+    }
+
+    /// Adds a column of a document that consists of pieces, without holding it in memory uncompressed.
+    pub(super) fn add_pieces<'a>(&mut self, number: u64, mut pieces: impl Iterator<Item = &'a [u8]> + Clone) {
+        if pieces.clone().map(<[u8]>::len).sum::<usize>() < DEFLATED_FROM {
+            return self.add_with(number, |data| data.extend(pieces.flatten()));
+        }
+        self.add_with(number | IS_DEFLATED, |data| {
+            let mut encoder = BufWriter::new(DeflateEncoder::new(data, Compression::default()));
+            // Deflating into a Vec cannot fail.
+            let _ = pieces.try_for_each(|piece| encoder.write_all(piece)).and_then(|()| encoder.into_inner()?.finish());
+        });
     }
 
     /// Writes the column metadata: the count, and each column's specification and length.

@@ -199,6 +199,11 @@ pub(super) fn head(bytes: &[u8]) -> Option<Head<'_>> {
     Some(Head { actor, seq, start_op, max_op: start_op.checked_add(ops)?.checked_sub(1)?, time: time.seconds, last })
 }
 
+/// Returns the time of a change that [`read`] has accepted earlier.
+pub(super) fn time(bytes: &[u8]) -> Option<Timestamp> {
+    Some(Opened::read(body_of(bytes)?).ok()?.time)
+}
+
 /// A change whose keys and values are borrowed from its bytes.
 pub(super) struct Raw<'a> {
     pub(super) actor: Actor,

@@ -17,6 +17,7 @@ use super::log::PastChange;
 use super::read_map::Values;
 use super::record::TOMBSTONE;
 use super::requester::Requester;
+use super::retention::HistoryExpiry;
 use super::shard::Shard;
 use super::shard_history::{ShardHistory, wall_time_from_seconds};
 use super::{Actor, Documents};
@@ -27,23 +28,39 @@ pub type HistoryPart = (Vec<PastChange>, Option<u64>);
 /// Reads the changes of a document that are kept on disk.
 #[derive(Clone, derive_more::Debug)]
 #[debug("ReadPast")]
-pub struct ReadHistory(Arc<dyn Fn(ShardId, u64) -> HistoryPart + Send + Sync>);
+pub struct ReadHistory {
+    read: Arc<dyn Fn(ShardId, u64) -> HistoryPart + Send + Sync>,
+    has_loss: Arc<dyn Fn(ShardId) -> bool + Send + Sync>,
+}
 
 impl ReadHistory {
     /// Creates it from a function that returns the next part after the one with a number. Parts count from 1.
     pub fn new(read: impl Fn(ShardId, u64) -> HistoryPart + Send + Sync + 'static) -> Self {
-        Self(Arc::new(read))
+        Self { read: Arc::new(read), has_loss: Arc::new(|_| false) }
+    }
+
+    /// Adds a function that returns whether the disk has lost changes of a document. A read may find that out before
+    /// the core knows it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_loss_check(self, has_loss: impl Fn(ShardId) -> bool + Send + Sync + 'static) -> Self {
+        Self { has_loss: Arc::new(has_loss), ..self }
     }
 
     /// Returns all changes of a document that are on disk.
     pub fn all(&self, shard: ShardId) -> Vec<PastChange> {
-        let (mut all, mut last) = (self.0)(shard, 0);
-        while let Some(number) = last {
-            let (more, next) = (self.0)(shard, number);
-            all.extend(more);
-            last = next;
-        }
-        all
+        self.changes(shard).collect()
+    }
+
+    /// Like [`Self::all`], with only one part in memory at a time.
+    pub(super) fn changes(&self, shard: ShardId) -> impl Iterator<Item = PastChange> {
+        let mut after = Some(0);
+        let parts = std::iter::from_fn(move || {
+            let (changes, next) = (self.read)(shard, after?);
+            after = next;
+            Some(changes)
+        });
+        parts.flatten()
     }
 }
 
@@ -56,6 +73,8 @@ pub struct ChangeHistory {
     now: Values,
     /// The reader of changes on disk; `None` if all changes are in memory.
     read: Option<ReadHistory>,
+    /// The rule by which queries hide changes. Backups and peers get all that are stored.
+    expiry: Option<HistoryExpiry>,
 }
 
 /// One value that was written to an attribute.
@@ -121,7 +140,7 @@ impl Documents {
     /// Returns the current state and history of some documents, which can be searched on another thread.
     pub fn history(&self, shards: impl IntoIterator<Item = ShardId>) -> ChangeHistory {
         let documents = shards.into_iter().map(|shard| self.shards[shard.index()].clone()).collect();
-        ChangeHistory { documents, now: self.read.clone(), read: None }
+        ChangeHistory { documents, now: self.read.clone(), read: None, expiry: None }
     }
 }
 
@@ -131,21 +150,34 @@ impl ChangeHistory {
         self.read = Some(read);
     }
 
+    /// Hides the expired changes from queries.
+    #[doc(hidden)]
+    pub const fn hide_expired(&mut self, expiry: HistoryExpiry) {
+        self.expiry = Some(expiry);
+    }
+
+    /// Returns the changes that are in memory, with their documents.
+    #[doc(hidden)]
+    pub fn in_memory(&self) -> impl Iterator<Item = (ShardId, &PastChange)> {
+        self.documents.iter().flat_map(|shard| shard.recent().map(|change| (shard.id(), change)))
+    }
+
     /// Returns the history of each document. They are loaded lazily, so that only one needs to be in memory.
     pub fn shard_histories(&self) -> impl DoubleEndedIterator<Item = ShardHistory> {
-        self.documents.iter().map(|shard| ShardHistory::new(shard, &self.now, self.read.as_ref()))
+        self.documents.iter().map(|shard| ShardHistory::new(shard, &self.now, self.read.as_ref(), self.expiry.clone()))
     }
 
     /// Returns whether none of these documents has a gap in its history that remains to be backfilled.
     pub fn is_whole(&self) -> bool {
-        !self.documents.iter().any(|shard| shard.has_history_gap())
+        let has_loss = |shard| self.read.as_ref().is_some_and(|disk| (disk.has_loss)(shard));
+        !self.documents.iter().any(|shard| shard.has_history_gap() || has_loss(shard.id()))
     }
 
     /// Returns the part of the first document's history that follows part `after`, for a member that backfills it. The
     /// last part has no number, and includes the changes in memory. Returns `None` if there is no document.
     pub fn part(&self, after: u64) -> Option<HistoryPart> {
         let shard = self.documents.first()?;
-        let read = self.read.as_ref().map(|ReadHistory(read)| read(shard.id(), after));
+        let read = self.read.as_ref().map(|disk| (disk.read)(shard.id(), after));
         let (mut changes, next) = read.unwrap_or_default();
         if next.is_none() {
             changes.extend(shard.recent().cloned());
@@ -172,7 +204,7 @@ impl ChangeHistory {
     /// Removes the first document, and returns it with its history as a document of Automerge.
     pub fn take_first(&mut self) -> Option<Saved> {
         let shard = self.documents.drain(..1.min(self.documents.len())).next()?;
-        let archive = ShardHistory::new(&shard, &self.now, self.read.as_ref()).archive(&self.now);
+        let archive = ShardHistory::archive(&shard, &self.now, self.read.as_ref());
         let (bytes, heads) = archive.map(|found| (found.bytes, vec![found.head])).unwrap_or_default();
         Some(Saved { shard: shard.id(), heads, bytes })
     }

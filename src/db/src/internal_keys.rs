@@ -36,6 +36,8 @@
 //! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
 //! | [`SITE_MERGED_PREFIX`] | settings | when the site whose name follows last merged its changes |
 //! | [`REVOCATIONS`], [`SITE_REVOCATION_PREFIX`] | settings | recent revocations; the last one that a site has |
+//! | `!retention/...` | settings | a decimal number; see `retention.rs` |
+//! | `!audit-restored` | settings | the ID of the member that last restored audit records, and a logical time |
 //! | [`IMPORT_PREFIX`] | settings | JSON |
 //! | [`DATA_KEY`], [`DATA_KEY_RENEWAL`] | settings | the encryption keys for secrets |
 //! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`], [`LAST_INDEX`] | settings | a decimal number |
@@ -140,6 +142,21 @@ pub const DATA_KEY: &str = "!secrets";
 pub const DATA_KEY_RENEWAL: &str = "!secrets-renewal";
 /// The last `id.index` that was assigned automatically.
 pub const LAST_INDEX: &str = "!last-index";
+/// The prefix of the retention settings.
+#[doc(hidden)]
+pub const RETENTION_PREFIX: &str = "!retention/";
+/// The number of days for which the history is kept.
+#[doc(hidden)]
+pub const HISTORY_DAYS: &str = "!retention/history-days";
+/// The number of days for which the audit log is kept.
+#[doc(hidden)]
+pub const AUDIT_LOG_DAYS: &str = "!retention/audit-log-days";
+/// The size limit of each series of the audit log.
+#[doc(hidden)]
+pub const AUDIT_LOG_MIB: &str = "!retention/audit-log-mib";
+/// Changes when a member has restored audit records, so that the others copy them.
+#[doc(hidden)]
+pub const AUDIT_RESTORED: &str = "!audit-restored";
 /// The desired number of voters.
 pub const IDEAL_VOTERS: &str = "!voters/ideal";
 /// The number of seconds after which a dead voter is replaced.

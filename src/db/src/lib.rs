@@ -40,6 +40,8 @@ mod removal;
 mod requester;
 mod reservation;
 pub mod restore;
+#[doc(hidden)]
+pub mod retention;
 mod shard;
 mod shard_history;
 mod shared_map;

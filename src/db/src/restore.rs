@@ -6,7 +6,8 @@ use collective_nodes::noderange;
 use collective_types::time::WallTime;
 
 use super::internal_keys::{
-    ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, PROFILE_PREFIX, REPLACE_VOTER_AFTER, RIGHT_PREFIX,
+    ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, LAST_BOOT, PRIVATE_FILES, PROFILE_PREFIX, REPLACE_VOTER_AFTER,
+    RETENTION_PREFIX, RIGHT_PREFIX, TRUSTED_HOST_KEY,
 };
 use super::{Entity, ReservationRecord, Values};
 
@@ -31,11 +32,25 @@ const RESTORED: &[Kind] = &[
     Kind { prefix: PROFILE_PREFIX, word: "profile", is_new: false, replaces: false },
     // Rights that were revoked after the backup must not return.
     Kind { prefix: RIGHT_PREFIX, word: "right", is_new: false, replaces: false },
+    // A shorter period from the backup would delete records.
+    Kind { prefix: RETENTION_PREFIX, word: "retention setting", is_new: false, replaces: false },
 ];
 
 /// Returns the kind of a setting, and the rest of its name.
 pub fn kind_of(name: &str) -> Option<(&'static Kind, &str)> {
     RESTORED.iter().find_map(|kind| Some((kind, name.strip_prefix(kind.prefix).filter(|rest| !rest.is_empty())?)))
+}
+
+/// Returns the profile that a setting belongs to: its newest version, another version, or their order.
+#[doc(hidden)]
+pub fn profile_of(setting: &str) -> Option<&str> {
+    setting.strip_prefix("!profile")?.split('/').nth(1)
+}
+
+/// Returns whether an internal attribute of a node records what it boots and runs, or which secrets it may get.
+#[doc(hidden)]
+pub fn is_revision_record(key: &str) -> bool {
+    key.starts_with("!revision-") || [PRIVATE_FILES, TRUSTED_HOST_KEY, LAST_BOOT].contains(&key)
 }
 
 impl Values {

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use collective_nodes::attributes::GROUPS;
 use collective_types::time::WallTime;
 
-use super::archive::{self, Archive};
+use super::archive::{self, Archive, Collector};
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
@@ -22,8 +22,9 @@ use super::log::{PastChange, Replaced};
 use super::read_map::Values;
 use super::record::TOMBSTONE;
 use super::requester::Requester;
+use super::retention::HistoryExpiry;
 use super::shard::Shard;
-use super::snapshot::{WrittenValue, changes_of, deletion_of};
+use super::snapshot::{WrittenValue, changes_of};
 
 /// The known changes of one document.
 pub struct ShardHistory {
@@ -85,6 +86,15 @@ impl Covered {
         Self(ranges)
     }
 
+    /// Adds the operations of a change. Returns false if it was added before.
+    fn insert(&mut self, change: &Header) -> bool {
+        let ranges = self.0.entry(change.summary.change.actor).or_default();
+        let range = (change.first_op, change.last_op);
+        let Err(position) = ranges.binary_search(&range) else { return false };
+        ranges.insert(position, range);
+        true
+    }
+
     fn has(&self, actor: Actor, counter: u32) -> bool {
         let ranges = self.0.get(&actor).map_or(&[][..], Vec::as_slice);
         let counter = u64::from(counter);
@@ -112,11 +122,16 @@ impl Unknown {
 }
 
 impl ShardHistory {
-    /// Loads the history of a document from disk and memory.
-    pub(super) fn new(shard: &Shard, now: &Values, read: Option<&ReadHistory>) -> Self {
-        let kept = read.map(|read| read.all(shard.id())).unwrap_or_default();
-        let changes = kept.into_iter().chain(shard.recent().cloned());
-        let changes = changes.filter_map(|change| Some((Header::from_change(shard.id(), &change)?, change)));
+    /// Loads the history of a document from disk and memory. With `expiry`, it leaves out the expired changes.
+    pub(super) fn new(shard: &Shard, now: &Values, read: Option<&ReadHistory>, expiry: Option<HistoryExpiry>) -> Self {
+        let mut changes = read.map(|read| read.all(shard.id())).unwrap_or_default();
+        changes.extend(shard.recent().cloned());
+        if let Some(mut expiry) = expiry {
+            changes.iter().for_each(|change| expiry.observe(change));
+            changes.retain(|change| !expiry.is_expired(change));
+        }
+        let changes =
+            changes.into_iter().filter_map(|change| Some((Header::from_change(shard.id(), &change)?, change)));
         Self { id: shard.id(), changes: changes.collect(), present: now.of_shard(shard.id()), unknown: OnceCell::new() }
     }
 
@@ -292,27 +307,47 @@ impl ShardHistory {
 
     /// Returns the document with its known history, in Automerge's format. It has names instead of IDs, and any
     /// implementation of Automerge shows the values of `now`.
-    pub(super) fn archive(&self, now: &Values) -> Option<Archive> {
-        let covered = self.covered();
-        // Only the few changes that border on a gap need to be parsed here.
-        let is_all_known = |replaced: &[Replaced]| replaced.iter().all(|one| covered.has(one.actor, one.counter));
-        let is_partly = |(known, change): &&(Header, PastChange)| !known.is_kept() || !is_all_known(&change.replaced);
-        let partly: Vec<_> = self.changes.iter().filter(is_partly).filter_map(|(_, change)| parse(change)).collect();
-        let mut others = self.synthetic_changes(&partly, &[], &covered);
-        // Automerge ignores logical time, so the hidden versions that it would show must be deleted.
-        others.extend(now.overruled_in(self.id).into_iter().map(|mut value| {
-            value.op.preds.push(value.id);
-            deletion_of(value)
-        }));
-        let mut kept: Vec<_> =
-            self.changes.iter().filter(|(known, _)| known.is_kept()).map(|(_, change)| &*change.bytes).collect();
-        if now.has_ids() {
-            others.extend(kept.drain(..).filter_map(|bytes| decode::read(bytes).ok()));
-            others.iter_mut().flat_map(|change| &mut change.ops).for_each(|op| use_names(op, now));
+    ///
+    /// It reads one file at a time, because decoded changes take several times the memory of the result.
+    pub(super) fn archive(shard: &Shard, now: &Values, read: Option<&ReadHistory>) -> Option<Archive> {
+        let id = shard.id();
+        let mut collector = Collector::default();
+        let mut covered = Covered::default();
+        let mut beside_gaps = Vec::new();
+        for change in read.into_iter().flat_map(|read| read.changes(id)).chain(shard.recent().cloned()) {
+            let Some(header) = Header::from_change(id, &change) else { continue };
+            if header.is_kept() {
+                // The files may have gained later changes meanwhile, and a crash may have stored a change twice.
+                if !shard.is_durable(&header.summary.change) || !covered.insert(&header) {
+                    continue;
+                }
+                collect(&mut collector, &change.bytes, now)?;
+            }
+            if !header.is_kept() || !change.replaced.iter().all(|one| covered.has(one.actor, one.counter)) {
+                beside_gaps.push(change);
+            }
         }
-        let others: Vec<_> = others.into_iter().map(|change| change.bytes()).collect();
-        archive::write(kept.into_iter().chain(others.iter().map(Vec::as_slice)))
+        let document = Self { id, changes: Vec::new(), present: now.of_shard(id), unknown: OnceCell::new() };
+        let parsed: Vec<_> = beside_gaps.iter().filter_map(parse).collect();
+        // The collector adds the deletions that are needed.
+        for change in document.synthetic_changes(&parsed, &[], &covered).iter().filter(|it| it.actor != GENESIS) {
+            collect(&mut collector, &change.bytes(), now)?;
+        }
+        // Automerge ignores logical time, so the hidden versions that it would show must be deleted.
+        let overruled: BTreeSet<_> = now.overruled_in(id).iter().map(|value| key_of(value.id)).collect();
+        let current = document.present.iter().map(|value| value.id).filter(|id| !overruled.contains(&key_of(*id)));
+        archive::write(&collector.finish(current)?)
     }
+}
+
+/// Adds an encoded change to an export, with names instead of IDs.
+fn collect(collector: &mut Collector, change: &[u8], now: &Values) -> Option<()> {
+    if !now.has_ids() {
+        return collector.add(change);
+    }
+    let Ok(mut change) = decode::read(change) else { return Some(()) };
+    change.ops.iter_mut().for_each(|op| use_names(op, now));
+    collector.add(&change.bytes())
 }
 
 /// Returns whether the change is original rather than synthetic.
@@ -374,18 +409,24 @@ pub(super) mod tests {
     impl Pair {
         /// Lets them write 60 times.
         pub(crate) fn busy(seed: u64) -> Self {
-            let (mut rng, mut pair) = (Rng(seed), Self::default());
+            let mut pair = Self::default();
+            pair.go_on(seed);
+            pair
+        }
+
+        /// Lets them write 60 more times.
+        pub(crate) fn go_on(&mut self, seed: u64) {
+            let mut rng = Rng(seed);
             for request in 1..60 {
-                pair.write(rng.below(2) as usize, request, &mut rng);
+                self.write(rng.below(2) as usize, request, &mut rng);
                 if rng.below(3) > 0 {
-                    pair.meet();
+                    self.meet();
                 }
                 if rng.below(6) == 0 {
-                    let stored = pair.members[0].take_snapshot(SHARD);
-                    pair.kept.lock().expect("no panic").extend(stored.past);
+                    let stored = self.members[0].take_snapshot(SHARD);
+                    self.kept.lock().expect("no panic").extend(stored.past);
                 }
             }
-            pair
         }
 
         fn write(&mut self, author: usize, request: u64, rng: &mut Rng) {
