@@ -1,19 +1,22 @@
 //! The change history on disk: append-only files for each document, with the changes compacted out of the database.
 //!
-//! They are read only on demand, and none of their content is held in memory. Retention deletes whole files when the
-//! history is too large or too old. docs/storage.md describes the format.
+//! They are read only on demand, and none of their content is held in memory. The writer deletes whole files when the
+//! history is too large. Only the daemon knows when changes may be deleted by their age. docs/storage.md describes the
+//! format.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 
-use super::StoredRecord;
 use super::dir::{self, Make};
+use super::record_files::{Content, Lock, RecordFiles, RecordFormat};
+use super::{DamageReport, StoredRecord};
 
 /// The directory of the files, in the state directory.
 pub(super) const DIRECTORY: &str = "history";
@@ -30,13 +33,20 @@ const HEAD_BYTES: usize = 4 + 4;
 const LEVEL: Compression = Compression::new(2);
 /// Maximum size of an unpacked block in bytes.
 const BLOCK_BYTES_MAX: u64 = 1 << 30;
+const FORMAT: RecordFormat = RecordFormat { length: frame_length, is_valid: has_valid_checksum };
+/// The report of damage that has not been repaired, in the state directory.
+pub(super) const DAMAGE_REPORT: &str = "history.damaged";
+
+/// The highest number of a loss that this process has seen. The writer and the readers all record losses, and a new one
+/// must not get the number of one that was repaired.
+static LAST_LOSS: AtomicU64 = AtomicU64::new(0);
 
 /// The retention limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryLimits {
     /// Bytes of all files.
     pub bytes: u64,
-    /// The age of the latest block of a file.
+    /// The default retention period. The history does not apply it by itself, because the local clock may be wrong.
     pub age: Duration,
 }
 
@@ -49,32 +59,31 @@ impl Default for HistoryLimits {
 /// The history files of this member.
 #[derive(Debug)]
 pub struct History {
-    dir: PathBuf,
+    store: RecordFiles,
+    damage: DamageReport,
     limits: HistoryLimits,
     /// The number of each document's last file, and its size after the last block of this run.
     written: BTreeMap<u8, (u64, u64)>,
-    /// How often each document has lost changes, as far as this run knows.
-    losses: BTreeMap<u8, u64>,
     /// Reused, because allocating it takes longer than compressing a block.
     encoder: Option<DeflateEncoder<Vec<u8>>>,
 }
 
 /// One file of the history.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct HistoryFile {
+pub struct HistoryFile {
     shard: u8,
     number: u64,
-    path: PathBuf,
+    name: String,
 }
 
 impl History {
     /// Returns the history in a state directory. Its directory is created with the first block.
     pub fn in_state_dir(state_dir: &Path, limits: HistoryLimits) -> Self {
         Self {
-            dir: state_dir.join(DIRECTORY),
+            store: RecordFiles::new(state_dir, DIRECTORY, FORMAT),
+            damage: DamageReport { path: state_dir.join(DAMAGE_REPORT) },
             limits,
             written: BTreeMap::new(),
-            losses: BTreeMap::new(),
             encoder: None,
         }
     }
@@ -84,25 +93,16 @@ impl History {
     /// # Errors
     /// When the disk is full or fails. The block may have been written in part, and is ignored then.
     pub fn append(&mut self, shard: u8, block: &[u8]) -> io::Result<()> {
-        let encoder = self.encoder.get_or_insert_with(|| DeflateEncoder::new(vec![0; HEAD_BYTES], LEVEL));
-        encoder.write_all(block)?;
-        let mut frame = encoder.reset(vec![0; HEAD_BYTES])?;
-        let length = u32::try_from(frame.len() - HEAD_BYTES).map_err(io::Error::other)?;
-        let sum = crc32c::crc32c(&frame[HEAD_BYTES..]);
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        frame[4..HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
-
+        let frame = pack(self.encoder.get_or_insert_with(new_encoder), block)?;
+        let lock = self.store.lock()?;
         let (number, is_new) = self.next_file(shard)?;
-        let mut file = dir::open_private(&self.path_of(shard, number), Make::IfMissing)?;
-        let end = file.seek(SeekFrom::End(0))?;
-        file.write_all(&frame)?;
-        file.sync_data()?;
-        self.written.insert(shard, (number, end + frame.len() as u64));
+        let mut appender = self.store.appender(&lock, &file_name(shard, number))?;
+        appender.append(&lock, &[frame])?;
+        self.written.insert(shard, (number, appender.bytes));
         if is_new {
-            dir::sync_dir(&self.dir)?;
             let mut others = self.files()?;
             others.retain(|file| (file.shard, file.number) != (shard, number));
-            self.drop_old(others);
+            self.evict(&lock, others);
         }
         Ok(())
     }
@@ -111,73 +111,50 @@ impl History {
     fn next_file(&self, shard: u8) -> io::Result<(u64, bool)> {
         if let Some(&(number, bytes)) = self.written.get(&shard)
             && bytes < FILE_BYTES
-            && self.path_of(shard, number).metadata().is_ok_and(|found| found.len() == bytes)
+            && self.store.size(&file_name(shard, number)) == bytes
         {
             return Ok((number, false));
         }
-        dir::make_dir(&self.dir, rustix::process::geteuid().as_raw())?;
         let Some(last) = self.files()?.into_iter().rfind(|file| file.shard == shard) else { return Ok((1, true)) };
         // A crash may have truncated the last block, which would make any appended blocks unreadable.
-        let has_room = last.path.metadata()?.len() < FILE_BYTES && is_whole(&last.path)?;
+        let has_room = self.store.size(&last.name) < FILE_BYTES && self.store.read(&last.name)?.is_appendable();
         Ok(if has_room { (last.number, false) } else { (last.number + 1, true) })
     }
 
-    fn path_of(&self, shard: u8, number: u64) -> PathBuf {
-        self.dir.join(format!("{shard:02}-{number:08}{ENDING}"))
-    }
-
     /// Returns the blocks in a document's next file after the one with a number, the oldest first, and that file's
-    /// number if it is not the last.
+    /// number if it is not the last. Damaged blocks are left out, and recorded as a loss.
     ///
     /// # Errors
     /// When the file cannot be read.
     pub fn read(&self, shard: u8, after: u64) -> io::Result<(Vec<Vec<u8>>, Option<u64>)> {
         let mut files = self.files()?.into_iter().filter(|file| file.shard == shard && file.number > after);
-        let Some(HistoryFile { number, path, .. }) = files.next() else { return Ok((Vec::new(), None)) };
-        let bytes = match std::fs::read(path) {
-            // Retention has just deleted the file.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            bytes => bytes?,
-        };
-        let blocks = frames(&bytes).0.into_iter().filter_map(unpack).collect();
-        Ok((blocks, files.next().map(|_| number)))
+        let Some(file) = files.next() else { return Ok((Vec::new(), None)) };
+        Ok((self.blocks(&file)?, files.next().map(|_| file.number)))
+    }
+
+    fn read_and_repair(&self, file: &HistoryFile) -> io::Result<Content> {
+        self.store.read_and_repair(&file.name, || {
+            self.mark_loss(file.shard)?;
+            self.damage.add(&format!("{DIRECTORY}/{}", file.name))
+        })
     }
 
     /// Returns how many bytes the history takes on disk.
     pub fn bytes(&self) -> u64 {
         let files = self.files().unwrap_or_default();
-        files.iter().map(|file| file.path.metadata().map_or(0, |found| found.len())).sum()
+        files.iter().map(|file| self.store.size(&file.name)).sum()
     }
 
-    /// Returns the files, by document and number.
-    fn files(&self) -> io::Result<Vec<HistoryFile>> {
-        let file = |name: String| {
-            let (shard, number) = numbers_in(&name, ENDING)?;
-            Some(HistoryFile { shard, number, path: self.dir.join(name) })
-        };
-        let mut files: Vec<_> = self.names()?.into_iter().filter_map(file).collect();
-        files.sort();
-        Ok(files)
-    }
-
-    fn names(&self) -> io::Result<Vec<String>> {
-        let entries = match std::fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
-        let names: io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.file_name())).collect();
-        Ok(names?.into_iter().filter_map(|name| name.into_string().ok()).collect())
-    }
-
-    /// Returns the documents whose changes were evicted, each with the sequence number of its last loss.
+    /// Returns the documents whose changes were evicted or damaged, each with the sequence number of its last loss.
     ///
     /// # Errors
     /// When the directory cannot be read.
     pub fn lost(&self) -> io::Result<BTreeMap<u8, u64>> {
         let mut lost = BTreeMap::new();
-        for (shard, number) in self.names()?.iter().filter_map(|name| numbers_in(name, EVICTED_SUFFIX)) {
+        for (shard, number) in self.store.names()?.iter().filter_map(|name| numbers_in(name, EVICTED_SUFFIX)) {
             let last = lost.entry(shard).or_default();
             *last = number.max(*last);
+            LAST_LOSS.fetch_max(number, Ordering::Relaxed);
         }
         Ok(lost)
     }
@@ -194,24 +171,25 @@ impl History {
 
     /// Records on disk that history of a document was evicted. Only the first such marker needs disk space.
     pub fn note_loss(&mut self, shard: u8) {
-        let on_disk = self.lost().unwrap_or_default().get(&shard).copied();
-        let number = on_disk.max(self.losses.get(&shard).copied()).unwrap_or_default() + 1;
-        let mark = self.mark_of(shard, number);
-        let noted = match on_disk {
-            Some(last) => std::fs::rename(self.mark_of(shard, last), mark),
-            None => dir::make_dir(&self.dir, rustix::process::geteuid().as_raw())
-                .and_then(|()| dir::open_private(&mark, Make::IfMissing))
-                .map_err(io::Error::from)
-                .and_then(|_| Ok(dir::sync_dir(&self.dir)?)),
-        };
-        if let Err(error) = noted {
+        if let Err(error) = self.store.lock().and_then(|_lock| self.mark_loss(shard)) {
             tracing::warn!(%error, "changes are missing from the history, and the disk is too full to record the gap");
         }
-        self.losses.insert(shard, number);
+    }
+
+    /// Creates or renumbers the marker of a document. The caller holds the lock.
+    fn mark_loss(&self, shard: u8) -> io::Result<()> {
+        let on_disk = self.lost()?.get(&shard).copied();
+        let mark = self.mark_of(shard, LAST_LOSS.fetch_add(1, Ordering::Relaxed) + 1);
+        // The rename fails if the earlier loss has just been repaired.
+        if on_disk.is_some_and(|last| std::fs::rename(self.mark_of(shard, last), &mark).is_ok()) {
+            return Ok(());
+        }
+        dir::open_private(&mark, Make::IfMissing)?;
+        Ok(dir::sync_dir(&self.store.dir)?)
     }
 
     fn mark_of(&self, shard: u8, number: u64) -> PathBuf {
-        self.dir.join(format!("{shard:02}-{number:08}{EVICTED_SUFFIX}"))
+        self.store.dir.join(format!("{shard:02}-{number:08}{EVICTED_SUFFIX}"))
     }
 
     /// Deletes the oldest changes to free this many bytes on the disk. Returns false if there are not enough.
@@ -219,32 +197,102 @@ impl History {
         if missing == 0 {
             return true;
         }
-        for AgedFile { shard, bytes, path, .. } in by_age(self.files().unwrap_or_default()) {
+        for AgedFile { shard, bytes, name, .. } in by_age(&self.store.dir, self.files().unwrap_or_default()) {
             if missing == 0 {
                 break;
             }
             // A crash after this point merely causes an unnecessary backfill.
             self.note_loss(shard);
-            if std::fs::remove_file(path).is_ok() {
+            if self.store.lock().and_then(|lock| self.store.remove(&lock, &name)).is_ok() {
                 missing = missing.saturating_sub(bytes);
             }
         }
         missing == 0
     }
 
-    /// Deletes the oldest files that exceed the size or age limit. A failed deletion is retried next time.
-    fn drop_old(&self, files: Vec<HistoryFile>) {
-        let aged = by_age(files);
+    /// Deletes the oldest files that exceed the size limit. A failed deletion is retried next time.
+    fn evict(&self, lock: &Lock, files: Vec<HistoryFile>) {
+        let aged = by_age(&self.store.dir, files);
         let mut total: u64 = aged.iter().map(|file| file.bytes).sum();
-        for AgedFile { written, bytes, path, .. } in aged {
-            let is_old = written.elapsed().is_ok_and(|age| age > self.limits.age);
-            if total + FILE_BYTES <= self.limits.bytes && !is_old {
+        for AgedFile { bytes, name, .. } in aged {
+            if total + FILE_BYTES <= self.limits.bytes {
                 break;
             }
-            let _ = std::fs::remove_file(&path);
+            let _ = self.store.remove(lock, &name);
             total -= bytes;
         }
     }
+}
+
+/// The daemon's maintenance.
+#[doc(hidden)]
+impl History {
+    /// Returns the files, by document and number.
+    pub fn files(&self) -> io::Result<Vec<HistoryFile>> {
+        let file = |name: String| {
+            let (shard, number) = numbers_in(&name, ENDING)?;
+            Some(HistoryFile { shard, number, name })
+        };
+        let mut files: Vec<_> = self.store.names()?.into_iter().filter_map(file).collect();
+        files.sort();
+        Ok(files)
+    }
+
+    /// Returns whether no loss is recorded for a document, and all of its files can be opened.
+    pub fn is_whole(&self, shard: u8) -> bool {
+        let can_open = |file: &HistoryFile| std::fs::File::open(self.store.dir.join(&file.name)).is_ok();
+        self.lost().is_ok_and(|lost| !lost.contains_key(&shard))
+            && self.files().is_ok_and(|files| files.iter().filter(|file| file.shard == shard).all(can_open))
+    }
+
+    /// Verifies a file, and records damage as a loss. Returns how many bytes it has read.
+    pub fn verify(&self, file: &HistoryFile) -> io::Result<u64> {
+        Ok(self.read_and_repair(file)?.size())
+    }
+
+    /// Returns the intact blocks of a file.
+    pub fn blocks(&self, file: &HistoryFile) -> io::Result<Vec<Vec<u8>>> {
+        Ok(self.read_and_repair(file)?.records().into_iter().filter_map(unpack).collect())
+    }
+
+    /// Replaces the blocks of a file for which `shorten` returns another one. An empty block is deleted.
+    pub fn prune(&self, file: &HistoryFile, shorten: impl Fn(&[u8]) -> Option<Vec<u8>>) -> io::Result<()> {
+        let content = self.read_and_repair(file)?;
+        let before = content.records();
+        let mut encoder = new_encoder();
+        let mut frames = Vec::new();
+        for frame in &before {
+            match unpack(frame).and_then(|block| shorten(&block)) {
+                None => frames.push(frame.to_vec()),
+                Some(block) if block.is_empty() => {}
+                Some(block) => frames.push(pack(&mut encoder, &block)?),
+            }
+        }
+        if frames == before {
+            return Ok(());
+        }
+        // Writes wait for the lock, so it is taken only now.
+        let lock = self.store.lock()?;
+        let current = self.store.read(&file.name)?;
+        match current.records().strip_prefix(&before[..]) {
+            Some(appended) if !current.is_damaged => frames.extend(appended.iter().map(|frame| frame.to_vec())),
+            _ => return Err(io::Error::other(format!("{DIRECTORY}/{} has changed meanwhile", file.name))),
+        }
+        if frames.is_empty() {
+            self.store.remove(&lock, &file.name)
+        } else {
+            self.store.rewrite(&lock, &file.name, &frames)
+        }
+    }
+
+    /// Returns the report of damage that has not been repaired.
+    pub fn damage(&self) -> DamageReport {
+        self.damage.clone()
+    }
+}
+
+fn file_name(shard: u8, number: u64) -> String {
+    format!("{shard:02}-{number:08}{ENDING}")
 }
 
 /// Returns the document and the number in the name of a file with that ending.
@@ -258,47 +306,49 @@ fn numbers_in(name: &str, ending: &str) -> Option<(u8, u64)> {
 struct AgedFile {
     written: SystemTime,
     bytes: u64,
-    path: PathBuf,
+    name: String,
     shard: u8,
 }
 
 /// Returns the files that are there, the oldest first.
-fn by_age(files: Vec<HistoryFile>) -> Vec<AgedFile> {
-    let aged = files.into_iter().filter_map(|HistoryFile { shard, path, .. }| {
-        let found = path.metadata().ok()?;
+fn by_age(dir: &Path, files: Vec<HistoryFile>) -> Vec<AgedFile> {
+    let aged = files.into_iter().filter_map(|HistoryFile { shard, name, .. }| {
+        let found = dir.join(&name).metadata().ok()?;
         let written = found.modified().unwrap_or_else(|_| SystemTime::now());
-        Some(AgedFile { written, bytes: found.len(), path, shard })
+        Some(AgedFile { written, bytes: found.len(), name, shard })
     });
     let mut aged: Vec<_> = aged.collect();
     aged.sort_unstable();
     aged
 }
 
-/// Splits the content of a file into blocks, which are still packed. Returns whether nothing follows the last one.
-fn frames(mut bytes: &[u8]) -> (Vec<&[u8]>, bool) {
-    let mut frames = Vec::new();
-    while let Some((head, rest)) = bytes.split_at_checked(HEAD_BYTES) {
-        let (length, sum) = head.split_at(4);
-        let length = length.try_into().map_or(0, u32::from_be_bytes);
-        let Some((frame, rest)) = usize::try_from(length).ok().and_then(|length| rest.split_at_checked(length)) else {
-            break;
-        };
-        if crc32c::crc32c(frame).to_be_bytes() != sum {
-            break;
-        }
-        frames.push(frame);
-        bytes = rest;
-    }
-    (frames, bytes.is_empty())
+/// Returns the length of the first packed block with its header. A crash may have left a part of one, or zeros.
+fn frame_length(bytes: &[u8]) -> Option<usize> {
+    let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
+    (length > 0 && HEAD_BYTES + length <= bytes.len()).then_some(HEAD_BYTES + length)
 }
 
-fn is_whole(path: &Path) -> io::Result<bool> {
-    Ok(frames(&std::fs::read(path)?).1)
+fn has_valid_checksum(frame: &[u8]) -> bool {
+    crc32c::crc32c(&frame[HEAD_BYTES..]).to_be_bytes() == frame[4..HEAD_BYTES]
+}
+
+fn new_encoder() -> DeflateEncoder<Vec<u8>> {
+    DeflateEncoder::new(vec![0; HEAD_BYTES], LEVEL)
+}
+
+fn pack(encoder: &mut DeflateEncoder<Vec<u8>>, block: &[u8]) -> io::Result<Vec<u8>> {
+    encoder.write_all(block)?;
+    let mut frame = encoder.reset(vec![0; HEAD_BYTES])?;
+    let length = u32::try_from(frame.len() - HEAD_BYTES).map_err(io::Error::other)?;
+    let sum = crc32c::crc32c(&frame[HEAD_BYTES..]);
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame[4..HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
+    Ok(frame)
 }
 
 fn unpack(frame: &[u8]) -> Option<Vec<u8>> {
     let mut block = Vec::new();
-    DeflateDecoder::new(frame).take(BLOCK_BYTES_MAX).read_to_end(&mut block).ok()?;
+    DeflateDecoder::new(frame.get(HEAD_BYTES..)?).take(BLOCK_BYTES_MAX).read_to_end(&mut block).ok()?;
     Some(block)
 }
 
@@ -341,6 +391,28 @@ mod tests {
         assert_eq!(all(&open(), 7), [&b"first"[..], b"second", b"third"]);
         assert_eq!(all(&open(), 8), [b"other"]);
         assert_eq!(std::fs::read_dir(dir.path().join(DIRECTORY)).expect("there").count(), 3);
+    }
+
+    #[test]
+    fn pruning_is_no_loss_but_a_damaged_block_is_one_and_hides_no_other() {
+        let dir = tempfile::tempdir().expect("writable");
+        let open = || History::in_state_dir(dir.path(), HistoryLimits::default());
+        let (mut writer, reader) = (open(), open());
+        for block in ["old", "old first", "second"] {
+            writer.append(7, block.as_bytes()).expect("written");
+        }
+        let file = reader.files().expect("readable").remove(0);
+        reader.prune(&file, |block| block.strip_prefix(b"old").map(<[u8]>::to_vec)).expect("writable");
+        writer.append(7, b"third").expect("written");
+        assert_eq!(all(&reader, 7), [&b" first"[..], b"second", b"third"]);
+        assert!(reader.lost().expect("readable").is_empty() && reader.damage().read().is_none());
+
+        let path = dir.path().join(DIRECTORY).join(file.name);
+        let mut bytes = std::fs::read(&path).expect("readable");
+        bytes[0] ^= 1;
+        std::fs::write(&path, bytes).expect("writable");
+        assert_eq!(all(&reader, 7), [&b"second"[..], b"third"]);
+        assert!(reader.lost().expect("readable").contains_key(&7) && reader.damage().read().is_some());
     }
 
     #[test]

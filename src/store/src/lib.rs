@@ -12,6 +12,7 @@
 mod audit_log;
 mod backend;
 mod console_log;
+mod damage_report;
 mod dir;
 #[cfg(test)]
 mod faults;
@@ -26,6 +27,7 @@ mod metadata_copy;
 mod mounts;
 #[cfg(test)]
 mod power_loss;
+mod record_files;
 mod redb;
 mod salvage;
 mod save_queue;
@@ -39,10 +41,16 @@ use std::path::PathBuf;
 use collective_types::identity::{InviteId, MemberId};
 
 pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
+#[doc(hidden)]
+pub use audit_log::AuditImport;
 pub use audit_log::{AuditLog, AuditRetention};
 pub use backend::BackendFactory;
 pub use console_log::{ConsoleWriter, read_console};
+#[doc(hidden)]
+pub use damage_report::DamageReport;
 pub use dir::{DirError, StateDir};
+#[doc(hidden)]
+pub use history::HistoryFile;
 pub use history::{History, HistoryLimits};
 pub use identity::{Identity, load_identity, save_identity};
 pub use memory::MemoryStore;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::dir::{self, DirError};
+use super::record_files::CHECKSUMS;
 use super::{StoreError, history};
 
 /// How long they are kept after they were last written.
@@ -60,14 +61,21 @@ pub fn set_history_aside(state_dir: &Path, database: &Path) -> io::Result<()> {
     let mut aside = database.as_os_str().to_owned();
     aside.push(".history");
     // The name of the database is free, so a crash or a clean-up left this behind.
-    match std::fs::remove_dir_all(&aside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    remove_dir(Path::new(&aside))?;
+    // Otherwise the files would count as lost.
+    remove_dir(&state_dir.join(CHECKSUMS).join(history::DIRECTORY))?;
+    dir::remove(&state_dir.join(history::DAMAGE_REPORT))?;
     match std::fs::rename(state_dir.join(history::DIRECTORY), &aside) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         // The retention of one week is counted from the modification time.
         moved => moved.and_then(|()| File::open(aside)?.set_modified(SystemTime::now())),
+    }
+}
+
+fn remove_dir(path: &Path) -> io::Result<()> {
+    match std::fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 
