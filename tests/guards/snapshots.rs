@@ -25,6 +25,7 @@ pub(super) fn planner_of(bench: &Bench) -> Planner {
         extras: Some((election_in(&state.roster), [0; 40])),
         roster: state.roster,
         now: bench.now.wall,
+        may_delete_expired: true,
         incompatibility: None,
         down: Default::default(),
         me: state.me,

@@ -192,6 +192,15 @@ calls! {
         Grant { to: Grantee, rights: Vec<Right>, nodes: Option<String> },
         Revoke { from: Grantee, rights: Vec<Right>, nodes: Option<String> },
         RestoreSettings { settings: BTreeMap<String, String>, dry_run: bool },
+        RestoreRevisions {
+            settings: BTreeMap<String, String>, records: BTreeMap<NodeName, BTreeMap<String, String>>, dry_run: bool
+        },
+        AuditFiles,
+        AuditFile { file: String },
+        RestoreAuditFile { collective: String, content: String },
+        FinishAuditRestore,
+        Retention,
+        SetRetention { history_days: Option<u64>, audit_log_days: Option<u64>, audit_log_mib: Option<u64> },
         Undo { change: String, nodes: Option<String>, dry_run: bool },
         SetAttributes {
             target: Target,

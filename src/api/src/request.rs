@@ -1,5 +1,7 @@
 //! `Request`: everything that a client can ask of a member. The doc comments are the text of the request reference.
 
+use std::collections::BTreeMap;
+
 use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
 use collective_types::roster::Role;
 use schemars::JsonSchema;
@@ -249,7 +251,7 @@ pub enum Request {
     /// Needs quorum.
     RestoreSettings {
         /// The values by their names, as the backup has them.
-        settings: std::collections::BTreeMap<String, String>,
+        settings: BTreeMap<String, String>,
         /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
@@ -331,6 +333,49 @@ pub enum Request {
         /// Whether the local copy may be used if there is no quorum.
         #[serde(default)]
         stale: bool,
+    },
+    /// Lists the files of this member's audit log in `changes`, each as its name, its size and a checksum. A warning
+    /// means that records are missing. Answered without quorum.
+    AuditFiles,
+    /// Returns the intact records of one of these files in `message`, as JSON lines with gzip and Base64.
+    AuditFile {
+        /// The name of the file.
+        file: String,
+    },
+    /// Adds the records of such a file to this member's audit log, except for those that it has.
+    RestoreAuditFile {
+        /// The ID of the collective that the file is from.
+        collective: String,
+        /// The file, as `audit-file` has returned it.
+        content: String,
+    },
+    /// Makes the other members copy the audit records that this one has restored. Needs quorum.
+    FinishAuditRestore,
+    /// Adds the missing versions of profiles and revisions of nodes from a complete backup. Needs quorum.
+    RestoreRevisions {
+        /// The internal settings of the profiles.
+        #[serde(default)]
+        settings: BTreeMap<String, String>,
+        /// The internal records of each node.
+        #[serde(default)]
+        records: BTreeMap<NodeName, BTreeMap<String, String>>,
+        /// Whether to report the changes without making them.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Returns how long the history and the audit log are kept. Answered without quorum.
+    Retention,
+    /// Changes how long the history and the audit log are kept. An omitted limit stays as it is. Needs quorum.
+    SetRetention {
+        /// The age in days at which changes are deleted from the history, from 1 to 36,500.
+        #[serde(default)]
+        history_days: Option<u64>,
+        /// The age in days at which audit records are deleted, from 1 to 36,500.
+        #[serde(default)]
+        audit_log_days: Option<u64>,
+        /// The size limit of each series of the audit log in MiB, from 16 to 4,096.
+        #[serde(default)]
+        audit_log_mib: Option<u64>,
     },
     /// Returns old changes of a document, for a member that joined later or was away. Answered without quorum.
     PastChanges {

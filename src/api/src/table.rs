@@ -298,6 +298,20 @@ table! {
         => "documents",                  read(*stale), Snapshot, Admin,  Whole, Any,   Reads,   Secrets,  Never,  Brief;
     RestoreSettings { .. }
         => "restore-settings",           Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    RestoreRevisions { .. }
+        => "restore-revisions",          Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Large;
+    AuditFiles
+        => "audit-files",                Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Private,  Never,  Brief;
+    AuditFile { .. }
+        => "audit-file",                 Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Private,  Never,  Brief;
+    RestoreAuditFile { .. }
+        => "restore-audit-file",         Nothing,      Daemon,   Admin,  Whole, Own,   Manages, Open,     Never,  Large;
+    FinishAuditRestore
+        => "finish-audit-restore",       Seat,         SETTINGS, Admin,  Whole, Own,   Writes,  Open,     Plan,   Brief;
+    Retention
+        => "retention",                  Nothing,      View,     Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    SetRetention { .. }
+        => "set-retention",              Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
 
     // Nodes and groups.
     ListNodes { stale, .. }
@@ -597,6 +611,7 @@ macro_rules! fields {
             | EndSite { dry_run, .. }
             | ShareAction { dry_run, .. }
             | RestoreSettings { dry_run, .. }
+            | RestoreRevisions { dry_run, .. }
             | Undo { dry_run, .. }
             | RemoveGroups { dry_run, .. }
             | Import(self::Import { dry_run, .. })
@@ -629,6 +644,12 @@ macro_rules! fields {
             | Conflicts { .. }
             | SecretKeys
             | PastChanges { .. }
+            | AuditFiles
+            | AuditFile { .. }
+            | RestoreAuditFile { .. }
+            | FinishAuditRestore
+            | Retention
+            | SetRetention { .. }
             | Documents { .. }
             | ListNodes { .. }
             | Expand { .. }

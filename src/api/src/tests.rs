@@ -150,6 +150,13 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"undo","change":"3f2a1b9c-r17"}
 {"request":"documents"}
 {"request":"past-changes","document":7}
+{"request":"audit-files"}
+{"request":"audit-file","file":"receipts/00000001.jsonl"}
+{"request":"restore-audit-file","collective":"4f2a","content":"H4sIAAAAAAAAAwMAAAAAAAAAAAA="}
+{"request":"finish-audit-restore"}
+{"request":"restore-revisions","settings":{}}
+{"request":"retention"}
+{"request":"set-retention","audit_log_days":730}
 {"request":"import","format":"csv","document":""}
 {"request":"list-groups"}
 {"request":"group-attributes"}

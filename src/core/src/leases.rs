@@ -231,6 +231,7 @@ impl Leases {
     /// Stores the logical time when that is due. The clock may have skipped ahead, which the voters should learn at
     /// once.
     fn store_clock(&mut self, cx: &mut Context) {
+        self.clocks.note_jump(cx.now);
         if self.clocks.store_if_due(cx) {
             self.holder.renew_now();
         }

@@ -99,6 +99,12 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
             let nodes = nodes.iter().map(|nodes| format!("--nodes {nodes}"));
             (whom.to_string(), rights.iter().map(ToString::to_string).chain(nodes).collect())
         }
+        Request::SetRetention { history_days, audit_log_days, audit_log_mib } => {
+            let history = history_days.map(|days| format!("--history {days}d"));
+            let audit_log = audit_log_days.map(|days| format!("--audit-log {days}d"));
+            let size = audit_log_mib.map(|mib| format!("--audit-log-mib {mib}"));
+            (String::new(), [history, audit_log, size].into_iter().flatten().collect())
+        }
         Request::Leave => (me.to_string(), Vec::new()),
         Request::Delete { member, force, .. } => (member.to_string(), flag(*force, "--force")),
         Request::SetRole { member, role } => (member.to_string(), vec![role.to_string()]),
@@ -146,6 +152,12 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         | Request::Undo { .. }
         | Request::SecretKeys
         | Request::PastChanges { .. }
+        | Request::AuditFiles
+        | Request::AuditFile { .. }
+        | Request::RestoreAuditFile { .. }
+        | Request::FinishAuditRestore
+        | Request::Retention
+        | Request::RestoreRevisions { .. }
         | Request::RestoreSettings { .. }
         | Request::Overview
         | Request::Import(_)

@@ -15,6 +15,7 @@ pub mod profiles;
 pub mod reads;
 pub mod releases;
 pub mod removed_nodes;
+mod restore;
 pub mod revision_reads;
 pub mod revisions;
 pub mod status;

@@ -21,6 +21,7 @@ pub mod planner;
 pub mod planning;
 pub mod plans;
 pub mod refusals;
+pub mod retention;
 pub mod rights;
 pub mod sites;
 pub mod stored_values;

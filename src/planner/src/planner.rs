@@ -50,6 +50,8 @@ pub struct Planner {
     pub values: Values,
     pub roster: Roster,
     pub now: WallTime,
+    /// Whether `now` is reliable enough to delete records by their age.
+    pub may_delete_expired: bool,
     /// Why a member is refused because of its release, if any is.
     pub incompatibility: Option<String>,
     /// The members that are down.

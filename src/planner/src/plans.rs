@@ -192,6 +192,13 @@ impl Planner {
             Request::RemoveGroups { groups, .. } => self.plan_remove_groups(groups, RequestOptions::new(true, dry_run)),
             Request::Move { nodes, to, .. } => self.plan_move(nodes, to, RequestOptions::new(true, dry_run)),
             Request::RestoreSettings { settings, .. } => self.plan_restore_settings(settings, dry_run),
+            Request::RestoreRevisions { settings, records, .. } => {
+                self.plan_restore_revisions(settings, records, dry_run)
+            }
+            Request::FinishAuditRestore => Ok(self.plan_audit_restore()),
+            Request::SetRetention { history_days, audit_log_days, audit_log_mib } => {
+                self.plan_retention(*history_days, *audit_log_days, *audit_log_mib)
+            }
             Request::Adopt { machines, replace, .. } => self.plan_adoption(machines, *replace, dry_run),
             Request::DefineNodes { nodes, assignments } => self.plan_define(nodes, assignments, true),
             Request::DefineGroups { groups, assignments } => self.plan_define(groups, assignments, false),

@@ -46,6 +46,10 @@ pub enum Fault {
     DamagedHistory,
     /// Files of the audit log are damaged or lost.
     DamagedAuditLog,
+    /// Files of the history or the audit log cannot be opened.
+    UnreadableRecords,
+    /// The member has not copied the whole audit log yet.
+    CopyingAuditLog,
     /// The HTTPS certificate expires soon.
     CertificateExpiring,
     /// The HTTPS certificate has expired or cannot be read.
@@ -68,6 +72,8 @@ const FAULTS: &[(Fault, &str)] = &[
     (Fault::DamagedBootFiles, "boot-files"),
     (Fault::DamagedHistory, "history"),
     (Fault::DamagedAuditLog, "audit-log"),
+    (Fault::UnreadableRecords, "records-unreadable"),
+    (Fault::CopyingAuditLog, "audit-log-copy"),
     (Fault::CertificateExpiring, "certificate-expiring"),
     (Fault::CertificateUnusable, "certificate"),
 ];

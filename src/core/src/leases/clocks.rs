@@ -26,6 +26,8 @@ use crate::context::Context;
 const STORE_EVERY: Duration = Duration::from_secs(10 * 60);
 /// How far it skips beyond the stored time. The margin covers the leases that it had granted, and a disk that stalls.
 const SKIP: Duration = Duration::from_secs(60 * 60);
+/// For retention, wall clocks agree if they differ by at most this much, and a larger step of one is a jump.
+pub(crate) const CLOCK_TOLERANCE_MS: u64 = 600_000;
 
 /// The state of this member's logical clock, and the skew of other members' wall clocks.
 #[derive(Debug)]
@@ -36,6 +38,8 @@ pub(crate) struct Clocks {
     resuming_from: Option<LogicalTime>,
     /// By how many milliseconds the wall clock of each member was ahead of this one's, and when that was measured.
     skews: BTreeMap<MemberId, (i64, Instant)>,
+    /// The start, or the last jump of the wall clock.
+    steady_since: Now,
 }
 
 impl Clocks {
@@ -44,7 +48,7 @@ impl Clocks {
         let stored = stored.unwrap_or(LogicalTime::NONE);
         let resuming_from = CLOCK_SURVIVES.prefers(Some(stored), || None);
         let clock = resuming_from.map_or(LogicalClock::start(now), |time| LogicalClock::start_at(time, now.boot));
-        (Self { stored, resuming_from, skews: BTreeMap::new() }, clock)
+        (Self { stored, resuming_from, skews: BTreeMap::new(), steady_since: now }, clock)
     }
 
     /// Returns whether the logical clock may still be behind a time that it had reached before the start.
@@ -76,6 +80,20 @@ impl Clocks {
             cx.save(vec![Record::LogicalTime(time)], Vec::new());
         }
         is_due
+    }
+
+    /// Notes a jump of this member's wall clock, if there was one.
+    pub(super) fn note_jump(&mut self, now: Now) {
+        if self.steady_for(now).is_zero() {
+            self.steady_since = now;
+        }
+    }
+
+    /// Returns how long the wall clock has kept pace with the boot clock.
+    pub(crate) fn steady_for(&self, now: Now) -> Duration {
+        let elapsed = now.boot.since(self.steady_since.boot);
+        let has_jumped = self.steady_since.wall.plus(elapsed).0.abs_diff(now.wall.0) > CLOCK_TOLERANCE_MS;
+        if has_jumped { Duration::ZERO } else { elapsed }
     }
 
     /// Notes what the wall clock of a member showed when it sent a message.

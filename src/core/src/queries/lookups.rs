@@ -6,6 +6,7 @@ use std::time::Duration;
 use collective_api::{
     ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText,
 };
+use collective_db::retention::{HistoryExpiry, Retention};
 use collective_db::{ChangeHistory, Entity, ShardId};
 use collective_nodes::attributes::{self, EVERYTHING, Source};
 use collective_planner::lookups::snapshot::{ReadSnapshot, status_of};
@@ -37,6 +38,7 @@ impl CoreView<'_> {
             Request::Invites => Response::Invites(self.membership.pending_invites(self.cx, self.data)),
             Request::Voters { .. } => self.voters_report(),
             Request::VoterSettings => Response::Attributes(self.voter_settings()),
+            Request::Retention => collective_planner::retention::report(self.data.documents.values()),
             Request::BootVersion => Response::BootVersion(self.boot_version()),
             Request::BootSettings { node, ticket: None } => Response::BootSettings(self.boot_settings(node, None)?),
             Request::Events { after, kinds, limit } => Response::Events(self.events(*after, kinds, *limit)),
@@ -116,9 +118,15 @@ impl CoreView<'_> {
             | Request::Rights { .. } => Default::default(),
             _ => self.ownership.managers(self.cx, self.peers, self.leases, self.data, None, now.boot),
         };
+        let mut past = self.history_for(request);
+        if let Some(past) = &mut past
+            && self.hides_expired()
+        {
+            past.hide_expired(HistoryExpiry::new(Retention::of(self.data.documents.values()), now.wall));
+        }
         ReadSnapshot {
             time: now.wall,
-            past: self.history_for(request),
+            past,
             keyring: matches!(request, Request::Reveal { .. } | Request::ProfileSettings { .. })
                 .then(|| self.data.keyring(self.cx.me)),
             values: self.data.documents.values().clone(),

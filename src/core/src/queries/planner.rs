@@ -49,6 +49,7 @@ impl CoreView<'_> {
             values,
             roster: cx.roster.clone(),
             now: cx.now.wall,
+            may_delete_expired: self.may_delete_expired(cx.now),
             incompatibility: cx.incompatible.values().next().cloned(),
             down: cx.roster.ids().filter(|id| !self.is_live(*id)).collect(),
             me: cx.me,

@@ -153,3 +153,28 @@ fn the_member_whose_wall_clock_differs_from_most_is_reported_until_it_is_correct
     member.wait(LATE);
     assert_eq!(member.clock_skew(), [""; 0]);
 }
+
+#[test]
+fn records_expire_only_while_a_majority_confirms_the_clock() {
+    let mut member = Running::restart(initial_state());
+    let right = member.now.wall;
+    let wrong = right.plus(1_000 * DAY);
+    let may_delete = |member: &Running| member.core.view().may_delete_expired(member.now);
+    let shows = |wall| Report { wall: Some(wall), ..Report::default() };
+    assert!(!may_delete(&member), "no other clock is known");
+    member.granted_by(2, shows(wrong));
+    assert!(!may_delete(&member));
+    member.granted_by(3, shows(right));
+    assert!(may_delete(&member));
+
+    member.now.wall = wrong;
+    assert!(!may_delete(&member), "the comparison is from before the jump");
+    member.asked_by(3, shows(right));
+    member.wait(LATE);
+    member.granted_by(3, shows(right));
+    assert!(!may_delete(&member));
+    member.granted_by(2, shows(wrong));
+    assert!(may_delete(&member));
+    member.wait(LATE);
+    assert!(!may_delete(&member), "it is partitioned");
+}

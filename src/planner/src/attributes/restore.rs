@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, Refusal, WARNING_PREFIX};
+use collective_db::internal_keys::AUDIT_RESTORED;
 use collective_db::restore::kind_of;
 use collective_db::{Entity, Put};
 use collective_types::count::count;
@@ -16,6 +17,12 @@ pub(crate) fn called(name: &str) -> Option<String> {
 }
 
 impl Planner {
+    /// Plans the write that makes all members copy the audit log again, also from this one.
+    pub(crate) fn plan_audit_restore(&self) -> PlannedWrite {
+        let puts = vec![Put::setting(AUDIT_RESTORED, Some(format!("{} {}", self.me, self.time.0)))];
+        PlannedWrite { puts, message: "audit log restored".to_owned(), ..PlannedWrite::default() }
+    }
+
     /// Plans the write that gives settings the values that they have in a backup.
     pub(crate) fn plan_restore_settings(
         &self,
@@ -34,6 +41,7 @@ impl Planner {
             if stored == Some(value) || value.is_empty() {
                 continue;
             }
+            crate::retention::check_setting(name, value)?;
             if stored.is_some() && !kind.replaces {
                 plan.notes.push(format!("not restored: {} {rest}: it was changed after the backup", kind.word));
                 continue;

@@ -532,14 +532,15 @@ fn unknown_because(cause: &str) -> String {
 
 /// Answers [`Request::PastChanges`].
 fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
-    let lacks_some = !past.is_whole();
-    if if_whole && lacks_some {
+    if if_whole && !past.is_whole() {
         return Refusal::new(ErrorCode::NotFound, "this member's history is also incomplete", "try another member")
             .into();
     }
     let Some((changes, next)) = past.part(after) else {
         return Refusal::new(ErrorCode::NotFound, "no such database document", "documents are numbered 0 to 64").into();
     };
+    // The read may have found damage.
+    let lacks_some = !past.is_whole();
     let changes = collective_db::pack(&changes);
     Response::PastChanges(PastChanges { changes, next, lacks_some, ..PastChanges::default() })
 }

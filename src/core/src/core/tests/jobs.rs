@@ -75,7 +75,16 @@ fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
     lone.wall.0 += 2 * DAY_MS;
     assert_eq!(lone.listed_jobs(), []);
     lone.submit("n1");
-    assert_eq!((lone.listed_jobs(), lone.stored_jobs()), (vec![JobState::Running], 1));
+    assert_eq!((lone.listed_jobs(), lone.stored_jobs()), (vec![JobState::Running], 2), "the clock has jumped");
+    wait_until_all_have_failed(&mut lone);
+    lone.now = lone.now + Duration::from_millis(DAY_MS);
+    lone.wall.0 += DAY_MS;
+    for _ in 0..100 {
+        lone.wake_after(Duration::from_millis(100));
+        lone.finish_saves();
+    }
+    lone.submit("n1");
+    assert_eq!((lone.listed_jobs().len(), lone.stored_jobs()), (2, 2));
 }
 
 #[test]

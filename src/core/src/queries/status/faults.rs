@@ -94,20 +94,32 @@ const fn report_of(fault: Fault) -> Report {
         Fault::DamagedBootFiles => Report {
             code: "boot-file-damaged",
             severity: WARNING,
-            symptom: "has damaged boot files",
-            remedy: "check the disk; files that no other member has must be stored again",
+            symptom: "has lost or damaged boot files",
+            remedy: "check the disk; if no other member has them, store them again or restore a complete backup",
         },
         Fault::DamagedHistory => Report {
             code: "history-damaged",
             severity: WARNING,
             symptom: "has a damaged history",
-            remedy: "check the disk; the history is copied from the other members automatically",
+            remedy: "check the disk; if no other member can supply the changes, delete that list to accept the loss",
         },
         Fault::DamagedAuditLog => Report {
             code: "audit-log-damaged",
             severity: WARNING,
             symptom: "has a damaged audit log",
-            remedy: "check the disk; the records are copied from the other members automatically",
+            remedy: "check the disk; if no other member can supply the records, delete that list to accept the loss",
+        },
+        Fault::UnreadableRecords => Report {
+            code: "records-unreadable",
+            severity: WARNING,
+            symptom: "cannot read its history or audit log",
+            remedy: "check the disk, and the owner and permissions of the files in the state directory",
+        },
+        Fault::CopyingAuditLog => Report {
+            code: "history",
+            severity: INFO,
+            symptom: "has not copied the whole audit log yet",
+            remedy: "this completes once all voters and sites are up and upgraded; do not remove them until then",
         },
         Fault::CertificateExpiring => Report {
             code: "certificate-expiring",

@@ -136,7 +136,7 @@ impl Planner {
             // A site's job may be deleted only under that site's lock.
             let is_local = name.site().filter(|site| self.roster.sites().get(site).is_some()).as_ref() == site;
             let job = StoredJob::read(&self.values, name.clone(), self.roster.version.generation);
-            if is_expired(&self.values, &name, job.as_ref(), self.now) {
+            if self.may_delete_expired && is_expired(&self.values, &name, job.as_ref(), self.now) {
                 usage.expired.extend(is_local.then_some(name));
                 continue;
             }

@@ -1,0 +1,66 @@
+//! Shows and changes how long the history and the audit log are kept.
+
+use std::ops::RangeInclusive;
+
+use collective_api::{Done, ErrorCode, Refusal, Response, WARNING_PREFIX};
+use collective_db::internal_keys::{AUDIT_LOG_DAYS, AUDIT_LOG_MIB, HISTORY_DAYS};
+use collective_db::retention::Retention;
+use collective_db::{Put, Values};
+
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+
+const DAYS: RangeInclusive<u64> = 1..=36_500;
+const MIB: RangeInclusive<u64> = 16..=4_096;
+
+/// Answers [`Request::Retention`](collective_api::Request::Retention).
+pub fn report(values: &Values) -> Response {
+    Response::Done(Done { message: describe(Retention::of(values)), ..Done::default() })
+}
+
+fn describe(Retention { history_days, audit_log_days, audit_log_mib }: Retention) -> String {
+    format!("history: {history_days}d; audit log: {audit_log_days}d, up to {audit_log_mib} MiB per series")
+}
+
+/// Refuses a value that a retention setting cannot have. Other settings pass.
+pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), Refusal> {
+    let (range, what, unit) = match name {
+        HISTORY_DAYS | AUDIT_LOG_DAYS => (DAYS, "retention period", "days"),
+        AUDIT_LOG_MIB => (MIB, "size limit", "MiB"),
+        _ => return Ok(()),
+    };
+    if value.parse().is_ok_and(|number: u64| range.contains(&number)) {
+        return Ok(());
+    }
+    let message = format!("the {what} must be between {} and {} {unit}", range.start(), range.end());
+    Err(Refusal::new(ErrorCode::BadData, message, "nothing was changed"))
+}
+
+impl Planner {
+    pub(crate) fn plan_retention(
+        &self,
+        history_days: Option<u64>,
+        audit_log_days: Option<u64>,
+        audit_log_mib: Option<u64>,
+    ) -> Result<PlannedWrite, Refusal> {
+        let mut retention = Retention::of(&self.values);
+        let mut plan = PlannedWrite::default();
+        let mut is_reduced = false;
+        for (name, current, wanted) in [
+            (HISTORY_DAYS, &mut retention.history_days, history_days),
+            (AUDIT_LOG_DAYS, &mut retention.audit_log_days, audit_log_days),
+            (AUDIT_LOG_MIB, &mut retention.audit_log_mib, audit_log_mib),
+        ] {
+            let Some(wanted) = wanted else { continue };
+            check_setting(name, &wanted.to_string())?;
+            plan.puts.push(Put::setting(name, Some(wanted.to_string())));
+            is_reduced |= wanted < *current;
+            *current = wanted;
+        }
+        if is_reduced {
+            plan.notes.push(format!("{WARNING_PREFIX}all members permanently delete the records beyond the new limit"));
+        }
+        plan.message = describe(retention);
+        Ok(plan)
+    }
+}
