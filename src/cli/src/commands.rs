@@ -45,6 +45,7 @@ pub(crate) mod recover;
 pub(crate) mod release;
 pub(crate) mod rename;
 pub(crate) mod reserve;
+pub(crate) mod retention;
 pub(crate) mod rights;
 pub(crate) mod role;
 pub(crate) mod run;

@@ -49,7 +49,7 @@ const SPECIALIZED: &str = "show range claim may-deploy gen";
 
 /// The short spellings of the subcommands of `member`.
 const MEMBER_SHORTCUTS: &str = "members invite invites join leave delete drain undrain rename address role voters \
-                                timing quorum view ping events recover init gencert";
+                                timing retention quorum view ping events recover init gencert";
 
 fn listed() -> impl Iterator<Item = &'static str> {
     SUBJECTS.into_iter().flat_map(|(_, names)| names.split(' '))

@@ -12,6 +12,7 @@ mod fault_watch;
 mod history;
 mod hooks;
 mod joining;
+pub(crate) mod maintenance;
 mod network;
 pub(crate) mod preflight;
 mod requests;
@@ -57,12 +58,14 @@ use self::discovery::{Discovery, DiscoveryEvent};
 use self::history::HistoryWatch;
 use self::hooks::Undecided;
 use self::joining::QueuedJoin;
+use self::maintenance::{LoopHandle, MaintenanceQuery};
 use self::network::RouteWatch;
 use self::restore_probes::RestoreProbes;
 use super::auto_join::{self, AutoJoin};
 use super::handler::PendingRequest;
 use super::join_handshake::Enrolled;
 use super::machine::{Invoker, Machine, Storage, random};
+use super::maintenance::Records;
 use super::state::{self, PendingJoin, State};
 use crate::shutdown_timer;
 
@@ -117,6 +120,8 @@ pub(super) enum LoopEvent {
     Checked(PendingRequest),
     /// A task of discovery has ended.
     Discovery(DiscoveryEvent),
+    /// A task that maintains the history or the audit log needs data.
+    Maintenance(MaintenanceQuery),
 }
 
 /// The event loop of one session, with everything that it owns.
@@ -169,6 +174,8 @@ pub(super) struct EventLoop {
     read_history: Option<ReadHistory>,
     /// Copies old changes that this member lacks.
     history_watch: HistoryWatch,
+    records: Option<Arc<Records>>,
+    maintenance_tasks: Option<tokio::task::JoinSet<()>>,
     /// The configuration with which the daemon started.
     config: Config,
     /// The timing that the network and gossip use.
@@ -287,6 +294,8 @@ impl EventLoop {
         let publisher = tokio::spawn(publish(gossip.clone(), facts_out));
 
         let (invoker, read_history) = (machine.jobs(config), machine.past(config));
+        let records = machine.records(config);
+        let maintenance_tasks = records.as_ref().map(|records| records.start_tasks(LoopHandle(to_loop.clone())));
         if let Some(at) = machine.restored_at(config) {
             core.note_restored(at);
         }
@@ -323,6 +332,8 @@ impl EventLoop {
             own_name: config.member_name().ok(),
             read_history,
             history_watch: HistoryWatch::new(),
+            records,
+            maintenance_tasks,
             config: config.clone(),
             timing,
             auto_join: AutoJoin::new(config.seeds.clone(), tokio::time::Instant::now()),
@@ -546,6 +557,7 @@ impl EventLoop {
             LoopEvent::Denied(asked) => self.catch_up_first(asked),
             LoopEvent::Authorized(asked, nodes) => self.on_authorized(asked, nodes),
             LoopEvent::Discovery(event) => self.on_discovery_event(event),
+            LoopEvent::Maintenance(query) => self.on_maintenance_query(query),
             LoopEvent::Enrolled(Ok(enrolled), pending) => {
                 return self.enter(*enrolled, pending).await.map(|state| Some(Ended::Restart(Box::new(state))));
             }
@@ -584,6 +596,7 @@ impl EventLoop {
 
     /// Sends the remaining frames, closes the network, and returns the state for the next session.
     async fn end(&mut self) -> anyhow::Result<(Box<dyn Storage>, Box<dyn Store>)> {
+        drop(self.maintenance_tasks.take());
         self.invoker.stop().await;
         tokio::time::sleep(CLOSE_AFTER).await;
         self.publisher.abort();

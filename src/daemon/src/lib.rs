@@ -12,11 +12,9 @@
 pub mod actions;
 pub mod admin;
 mod announce;
-mod audit_backfill;
 mod audit_events;
 mod auto_join;
 mod bmc_passwords;
-mod cleanup;
 pub mod clock;
 mod console_logging;
 mod consoles;
@@ -33,6 +31,7 @@ mod invocations;
 mod join_handshake;
 mod logins;
 pub mod machine;
+mod maintenance;
 mod memory;
 mod monitoring;
 mod outages;
@@ -154,9 +153,7 @@ async fn serve(
     outages::start(inner.clone(), machine.audit(config));
     console_logging::start(inner.clone(), monitors);
     bmc_passwords::start(inner.clone());
-    host_certificates::start(inner.clone());
-    audit_backfill::start(inner.clone(), config.state_dir.clone());
-    cleanup::start(inner, config.state_dir.clone());
+    host_certificates::start(inner);
     let admin = ServerThread::start(sockets, handler)?;
     let stop = async {
         stop.await;

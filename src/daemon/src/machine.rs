@@ -21,12 +21,10 @@ use collective_config::Config;
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event, Invocation, InvocationId, Service as NodeService, ServiceNews, Ticket};
 use collective_core::hooks::Source;
-use collective_db::{ReadHistory, ShardId};
+use collective_db::ReadHistory;
 use collective_net::{Identity, NetConfig, Switch};
 use collective_protocols::fitness::Faults;
-use collective_store::{
-    AuditLog, AuditRetention, History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread,
-};
+use collective_store::{OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{Instant, Now, WallTime};
 use futures_util::future::BoxFuture;
@@ -39,8 +37,8 @@ use super::consoles::Consoles;
 use super::faults::LocalFaults;
 use super::file_scan::{self, Found};
 use super::invocations::Commands;
+use super::maintenance::Records;
 use super::monitoring::Monitors;
-use super::persist;
 use super::systemd::Service;
 use crate::admin::Counts;
 
@@ -128,6 +126,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
 
     /// Returns the reader of the documents' history; none if the machine stores no history.
     fn past(&self, _config: &Config) -> Option<ReadHistory> {
+        None
+    }
+
+    /// Returns the files of the history and the audit log; none if the machine has no such files.
+    #[doc(hidden)]
+    fn records(&self, _config: &Config) -> Option<Arc<Records>> {
         None
     }
 
@@ -320,7 +324,7 @@ pub(super) struct Host {
     guard: Option<PathBuf>,
     /// Kept across sessions, so that the addresses stay and no other program can take them.
     sockets: Mutex<Vec<UdpSocket>>,
-    audit: OnceLock<Arc<AuditBuffer>>,
+    records: OnceLock<Arc<Records>>,
     pub(super) faults: Arc<LocalFaults>,
     /// The configured address, while this machine does not have it.
     missing: Arc<Mutex<Option<IpAddr>>>,
@@ -347,8 +351,11 @@ impl Host {
 
     /// Returns the audit log, which all sessions share.
     pub(super) fn audit(&self, config: &Config) -> Arc<AuditBuffer> {
-        let open = || AuditBuffer::new(AuditLog::in_state_dir(&config.state_dir, AuditRetention::default()));
-        self.audit.get_or_init(open).clone()
+        Arc::clone(&self.open_records(config).audit_writer)
+    }
+
+    fn open_records(&self, config: &Config) -> &Arc<Records> {
+        self.records.get_or_init(|| Records::new(config.state_dir.clone(), Arc::clone(&self.faults)))
     }
 
     /// Returns a socket for each configured address.
@@ -453,14 +460,11 @@ impl Machine for Host {
     }
 
     fn past(&self, config: &Config) -> Option<ReadHistory> {
-        let history = History::in_state_dir(&config.state_dir, HistoryLimits::default());
-        Some(ReadHistory::new(move |shard: ShardId, after| {
-            let (blocks, next) = history.read(shard.number(), after).unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot read the history; earlier changes will be missing from results");
-                Default::default()
-            });
-            (persist::decode_history(&blocks), next)
-        }))
+        Some(self.open_records(config).history_reader())
+    }
+
+    fn records(&self, config: &Config) -> Option<Arc<Records>> {
+        Some(Arc::clone(self.open_records(config)))
     }
 
     fn jobs(&self, config: &Config) -> Box<dyn Invoker> {

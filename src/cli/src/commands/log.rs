@@ -153,7 +153,7 @@ fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String
         ));
     }
     if let Some(until) = &cut.dropped_until {
-        let why = "records are deleted after 400 days, or when the log reaches its size limit";
+        let why = "records are deleted after the retention period, or when the log reaches its size limit";
         notes.push(format!("! records before {} may be missing: {why}", clock.words_for(until)));
     }
     let names = |members: &[MemberName]| fold_for_people(members.iter().map(MemberName::as_str));

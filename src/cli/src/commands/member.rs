@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::{
     address, delete, drain, events, gencert, init, invite, invites, join, leave, members, ping, quorum, recover,
-    rename, role, timing, undrain, view, voters,
+    rename, retention, role, timing, undrain, view, voters,
 };
 use crate::context::{Context, Failure};
 use crate::offline::{InitArgs, RecoverArgs};
@@ -44,6 +44,8 @@ pub(crate) enum MemberCommand {
     Voters(voters::VotersArgs),
     /// Show or change the timing profile of the collective
     Timing(timing::TimingArgs),
+    /// Show or change how long the history and the audit log are kept
+    Retention(retention::RetentionArgs),
     /// Show whether this member has quorum; exits with 0 if it does
     Quorum(quorum::QuorumArgs),
     /// Show which members can reach each other
@@ -75,6 +77,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, command: MemberCommand) -> Result<u8
         MemberCommand::Role(args) => role::run(cx, args),
         MemberCommand::Voters(args) => voters::run(cx, args),
         MemberCommand::Timing(args) => timing::run(cx, &args),
+        MemberCommand::Retention(args) => retention::run(cx, &args),
         MemberCommand::Quorum(args) => quorum::run(cx, args),
         MemberCommand::View(args) => view::run(cx, args),
         MemberCommand::Ping(args) => ping::run(cx, args),

@@ -1,5 +1,5 @@
 //! Copies missing change history from other members in the background. A member may lack history because it joined
-//! late, was offline or had a full disk.
+//! late, was offline, or had a full or failing disk.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -166,6 +166,10 @@ impl Copying {
             if is_all || !changes.is_empty() {
                 let mends = is_all.then(|| self.lost.get(&shard).copied().unwrap_or_default());
                 self.to_loop.send(LoopEvent::Happened(Event::Past { shard, changes, mends })).ok()?;
+            }
+            // The member may have found damage while it was reading.
+            if if_whole && lacks_some {
+                return None;
             }
             let Some(next) = next else { return Some(()) };
             after = next;

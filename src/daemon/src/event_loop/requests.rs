@@ -54,6 +54,12 @@ async fn with_permit(permits: &Semaphore, work: impl FnOnce() + Send + 'static) 
     let _ = tokio::task::spawn_blocking(work).await;
 }
 
+/// Encodes an answer for another member.
+fn in_pieces(answer: Answer) -> Vec<String> {
+    let letters: Vec<char> = answer.whole().to_json().unwrap_or_default().chars().collect();
+    letters.chunks(PIECE_CHARS).map(|piece| piece.iter().collect()).collect()
+}
+
 impl EventLoop {
     pub(super) fn on_request(&mut self, mut asked: PendingRequest) {
         // A query that is addressed to this member itself needs no remote call.
@@ -77,6 +83,9 @@ impl EventLoop {
         }
         if matches!(asked.request, Request::Status) {
             asked.answer = self.address_check.attach(self.core.view(), asked.answer);
+        }
+        if matches!(asked.request, Request::Log { .. }) {
+            self.hide_expired_audit_records();
         }
         let Some(PendingRequest { request, by, within, answer }) = self.try_answer_query(asked) else { return };
         match request {
@@ -149,6 +158,9 @@ impl EventLoop {
             | Request::ReportSightings { .. }
             | Request::Scan { .. } => self.on_discovery_request(PendingRequest { request, by, within, answer }),
             Request::Console(_) | Request::ConsoleLog { .. } => self.serve_console_request(request, answer),
+            Request::AuditFiles | Request::AuditFile { .. } | Request::RestoreAuditFile { .. } => {
+                self.serve_audit_files(request, answer);
+            }
             Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
@@ -220,11 +232,15 @@ impl EventLoop {
         let (asked, answered) = PendingRequest::internal(question, until.since(self.machine.now().boot));
         let _ = self.to_loop.send(LoopEvent::Asked(asked));
         let to_loop = self.to_loop.clone();
+        let has_threads = self.machine.has_threads();
         tokio::spawn(async move {
-            let response = answered.await.ok().map(Answer::whole);
-            let text = response.and_then(|response| response.to_json().ok()).unwrap_or_default();
-            let letters: Vec<char> = text.chars().collect();
-            let output = letters.chunks(PIECE_CHARS).map(|piece| piece.iter().collect()).collect();
+            let output = match answered.await {
+                Ok(answer) if has_threads => {
+                    tokio::task::spawn_blocking(|| in_pieces(answer)).await.unwrap_or_default()
+                }
+                Ok(answer) => in_pieces(answer),
+                Err(_) => Vec::new(),
+            };
             let result = ActionResult { status: Some(0), output, ..ActionResult::new(node, None) };
             let _ = to_loop.send(LoopEvent::InvocationDone(id, result));
         });
