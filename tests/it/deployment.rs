@@ -1,6 +1,7 @@
 //! Tests OS deployment with real members and boot services on loopback, where each node is a source address.
 //! `tests/boot/lab.py` boots virtual machines through DHCP and TFTP.
 
+mod backups;
 mod deliveries;
 mod effects;
 mod families;

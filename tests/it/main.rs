@@ -49,6 +49,7 @@ mod recovery;
 mod redfish;
 mod relay;
 mod remote;
+mod repair;
 mod restoring;
 mod rights;
 mod rolling;

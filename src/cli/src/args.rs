@@ -86,7 +86,7 @@ pub(super) enum Command {
     Import(node::import::ImportArgs),
     /// Undo a change of nodes or groups; the same as `attrib undo`
     Undo(attrib::undo::UndoArgs),
-    /// Back up the database to a file while the collective is running
+    /// Back up the database, optionally with images and the audit log
     Backup(backup::BackupArgs),
     /// Restore nodes, groups, shared actions, hooks and rights from a backup
     Restore(backup::RestoreArgs),

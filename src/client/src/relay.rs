@@ -1,6 +1,6 @@
 //! Requests to a boot service through a member, for clients that cannot reach the boot network.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
@@ -25,7 +25,28 @@ impl Client {
         &mut self,
         service: SocketAddr,
         path: &str,
+        content: Option<(u64, &mut dyn Read)>,
+    ) -> io::Result<Bytes> {
+        self.relay(service, path, content, None).await
+    }
+
+    /// Sends a GET to a boot service, and writes the body of the response to `output` as it arrives.
+    #[doc(hidden)]
+    pub async fn download_from_boot_service(
+        &mut self,
+        service: SocketAddr,
+        path: &str,
+        output: &mut dyn Write,
+    ) -> io::Result<()> {
+        self.relay(service, path, None, Some(output)).await.map(drop)
+    }
+
+    async fn relay(
+        &mut self,
+        service: SocketAddr,
+        path: &str,
         mut content: Option<(u64, &mut dyn Read)>,
+        output: Option<&mut dyn Write>,
     ) -> io::Result<Bytes> {
         let (mut chunks, channel) = Channel::new(2);
         let request = hyper::Request::builder().uri(format!("{BOOT_RELAY_ROUTE}/{service}/{path}"));
@@ -55,7 +76,15 @@ impl Client {
         }
         drop(chunks);
         let response = unless_silent(probe, response).await.map_err(io::Error::other)?;
-        let (head, body) = response.map_err(io::Error::other)?.into_parts();
+        let (head, mut body) = response.map_err(io::Error::other)?.into_parts();
+        if let Some(output) = output
+            && head.status.is_success()
+        {
+            while let Some(frame) = unless_silent(probe, body.frame()).await.map_err(io::Error::other)? {
+                output.write_all(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default())?;
+            }
+            return Ok(Bytes::new());
+        }
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?.to_bytes();
         if head.status.is_success() {
             return Ok(body);

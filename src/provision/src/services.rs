@@ -14,6 +14,11 @@ use crate::Session;
 pub trait Relay: std::fmt::Debug + Send + Sync {
     /// Sends a request, with content of the given length for an upload. Returns the body of the response.
     fn send(&self, service: SocketAddr, path: &str, content: Option<(u64, &mut dyn Read)>) -> io::Result<Vec<u8>>;
+
+    /// Writes the body of a response of any size to `output`.
+    fn download(&self, service: SocketAddr, path: &str, output: &mut dyn Write) -> io::Result<()> {
+        output.write_all(&self.send(service, path, None)?)
+    }
 }
 
 /// The route to the boot services: directly, or through a relay.
@@ -53,9 +58,9 @@ impl BootServices {
     }
 
     /// Writes a file of a profile to `output`. The caller must verify it.
-    fn fetch(&self, address: SocketAddr, file: &ProfileFile, output: &mut impl Write) -> io::Result<()> {
+    pub fn fetch(&self, address: SocketAddr, file: &ProfileFile, output: &mut impl Write) -> io::Result<()> {
         match &self.relay {
-            Some(relay) => output.write_all(&relay.send(address, &format!("files/{}", file.sha256), None)?),
+            Some(relay) => relay.download(address, &format!("files/{}", file.sha256), output),
             None => collective_boot::fetch(address, file, output),
         }
     }

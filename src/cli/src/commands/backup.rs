@@ -6,9 +6,15 @@
 //! | `backup.json` | the collective, the time, the members, and the IDs of renamed nodes and groups |
 //! | `documents/NN.automerge` | each document, in the format of Automerge 3 |
 //! | `secrets.json` | the encryption keys for secrets; only if requested |
+//!
+//! A complete backup is a directory that contains such an archive; see `directory.rs`.
 
+mod complete;
+mod directory;
 mod renamed;
 mod restore;
+mod restore_files;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -40,6 +46,11 @@ const SAVED_WITHIN: Duration = Duration::from_secs(600);
 const SCHEMA: &str = "collective.backup/1";
 const ABOUT: &str = "backup.json";
 const KEYS: &str = "secrets.json";
+/// The notes on what a backup lacks.
+const NOT_IN_A_FILE: &str = "not included: the files of images, overlays and firmware, and the audit log; to include them, \
+     back up with --complete";
+const WITHOUT_KEYS: &str =
+    "the secrets can only be restored into this collective; to restore them elsewhere, back up with --secrets";
 
 const README: &str = "\
 This is a Collective backup: all nodes, groups and settings, with their history.
@@ -49,7 +60,8 @@ This is a Collective backup: all nodes, groups and settings, with their history.
     collective restore FILE NODERANGE   restores only the selected nodes
 
 Another collective can decrypt the secrets only if this archive contains secrets.json. Files in /etc/collective are not
-included.
+included. The files of images, overlays and firmware and the audit log are not in this archive either; `collective
+backup --complete` saves them beside it.
 
 The history is not restored, but can be read from this archive: each file in documents/ is an Automerge 3 document with
 64 maps. Each key consists of the node name, a zero byte and the attribute name. The attribute `!present` marks a node
@@ -61,6 +73,12 @@ that exists.
 pub(crate) struct BackupArgs {
     /// Output file, or - for standard output; an existing file is replaced atomically
     file: PathBuf,
+    /// Include images, overlays, firmware and the audit log; FILE is then a directory, and only new files are copied
+    #[arg(long)]
+    complete: bool,
+    /// Check an existing backup instead of writing one; this needs no daemon
+    #[arg(long, conflicts_with_all = ["complete", "secrets", "stale"])]
+    verify: bool,
     /// Include the encryption keys; anyone who has the file can then read the secrets
     #[arg(long)]
     secrets: bool,
@@ -91,32 +109,45 @@ struct About {
     renames: Renames,
 }
 
-/// Saves the database.
+/// Writes or verifies a backup.
 pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, Failure> {
-    let what = BackupOptions { keys: args.secrets, stale: args.stale };
-    let (saved, bytes) = save(&mut |request, within| cx.request(request, within), what)?;
-    let things = format!("{} and {}", count(saved.nodes, "node"), count(saved.groups, "group"));
-    if args.file == Path::new("-") {
-        cx.io.stdout.write_all(&bytes)?;
-        cx.note(&format!("backed up {things}, with their history"))?;
-    } else {
-        let path = args.file.display();
-        refuse_replacement(cx, &args.file, &bytes)?;
-        write_file(&args.file, &bytes, 0o600).map_err(|error| {
-            refuse(ErrorCode::Failure, format!("cannot write {path}: {error}"), missing_folder(&args.file))
-        })?;
-        cx.note(&format!("backed up {things} to {path}, with their history"))?;
+    if args.verify {
+        return source::verify(cx, &args.file);
     }
+    let options = BackupOptions { keys: args.secrets, stale: args.stale };
+    let saved =
+        if args.complete { complete::write(cx, &args.file, options) } else { write_archive(cx, &args.file, options) }?;
     if saved.stale {
         cx.note_stale(saved.stale_for_ms, "the backup may lack recent writes of other members")?;
     }
     if !args.secrets {
-        cx.note(
-            "the secrets can only be restored into this collective; to restore them elsewhere, back up with \
-             --secrets",
-        )?;
+        cx.note(WITHOUT_KEYS)?;
     }
     Ok(0)
+}
+
+/// Saves only the database.
+fn write_archive(cx: &mut Context<'_, '_>, file: &Path, options: BackupOptions) -> Result<SavedDocuments, Failure> {
+    let (saved, bytes) = save(&mut |request, within| cx.request(request, within), options)?;
+    let things = format!("{} and {}", count(saved.nodes, "node"), count(saved.groups, "group"));
+    if file == Path::new("-") {
+        cx.io.stdout.write_all(&bytes)?;
+        cx.note(&format!("backed up {things}, with their history"))?;
+    } else {
+        let path = file.display();
+        refuse_replacement(cx, file, &bytes)?;
+        write_file(file, &bytes, 0o600).map_err(|error| {
+            let hint = if file.is_dir() {
+                "to back up into a directory, add --complete".to_owned()
+            } else {
+                missing_folder(file)
+            };
+            refuse(ErrorCode::Failure, format!("cannot write {path}: {error}"), hint)
+        })?;
+        cx.note(&format!("backed up {things} to {path}, with their history"))?;
+    }
+    cx.note(NOT_IN_A_FILE)?;
+    Ok(saved)
 }
 
 /// The options of a backup.
@@ -187,6 +218,7 @@ pub struct Backup {
     values: Values,
     /// The keys of its secrets, if it includes them.
     keys: Keyring,
+    has_keys: bool,
 }
 
 impl Backup {
@@ -232,7 +264,7 @@ impl Backup {
             }
             None => Keyring::default(),
         };
-        Ok(Self { about, values, keys })
+        Ok(Self { about, values, keys, has_keys: files.contains_key(KEYS) })
     }
 
     /// Returns whether a node has an attribute with exactly this value in the backup.

@@ -25,6 +25,7 @@ use serde_json::json;
 use self::availability::{Availability, poll_servers};
 pub(crate) use self::firmware::FirmwareFile;
 pub(crate) use self::login::{SshArgs, ssh};
+pub(crate) use self::publish::own_service;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY};
 use crate::format::{fold_for_people, table};
 use crate::options::Format;

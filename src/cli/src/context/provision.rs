@@ -1,6 +1,6 @@
 //! Lets the checks and previews of `collective-provision` use the connection of a command.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 
 use collective_api::{ErrorCode, Refusal, Request, Response};
@@ -34,6 +34,13 @@ impl Relay for Dialer {
         runtime()?.block_on(async {
             let mut client = self.connect().await.map_err(io::Error::other)?;
             Ok(client.relay_to_boot_service(service, path, content).await?.into())
+        })
+    }
+
+    fn download(&self, service: SocketAddr, path: &str, output: &mut dyn Write) -> io::Result<()> {
+        runtime()?.block_on(async {
+            let mut client = self.connect().await.map_err(io::Error::other)?;
+            client.download_from_boot_service(service, path, output).await
         })
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::Args;
 use collective_api::change_line::ChangeLine;
 use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status, call};
-use collective_client::transport::DATABASE_BYTES_MAX;
+use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
 use collective_nodes::attributes::{self, GROUPS};
@@ -19,6 +19,7 @@ use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_types::time::{WallTime, millis};
 
+use super::source::Source;
 use super::{Backup, renamed};
 use crate::commands::export::confluent;
 use crate::commands::export::formats::{Fleet, Group, Node, NodeValue};
@@ -35,14 +36,19 @@ use crate::timeouts::MANY_TIMEOUT;
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
 const SETTINGS_BYTES_MAX: usize = 1_000_000;
+/// How many nodes one request restores the revisions of. Each takes a few kilobytes.
+const REVISION_NODES_MAX: usize = 2_000;
 /// The note about data that must be restored separately after all servers were lost.
 const NOT_IN_A_BACKUP: &str =
     "not restored: the member list, and local files in /etc/collective such as hooks.d and actions.d";
+/// The note about the profiles of a backup file.
+const WITHOUT_FILES: &str = "! this backup lacks the files of its OS profiles, so no node can boot them until you store \
+     them again; to list them: collective os list";
 
 /// The arguments of `collective restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// A file written by `collective backup`
+    /// A file or directory written by `collective backup`
     file: PathBuf,
     /// Restore only these nodes, by their names in the backup [default: all nodes, groups and settings]
     noderange: Option<String>,
@@ -68,40 +74,40 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
         );
         return Err(refuse(ErrorCode::BadData, format!("there is no file {path}"), hint));
     }
-    let backup = Backup::read(&cx.read_bytes(&args.file, DATABASE_BYTES_MAX)?).map_err(|what| {
-        let hint = "nothing was changed; name an uncompressed file of `collective backup`, or for an inventory: \
-            collective import FILE";
-        refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
-    })?;
-    let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };
-    cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
+    let source = Source::open(cx, &args.file)?;
+    let backup = &source.backup;
     let noderange = args.noderange.as_deref();
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
     if is_interactive(cx) && !args.yes && !args.dry_run {
-        confirm_if_needed(cx, &backup, noderange, &here)?;
+        confirm_if_needed(cx, &source, noderange, &here)?;
     }
-    let (mut done, settings) = send(cx, &backup, noderange, &here, args.dry_run)?;
+    let (mut done, mut rest) = send(cx, &source, noderange, &here, args.dry_run)?;
     if noderange.is_none() {
         let now = WallTime(UNIX_EPOCH.elapsed().map_or(0, millis));
         done.notes.extend(backup.values.left_out_of_restore(now));
         done.notes.extend((here.collective != backup.about.collective).then(|| NOT_IN_A_BACKUP.to_owned()));
+        if let Some(complete) = &source.complete {
+            rest = rest.and_then(|()| complete.restore_files(cx, &mut done, args.dry_run));
+        } else if here.collective != backup.about.collective && backup.profile_settings().next().is_some() {
+            done.notes.push(WITHOUT_FILES.to_owned());
+        }
     }
     note_undo(&mut done);
     shorten(cx, &mut done.changes);
-    // The restored nodes are reported even if restoring the settings failed.
+    // The restored nodes are reported even if restoring the settings or files failed.
     cx.print_change(&Response::Done(done))?;
-    settings.map(|()| 0)
+    rest.map(|()| 0)
 }
 
 /// Previews a restore and asks for confirmation, unless the collective is empty or a single node was named.
 fn confirm_if_needed(
     cx: &mut Context<'_, '_>,
-    backup: &Backup,
+    source: &Source,
     noderange: Option<&str>,
     here: &Status,
 ) -> Result<(), Failure> {
     let preview = |cx: &mut Context<'_, '_>| {
-        let (would, settings) = send(cx, backup, noderange, here, true)?;
+        let (would, settings) = send(cx, source, noderange, here, true)?;
         settings.map(|()| would)
     };
     let would = preview(cx)?;
@@ -114,7 +120,7 @@ fn confirm_if_needed(
     let question = |would: Done| {
         let text = Text::of_lines(would.notes.iter().chain(&summary(&would.changes)));
         Question {
-            text: format!("{text}Restore these to their state at {}?", backup.about.time),
+            text: format!("{text}Restore these to their state at {}?", source.backup.about.time),
             subject: (would.changes, would.notes),
         }
     };
@@ -131,12 +137,17 @@ fn confirm_if_needed(
 /// Restores nodes and groups, and then the settings. Returns the result, and any error from restoring the settings.
 fn send(
     cx: &mut Context<'_, '_>,
-    backup: &Backup,
+    source: &Source,
     noderange: Option<&str>,
     here: &Status,
     dry_run: bool,
 ) -> Result<(Done, Result<(), Failure>), Failure> {
-    let settings = if noderange.is_none() { backup.settings(dry_run) } else { Vec::new() };
+    let backup = &source.backup;
+    let settings = match noderange {
+        Some(_) => Vec::new(),
+        None if source.complete.is_some() => backup.complete_settings(here, dry_run),
+        None => backup.settings(dry_run),
+    };
     let is_empty = backup.values.nodes().next().is_none() && backup.values.groups().next().is_none();
     let mut done = if is_empty && !settings.is_empty() {
         Done { message: "nothing changed".to_owned(), dry_run, changed: Some(false), ..Done::default() }
@@ -165,7 +176,7 @@ fn send(
 }
 
 /// Merges the result of restoring the settings into that of restoring nodes and groups.
-fn add(done: &mut Done, more: Done) {
+pub(super) fn add(done: &mut Done, more: Done) {
     done.changes.extend(more.changes);
     done.notes.extend(more.notes);
     if more.changed != Some(false) {
@@ -178,19 +189,35 @@ fn add(done: &mut Done, more: Done) {
 impl Backup {
     /// Returns the requests that restore the settings; each is small enough for the daemon.
     fn settings(&self, dry_run: bool) -> Vec<Request> {
-        let (mut parts, mut bytes) = (Vec::<BTreeMap<_, _>>::new(), 0);
-        for (name, value) in self.values.settings_to_restore() {
-            let length = serde_json::json!({ name: value }).to_string().len();
-            bytes += length;
-            match parts.last_mut() {
-                Some(part) if bytes <= SETTINGS_BYTES_MAX => drop(part.insert(name.to_owned(), value.to_owned())),
-                _ => {
-                    parts.push(BTreeMap::from([(name.to_owned(), value.to_owned())]));
-                    bytes = length;
-                }
+        settings_requests(self.values.settings_to_restore(), dry_run)
+    }
+
+    /// Like [`Self::settings`], with all versions of the profiles and the revisions of the nodes.
+    fn complete_settings(&self, here: &Status, dry_run: bool) -> Vec<Request> {
+        let others = self.values.settings_to_restore().filter(|(name, _)| profile_of(name).is_none());
+        let mut requests = settings_requests(others, dry_run);
+        let settings = to_map(self.profile_settings());
+        requests.push(Request::RestoreRevisions { settings, records: BTreeMap::new(), dry_run });
+        // The same collective has newer records, even of removed nodes.
+        if here.collective == self.about.collective {
+            return requests;
+        }
+        let mut nodes = Vec::new();
+        for (node, row) in self.values.rows() {
+            let records = to_map(row.iter().filter(|(key, _)| is_revision_record(key)));
+            if !records.is_empty() {
+                nodes.push((node.clone(), records));
             }
         }
-        parts.into_iter().map(|settings| Request::RestoreSettings { settings, dry_run }).collect()
+        for part in nodes.chunks(REVISION_NODES_MAX) {
+            let records = part.iter().cloned().collect();
+            requests.push(Request::RestoreRevisions { settings: BTreeMap::new(), records, dry_run });
+        }
+        requests
+    }
+
+    fn profile_settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.entity(&Entity::Settings).into_iter().flatten().filter(|(name, _)| profile_of(name).is_some())
     }
 
     /// Returns the request that restores some nodes, or all nodes and groups if no noderange is given.
@@ -208,6 +235,26 @@ impl Backup {
         }
         Ok(fleet)
     }
+}
+
+fn to_map<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
+    values.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+fn settings_requests<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>, dry_run: bool) -> Vec<Request> {
+    let (mut parts, mut bytes) = (Vec::<BTreeMap<_, _>>::new(), 0);
+    for (name, value) in settings {
+        let length = serde_json::json!({ name: value }).to_string().len();
+        bytes += length;
+        match parts.last_mut() {
+            Some(part) if bytes <= SETTINGS_BYTES_MAX => drop(part.insert(name.to_owned(), value.to_owned())),
+            _ => {
+                parts.push(BTreeMap::from([(name.to_owned(), value.to_owned())]));
+                bytes = length;
+            }
+        }
+    }
+    parts.into_iter().map(|settings| Request::RestoreSettings { settings, dry_run }).collect()
 }
 
 fn import_of(fleet: &Fleet, noderange: Option<&str>, dry_run: bool) -> Request {

@@ -99,7 +99,7 @@ impl Publisher {
 }
 
 /// Returns the address of this member's boot service.
-fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
+pub(crate) fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
     let began = Instant::now();
     let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
     loop {

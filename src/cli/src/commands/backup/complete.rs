@@ -1,0 +1,232 @@
+//! `collective backup --complete`: saves the database, the files of all profiles and the audit log in a directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use collective_api::revision::{ASSIGNED, Revision, entry};
+use collective_api::{
+    Done, ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Request, SavedDocuments, Status, VersionRole, call,
+};
+use collective_provision::services::{BootServices, addresses};
+use collective_types::count::count;
+use data_encoding::BASE64;
+
+use super::directory::{AuditFile, BootFile, Directory, Kind, Manifest};
+use super::{BackupOptions, SAVED_WITHIN, save};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::timeouts::MANY_TIMEOUT;
+
+/// How often the database is read if profiles change meanwhile.
+const ATTEMPTS: usize = 3;
+
+/// A backup that is being written.
+struct Writer {
+    directory: Directory,
+    manifest: Manifest,
+    /// The audit files of the previous backup of this collective.
+    previous_audit: Vec<AuditFile>,
+    copied_boot_files: usize,
+}
+
+/// The database, and the versions of profiles that it had.
+struct Database {
+    saved: SavedDocuments,
+    archive: Vec<u8>,
+    versions: Vec<ProfileVersion>,
+}
+
+pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOptions) -> Result<SavedDocuments, Failure> {
+    if path == Path::new("-") || path.is_file() {
+        let message = format!("a complete backup is a directory, and {} is not", path.display());
+        return Err(refuse(ErrorCode::Usage, message, "name a new directory, or that of an earlier complete backup"));
+    }
+    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let directory = Directory::create(path)?;
+    let previous_audit = previous_audit_files(&directory, &status)?;
+    let Database { saved, archive, versions } = read_database(cx, options)?;
+    let manifest = Manifest {
+        collective: status.collective.clone(),
+        database: collective_boot::hash(&archive[..])?,
+        boot_files: Vec::new(),
+        audit_files: Vec::new(),
+        revisions: assigned_revisions(cx)?,
+        omissions: Vec::new(),
+    };
+    let mut writer = Writer { directory, manifest, previous_audit, copied_boot_files: 0 };
+    writer.add_boot_files(cx, &versions)?;
+    for member in &status.members {
+        writer.add_audit_log(cx, member, status.me.as_ref() == Some(&member.name))?;
+    }
+    let Writer { directory, manifest, copied_boot_files, .. } = writer;
+    directory.add(Kind::Database, &archive)?;
+    directory.commit(&manifest).map_err(|error| directory.write_failure(&error))?;
+    cx.note(&format!(
+        "backed up {}, {}, {} ({copied_boot_files} copied) and the audit log to {}",
+        count(saved.nodes, "node"),
+        count(saved.groups, "group"),
+        count(manifest.boot_files.len(), "boot file"),
+        path.display()
+    ))?;
+    note_omissions(cx, &manifest)?;
+    Ok(saved)
+}
+
+pub(super) fn note_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest) -> Result<(), Failure> {
+    manifest.omissions.iter().try_for_each(|omission| cx.note(&format!("! the backup lacks {omission}")))
+}
+
+/// Returns the audit files that can be reused. Fails if the previous backup must not be replaced.
+fn previous_audit_files(directory: &Directory, status: &Status) -> Result<Vec<AuditFile>, Failure> {
+    let shown = directory.path.display();
+    match directory.manifest() {
+        Ok(previous) if previous.collective == status.collective => Ok(previous.audit_files),
+        // A timer may run on a new server before its backup is restored.
+        Ok(_) if status.data.nodes == 0 => {
+            let message = format!("{shown} has the backup of another collective, and this one has no nodes");
+            Err(refuse(
+                ErrorCode::NeedsForce,
+                message,
+                "nothing was written; restore it first, or name a new directory",
+            ))
+        }
+        Err(error) if error.kind() == ErrorKind::Unsupported => {
+            Err(refuse(ErrorCode::BadData, format!("{shown}: {error}"), "nothing was written; name a new directory"))
+        }
+        Ok(_) | Err(_) => Ok(Vec::new()),
+    }
+}
+
+fn read_database(cx: &mut Context<'_, '_>, options: BackupOptions) -> Result<Database, Failure> {
+    for _ in 0..ATTEMPTS {
+        let versions = stored_versions(cx)?;
+        let (saved, archive) = save(&mut |request, within| cx.request(request, within), options)?;
+        if stored_versions(cx)? == versions {
+            return Ok(Database { saved, archive, versions });
+        }
+    }
+    Err(refuse(ErrorCode::TryAgain, "OS profiles kept changing during the backup", "try again"))
+}
+
+/// Returns all versions of all profiles, except for unfinished uploads.
+fn stored_versions(cx: &mut Context<'_, '_>) -> Result<Vec<ProfileVersion>, Failure> {
+    let mut versions = cx.call(call::Profiles, MANY_TIMEOUT)?.versions;
+    versions.retain(|version| version.role != VersionRole::Staged);
+    Ok(versions)
+}
+
+/// Returns the nodes to which each revision is assigned.
+pub(super) fn assigned_revisions(cx: &mut Context<'_, '_>) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+    let mut revisions: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for node in cx.call(call::Revisions { nodes: None }, MANY_TIMEOUT)?.nodes {
+        if let Some(revision) = entry(&node, ASSIGNED) {
+            revisions.entry(revision.to_owned()).or_default().insert(node.node);
+        }
+    }
+    Ok(revisions)
+}
+
+impl Writer {
+    fn add_boot_files(&mut self, cx: &mut Context<'_, '_>, versions: &[ProfileVersion]) -> Result<(), Failure> {
+        let assigned: Vec<_> = self.manifest.revisions.keys().filter_map(|text| Revision::parse(text)).collect();
+        for ProfileVersion { version, role, profile } in versions {
+            let is_in_use = *role == VersionRole::Current
+                || assigned.iter().any(|revision| revision.version_of(&profile.name) == Some(version));
+            for (name, file) in &profile.files {
+                if self.manifest.boot_files.iter().any(|known| known.file == *file) {
+                    continue;
+                }
+                let label = format!("{name} of {}@{version}", profile.name);
+                match self.fetch(cx, file) {
+                    Ok(()) => self.manifest.boot_files.push(BootFile { label, file: file.clone() }),
+                    Err(error) if is_disk_full(&error) => return Err(self.directory.write_failure(&error)),
+                    // A former version that is lost must not prevent all further backups.
+                    Err(error) if !is_in_use => {
+                        self.manifest.omissions.push(format!("{label}, a former version: {error}"))
+                    }
+                    Err(error) => {
+                        let message = format!("cannot copy {label} from any boot service: {error}");
+                        let hint =
+                            "a previous backup is still whole; see which members have the file: collective os list";
+                        return Err(refuse(ErrorCode::TryAgain, message, hint));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies a file from the first boot service that has it, unless the directory has an intact copy.
+    fn fetch(&mut self, cx: &mut Context<'_, '_>, file: &ProfileFile) -> io::Result<()> {
+        if self.directory.verify(Kind::Boot, file).is_ok() {
+            return Ok(());
+        }
+        let services = BootServices::of(cx);
+        let mut result = Err(io::Error::other("no member runs one"));
+        for address in addresses(cx).map_err(|refusal| io::Error::other(refusal.message))? {
+            result = self.directory.receive(Kind::Boot, file, |output| services.fetch(address, file, output));
+            if result.as_ref().err().is_none_or(is_disk_full) {
+                break;
+            }
+        }
+        self.copied_boot_files += usize::from(result.is_ok());
+        result
+    }
+
+    /// Adds the audit log of one member. None has all records, because a member that was down has missed some.
+    fn add_audit_log(&mut self, cx: &mut Context<'_, '_>, member: &MemberStatus, is_own: bool) -> Result<(), Failure> {
+        let listing = match query_member(cx, member, Request::AuditFiles) {
+            Err(Failure::Refused(refusal)) if !is_own => {
+                self.keep_previous_audit_log(member, &refusal.message);
+                return Ok(());
+            }
+            listing => listing?,
+        };
+        for listed_as in &listing.changes {
+            let name = listed_as.split(' ').next().unwrap_or_default();
+            // Each of hundreds of members may have a copy of the voters' records.
+            if !member.votes && !is_own && name.contains("-copied/") {
+                continue;
+            }
+            let previous = self.previous_audit.iter().find(|it| it.member == member.name && it.listed_as == *listed_as);
+            let file = match previous {
+                Some(previous) if self.directory.verify(Kind::Audit, &previous.file).is_ok() => previous.file.clone(),
+                _ => {
+                    let exported = query_member(cx, member, Request::AuditFile { file: name.to_owned() })?.message;
+                    let content = BASE64.decode(exported.as_bytes()).map_err(|_| call::unexpected_response())?;
+                    self.directory.add(Kind::Audit, &content)?
+                }
+            };
+            self.manifest.audit_files.push(AuditFile {
+                member: member.name.clone(),
+                listed_as: listed_as.clone(),
+                file,
+            });
+        }
+        if listing.warnings().next().is_some() {
+            self.keep_previous_audit_log(member, "its audit log is damaged");
+        }
+        Ok(())
+    }
+
+    /// Keeps the files of a member that cannot supply all its records now.
+    fn keep_previous_audit_log(&mut self, member: &MemberStatus, cause: &str) {
+        for previous in self.previous_audit.iter().filter(|previous| previous.member == member.name) {
+            if !self.manifest.audit_files.contains(previous)
+                && self.directory.verify(Kind::Audit, &previous.file).is_ok()
+            {
+                self.manifest.audit_files.push(previous.clone());
+            }
+        }
+        self.manifest.omissions.push(format!("any new audit records that only {} had: {cause}", member.name));
+    }
+}
+
+fn query_member(cx: &mut Context<'_, '_>, member: &MemberStatus, question: Request) -> Result<Done, Failure> {
+    let request = Request::At { member: member.name.clone(), question: Box::new(question) };
+    Ok(Done::try_from(cx.request(&request, SAVED_WITHIN)?)?)
+}
+
+fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
+}

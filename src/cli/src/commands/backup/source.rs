@@ -1,0 +1,75 @@
+//! Opens a backup of either kind, for `collective restore` and `collective backup --verify`.
+
+use std::path::Path;
+
+use collective_api::{Done, ErrorCode, Response};
+use collective_client::transport::DATABASE_BYTES_MAX;
+use collective_types::count::count;
+
+use super::complete::note_omissions;
+use super::directory::{Directory, Kind, Manifest};
+use super::{Backup, NOT_IN_A_FILE, WITHOUT_KEYS};
+use crate::context::{Context, Failure, refuse};
+
+/// A backup whose database was read.
+pub(super) struct Source {
+    pub(super) backup: Backup,
+    /// None for a backup file.
+    pub(super) complete: Option<CompleteBackup>,
+}
+
+/// The parts of a complete backup beside the database.
+pub(super) struct CompleteBackup {
+    pub(super) directory: Directory,
+    pub(super) manifest: Manifest,
+}
+
+impl Source {
+    /// Reads the database, and prints where it is from.
+    pub(super) fn open(cx: &mut Context<'_, '_>, path: &Path) -> Result<Self, Failure> {
+        let mut file = path.to_owned();
+        let mut complete = None;
+        if path.is_dir() {
+            let (directory, manifest) = Directory::open(path)?;
+            file = directory.path_of(Kind::Database, &manifest.database);
+            directory.verify(Kind::Database, &manifest.database).map_err(|error| {
+                refuse(ErrorCode::BadData, format!("cannot read {}: {error}", file.display()), "use another backup")
+            })?;
+            complete = Some(CompleteBackup { directory, manifest });
+        }
+        let path = path.display();
+        let backup = Backup::read(&cx.read_bytes(&file, DATABASE_BYTES_MAX)?).map_err(|what| {
+            let hint = "nothing was changed; name an uncompressed file of `collective backup`, or for an inventory: \
+                collective import FILE";
+            refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
+        })?;
+        let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };
+        cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
+        if let Some(complete) = &complete {
+            note_omissions(cx, &complete.manifest)?;
+        }
+        Ok(Self { backup, complete })
+    }
+}
+
+/// Reads a whole backup, and fails if any part is missing or damaged. It needs no daemon.
+pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failure> {
+    let Source { backup, complete } = Source::open(cx, path)?;
+    let mut parts = vec![count(backup.values.nodes().count(), "node")];
+    let mut notes = Vec::new();
+    if let Some(CompleteBackup { directory, manifest }) = &complete {
+        let damaged = directory.damaged_files(manifest);
+        if !damaged.is_empty() {
+            let message = format!("the backup is damaged:\n{}", damaged.join("\n"));
+            return Err(refuse(ErrorCode::BadData, message, "a new backup into this directory replaces these files"));
+        }
+        parts.extend([count(manifest.boot_files.len(), "boot file"), "the audit log".to_owned()]);
+    } else {
+        notes.push(NOT_IN_A_FILE.to_owned());
+    }
+    if !backup.has_keys {
+        notes.push(WITHOUT_KEYS.to_owned());
+    }
+    let message = format!("the backup is intact: {}", parts.join(", "));
+    cx.print_change(&Response::Done(Done { message, notes, ..Done::default() }))
+}
