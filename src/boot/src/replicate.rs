@@ -49,7 +49,7 @@ pub(crate) fn run(service: &Service) {
     }
 }
 
-/// Verifies all files in the background. Small ones go first, because nodes verify only the root file system themselves.
+/// Verifies all files in the background. Small ones go first, because nodes verify only the root file system.
 pub(crate) fn scrub(service: &Service) {
     loop {
         sleep(SCRUB_EVERY);

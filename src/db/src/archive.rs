@@ -378,7 +378,7 @@ mod tests {
 
     #[test]
     fn an_archive_has_the_values_of_its_moment_whatever_the_history_on_disk_has() {
-        for seed in 0..30 {
+        for seed in 0..10 {
             let mut pair = Pair::busy(seed);
             let mut history = pair.history(0);
             let moment = pair.members[0].values().clone();

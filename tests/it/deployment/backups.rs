@@ -100,7 +100,8 @@ fn a_complete_backup_copies_only_new_files_and_survives_a_failed_run() {
 
     for part in ["files", "audit", "database", "."] {
         flip_bit(&largest_file(&dir.join(part)));
-        assert!(refuses(&member, &verify, 65).contains("damaged"), "{part}");
+        let verified = member.run(&crate::rights::words(&verify));
+        assert!(verified.code == 65 && verified.stderr.contains("damaged"), "{part}: {verified:?}");
         ok(&member, &backup);
     }
     let lock = File::open(dir.join("collective-backup.lock")).expect("it exists");

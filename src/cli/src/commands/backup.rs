@@ -47,8 +47,8 @@ const SCHEMA: &str = "collective.backup/1";
 const ABOUT: &str = "backup.json";
 const KEYS: &str = "secrets.json";
 /// The notes on what a backup lacks.
-const NOT_IN_A_FILE: &str = "not included: the files of images, overlays and firmware, and the audit log; to include them, \
-     back up with --complete";
+const NOT_IN_A_FILE: &str = "not included: the files of images, overlays and firmware, and the audit log; to \
+     include them, back up with --complete";
 const WITHOUT_KEYS: &str =
     "the secrets can only be restored into this collective; to restore them elsewhere, back up with --secrets";
 

@@ -57,7 +57,8 @@ enum Pass {
 async fn delete_expired(records: &Arc<Records>, event_loop: &LoopHandle, state: &MemberState) -> io::Result<Pass> {
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(state.now.0);
     for aside in records.access(move |records| drop_aside(&records.state_dir, now)).await? {
-        tracing::info!(file = %aside.path.display(), bytes = aside.bytes, "deleted an old database file after one week");
+        let file = aside.path.display();
+        tracing::info!(%file, bytes = aside.bytes, "deleted an old database file after one week");
     }
     for name in records.access(|records| records.audit_log.file_names()).await? {
         let retained_ms = retained_period(state.retention.audit_log_days, state.now);

@@ -35,7 +35,8 @@ fn the_oldest_files_are_deleted_beyond_the_size_limit() {
     let dir = tempfile::tempdir().expect("writable");
     let limits = AuditRetention { bytes: 3 * FILE_BYTES, ..AuditRetention::default() };
     let mut audit_log = AuditLog::in_state_dir(dir.path(), limits);
-    let many: Vec<_> = (1..60_000).map(|number| line(number, "n1")).collect();
+    let padding = " ".repeat(39_000);
+    let many: Vec<_> = (1..100).chain([59_999]).map(|number| line(number, "n1") + padding.as_str()).collect();
     let set = r#"{"receipt":"values","collective":"c","at_ms":7,"nodes":["n2"],"command":"attrib"}"#;
     audit_log.append(&[set.to_owned()]).expect("written");
     for _ in 0..6 {

@@ -42,8 +42,8 @@ const REVISION_NODES_MAX: usize = 2_000;
 const NOT_IN_A_BACKUP: &str =
     "not restored: the member list, and local files in /etc/collective such as hooks.d and actions.d";
 /// The note about the profiles of a backup file.
-const WITHOUT_FILES: &str = "! this backup lacks the files of its OS profiles, so no node can boot them until you store \
-     them again; to list them: collective os list";
+const WITHOUT_FILES: &str = "! this backup lacks the files of its OS profiles, so no node can boot them until you \
+     store them again; to list them: collective os list";
 
 /// The arguments of `collective restore`.
 #[derive(Debug, Args)]
