@@ -28,6 +28,7 @@ use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
 use collective_api::Request;
+use collective_types::name::NodeName;
 
 use crate::check::Rule;
 use crate::member::name;
@@ -264,6 +265,17 @@ impl Histories {
         }
         checked.findings.extend(self.regressions.first().cloned().or_else(|| self.unwritten_value()));
         checked
+    }
+
+    /// Forgets the commands on some nodes. The nodes of a round always belong to the same site.
+    pub(crate) fn forget_nodes(&mut self, is_meant: impl Fn(&NodeName) -> bool) {
+        self.scopes.retain(|scope, _| {
+            let node = match scope {
+                Scope::Round(round) => NodeName::new(&format!("c{round}a")),
+                Scope::Register(register) => NodeName::new(&register.node),
+            };
+            !node.is_ok_and(|node| is_meant(&node))
+        });
     }
 
     /// Returns a value that a member has shown although no effective command wrote it.

@@ -6,6 +6,7 @@ mod summary;
 mod tests;
 pub(crate) mod text;
 mod timeline;
+mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -16,7 +17,7 @@ use collective_types::name::NodeName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::check::{Rule, Violation};
+pub(crate) use self::verdict::verdict;
 use crate::fault::{Kind, MS, SECOND};
 use crate::member::name;
 use crate::notation::units::in_seconds;
@@ -48,6 +49,8 @@ pub(crate) enum Label {
     Outage,
     /// The safety guarantees held.
     Safe,
+    /// Acknowledged writes were lost, in a way that the guarantees do not cover.
+    Lost,
     /// A guarantee was violated.
     Broken,
     /// An expectation of the scenario was not met.
@@ -250,56 +253,6 @@ pub(crate) fn design(scenario: &Scenario, run: &Run) -> String {
     let length = run.played.zip(run.begun).map_or(scenario.length_ms() * MS, |(played, begun)| played - begun);
     parts.push(format!("{} s", length / SECOND));
     parts.join(", ")
-}
-
-/// States whether the guarantees held, and which expectations failed.
-pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
-    let violations = &run.checker.violations;
-    let Some(begun) = run.begun else {
-        return violations.iter().map(|violation| Finding::new(Label::Failed, &violation.what)).collect();
-    };
-    let describe = |Violation { at, rule, what }: &Violation, remark: &str| {
-        if *rule == Rule::BoundedTime {
-            return Finding::new(Label::Failed, format!("{what}{remark}"));
-        }
-        let time = in_seconds(at.saturating_sub(begun) / MS);
-        Finding::new(Label::Broken, format!("At {time}{remark}: {what} ({rule})."))
-    };
-    let mut findings = Vec::new();
-    if violations.iter().chain(&run.expected).all(|violation| violation.rule == Rule::BoundedTime) {
-        findings.push(safety(run));
-    }
-    findings.extend(run.expected.first().map(|violation| describe(violation, ", as the scenario expects")));
-    findings.extend(violations.iter().map(|violation| describe(violation, "")));
-    for (fault, why) in &run.refused_faults {
-        let fault = &run.faults[*fault];
-        let text = format!("The fault `{}` at {} was not played: {why}.", fault.what(), in_seconds(fault.at / MS));
-        findings.push(Finding::new(Label::Note, text));
-    }
-    if run.late_polls > 0 {
-        let polls = count(run.late_polls, "poll");
-        let text = format!("Members answered {polls} late. A busy host can cause outages and failed steps.");
-        findings.push(Finding::new(Label::Note, text));
-    }
-    if let Some(why) = run.no_recovery {
-        findings.push(Finding::new(Label::Note, format!("The collective does not recover fully, because {why}.")));
-    } else if run.played.is_none() && violations.is_empty() && run.expected.is_empty() {
-        findings.push(Finding::new(Label::Note, "The run was stopped early, so the final checks were skipped."));
-    }
-    findings
-}
-
-/// States what held in a run without violations.
-fn safety(run: &Run) -> Finding {
-    // Durability assumes that a majority keeps its disks.
-    let has_lost_disks = run.no_recovery.is_some() && run.faults.iter().any(|fault| !fault.kind.forgets().is_empty());
-    if has_lost_disks || run.coverage.contains_key("write lost with a disk") {
-        return Finding::new(
-            Label::Note,
-            "No node had two managers, but acknowledged writes may be lost with the disks.",
-        );
-    }
-    Finding::new(Label::Safe, "No node had two managers, and no acknowledged write was lost.")
 }
 
 /// Prints the report of one run.

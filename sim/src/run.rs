@@ -10,6 +10,7 @@ use crate::check::{Rule, Violation};
 use crate::cpu_time::Spent;
 use crate::fault::MS;
 use crate::report::{self, Availability, Finding, Label};
+use crate::runner::fates::Fates;
 use crate::runner::probes::Probe;
 use crate::runner::run::Run;
 use crate::runner::steps::StepResult;
@@ -38,6 +39,8 @@ pub(crate) struct Report {
     pub(crate) availability: Option<Availability>,
     /// Whether the guarantees held, and which expectations failed.
     pub(crate) verdict: Vec<Finding>,
+    /// What became of the acknowledged writes; null if a violation stopped the run.
+    pub(crate) writes: Option<Fates>,
     /// The result of each step.
     pub(crate) steps: Vec<StepResult>,
     /// How many of the faults took effect before the run ended.
@@ -90,6 +93,7 @@ impl Report {
             design: report::design(scenario, run),
             availability: Availability::of(scenario, &run.probes),
             verdict: report::verdict(run),
+            writes: run.fates.clone(),
             steps: run.steps.clone(),
             faults_played: run.faults_begun - run.refused_faults.len(),
             hash: run.hash.text(),

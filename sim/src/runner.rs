@@ -12,6 +12,7 @@ mod conditions;
 mod consistency;
 mod convergence;
 mod deployments;
+pub(crate) mod fates;
 mod faults;
 #[cfg(test)]
 mod inversion;
@@ -25,7 +26,6 @@ mod rollouts;
 pub(crate) mod run;
 pub(crate) mod services;
 mod setup;
-pub(crate) mod site_writes;
 pub(crate) mod steps;
 #[cfg(test)]
 mod tests;
@@ -232,6 +232,7 @@ impl<P: Platform> Runner<P> {
             let limit = Duration::from_nanos(until_ms * MS + 1);
             self.in_time(limit, self.play_steps(&scenario.steps, begin)).await;
             self.sleep_until(begin + until_ms * MS).await;
+            self.judge_writes_on_disks();
             return None;
         }
         self.play_steps(&scenario.steps, begin).await;
@@ -309,6 +310,7 @@ impl<P: Platform> Runner<P> {
     /// # Errors
     /// Returns why it did not join.
     pub(crate) async fn join(&self, joiner: usize, via: usize, token: String) -> Result<(), String> {
+        self.put_site_at_risk(joiner, fates::Loss::Disks);
         P::join(self, joiner, via, token).await
     }
 

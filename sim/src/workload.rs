@@ -13,6 +13,7 @@ use crate::mix::{Mix, Purpose};
 use crate::notation::form::As;
 use crate::notation::values::Ms;
 use crate::outcome::Outcome;
+use crate::runner::fates::Loss;
 use crate::step::{clear, set};
 
 /// One turn of the random workload.
@@ -198,8 +199,10 @@ pub(crate) struct Write {
     pub(crate) answered: u64,
     /// The members whose disks held a copy and were rolled back before the answer.
     pub(crate) taken_back: BTreeSet<usize>,
-    /// Whether a lost or rolled back disk took the majority of its copies, so that it need not be present any more.
-    pub(crate) is_written_off: bool,
+    /// What took away the quorum of its copies, so that it need not be present any more.
+    pub(crate) at_risk: Option<Loss>,
+    /// Whether its node may have another name by now.
+    pub(crate) is_renamed: bool,
     /// Whether a site acknowledged it without the collective's majority.
     pub(crate) is_at_site: bool,
 }

@@ -181,6 +181,15 @@ impl Active {
         self.0.iter().all(|holding| holding.until.is_none() && holding.kind.takes_out())
     }
 
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = &Kind> {
+        self.0.iter().map(|holding| &holding.kind)
+    }
+
+    /// Returns when the oldest active fault began.
+    pub(crate) fn earliest(&self) -> Option<u64> {
+        self.0.iter().map(|holding| holding.since).min()
+    }
+
     /// Returns whether exactly this fault is active.
     pub(crate) fn has(&self, kind: &Kind) -> bool {
         self.0.iter().any(|holding| holding.kind == *kind)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, MemberStatus, Request, Response, Standing, Status, Target};
+use collective_api::{ErrorCode, MemberStatus, Request, Response, SiteStatus, Standing, Status, Target};
 use collective_client::{Client, ClientError};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::NodeName;
@@ -23,7 +23,7 @@ use crate::member::name;
 use crate::notation::names::find;
 use crate::notation::values::node_names;
 use crate::outcome::Outcome;
-use crate::runner::{LOOK, Platform, Runner, View, WITHIN, site_writes};
+use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
 use crate::trace::Seen;
 use crate::workload::Write;
 
@@ -257,6 +257,10 @@ impl Platform for Namespaces {
 }
 
 impl State {
+    fn site_of(&self, node: &NodeName) -> Option<&SiteStatus> {
+        self.newest_status()?.sites.iter().find(|site| node_names(&site.nodes).is_ok_and(|nodes| nodes.contains(node)))
+    }
+
     /// Returns the status of the member with the newest roster.
     fn newest_status(&self) -> Option<&Status> {
         let statuses = self.hosts.iter().filter_map(|host| Some(&host.status.as_ref()?.said));
@@ -290,9 +294,12 @@ impl View for State {
     }
 
     fn site_members(&self, node: &NodeName) -> Option<Vec<usize>> {
-        let mut sites = self.newest_status()?.sites.iter();
-        let site = sites.find(|site| node_names(&site.nodes).is_ok_and(|nodes| nodes.contains(node)))?;
+        let site = self.site_of(node)?;
         Some(site.members.iter().filter_map(|member| find(member.as_str()).ok()).collect())
+    }
+
+    fn site_name(&self, node: &NodeName) -> Option<String> {
+        Some(self.site_of(node)?.name.to_string())
     }
 
     fn time(&self) -> u64 {
@@ -310,7 +317,6 @@ impl View for State {
     }
 
     fn answered(&mut self, at: usize, write: usize, outcome: &Outcome) {
-        site_writes::record(self, at, write, outcome);
         let write = self.writes[write].key.clone();
         if *outcome == Outcome::Done {
             let voters = self.voters_at(at);

@@ -27,7 +27,8 @@ use crate::host::Death;
 use crate::member::name;
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
-use crate::runner::{Platform, Runner, View, WITHIN, site_writes};
+use crate::runner::{Platform, Runner, View, WITHIN};
+use crate::workload::Write;
 
 /// The machines of a run, with their daemons.
 #[derive(Clone, Debug)]
@@ -233,8 +234,11 @@ impl View for State {
     }
 
     fn answered(&mut self, member: usize, write: usize, outcome: &Outcome) {
-        site_writes::record(self, member, write, outcome);
         self.tell(|| format!("{} answers write {write}: {outcome:?}", name(member)));
+    }
+
+    fn stores(&self, member: usize, write: &Write) -> Option<bool> {
+        Some(write.changes.iter().any(|change| self.hosts[member].durable.holds(change)))
     }
 
     fn is_up(&self, member: usize) -> bool {

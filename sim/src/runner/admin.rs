@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::fates::Loss;
 use super::run::NOTICED_AFTER;
 use super::{LOOK, Platform, Runner, View};
 use crate::member::name;
@@ -63,6 +64,7 @@ impl<P: Platform> Runner<P> {
 
     /// Erases the disk of a machine. The daemon must not be running.
     pub(super) fn lose_disk(&self, member: usize) {
+        self.put_site_at_risk(member, Loss::Disks);
         self.wipe(member);
         let mut state = self.lock();
         let held = &mut state.held[member];
@@ -77,6 +79,7 @@ impl<P: Platform> Runner<P> {
     pub(super) fn bring_back_disk(&self, member: usize, fault: usize) {
         // The process may still be stopping.
         self.die(member, Death::Power);
+        self.put_site_at_risk(member, Loss::Disks);
         self.roll_back(member, fault);
         let mut state = self.lock();
         let time = state.time();

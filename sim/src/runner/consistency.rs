@@ -8,6 +8,7 @@ use collective_client::CLOCK_LAG_MAX;
 use collective_db::{Documents, Entity};
 use collective_types::name::NodeName;
 
+use super::fates::is_disconnected;
 use super::run::Run;
 use super::{Platform, Runner, View, WITHIN};
 use crate::check::Rule;
@@ -161,6 +162,13 @@ impl<P: Platform> Runner<P> {
         }
         let Some(facts) = agreed else { return };
         let mut state = self.lock();
+        // The final state of a node is unknown while its site keeps writes to itself, or after it has lost some.
+        let mut histories = std::mem::take(&mut state.histories);
+        histories.forget_nodes(|node| {
+            state.nodes_at_risk.contains(node)
+                || state.site_members(node).is_some_and(|site| is_disconnected(&site, core))
+        });
+        state.histories = histories;
         // A step may have named a group, or a node that was removed or restored.
         let nodes = state.nodes.iter().map(|(node, _)| node).filter(|node| !state.rewrites.have_touched(node));
         // The history of a renamed node lacks the writes that were in progress under its old name.

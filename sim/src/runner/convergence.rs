@@ -9,7 +9,8 @@ use collective_api::Request;
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;
 
-use super::{GRACE, Platform, Runner, View, WITHIN, site_writes};
+use super::fates::{self, Loss, Shown};
+use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::check::{Rule, unconverged};
 use crate::fault::{Fault, Kind, MS, SECOND, standstill};
 use crate::member::name;
@@ -78,6 +79,7 @@ impl<P: Platform> Runner<P> {
         };
         if core.is_empty() || (obstacle.is_some() && stays_unreliable(scenario)) {
             self.lock().no_recovery = Some(why_no_recovery(scenario));
+            self.judge_writes_on_disks();
             return None;
         }
         if let Some(why) = obstacle {
@@ -152,15 +154,24 @@ impl<P: Platform> Runner<P> {
         self.wait(most.as_secs() + 1, |state| state.unanswered == 0).await;
         // A removed member keeps its data, but receives no updates.
         let members = core.iter().copied().filter(|at| !self.lock().is_removed(*at)).collect();
-        let written = P::written(self, members).await;
+        let shown = P::written(self, members).await;
+        fates::judge(&mut *self.lock(), &shown);
+    }
+
+    /// The final check of writes in a run whose members have not converged.
+    pub(super) fn judge_writes_on_disks(&self) {
+        if !self.is_over() {
+            fates::judge(&mut *self.lock(), &Shown::new());
+        }
+    }
+
+    /// Notes that a member is about to lose its copies of the writes to its site, if it belongs to one.
+    pub(super) fn put_site_at_risk(&self, member: usize, loss: Loss) {
         let mut state = self.lock();
-        site_writes::write_off_lost(&mut *state);
-        for (at, values) in written {
-            for (write, found) in state.writes.clone().into_iter().zip(values) {
-                if let Some((rule, what)) = write.check_final_value(&state.rewrites, at, found.as_deref()) {
-                    state.violate(rule, what);
-                }
-            }
+        if state.has_sites {
+            let nodes = fates::nodes_at_site_of(&*state, member);
+            fates::put_at_risk(&mut *state, &nodes, loss);
+            state.nodes_at_risk.extend(nodes);
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use collective_api::Request;
 use tokio::task::JoinHandle;
 
+use super::fates::Loss;
 use super::{Platform, Runner, View};
 use crate::fault::{Fate, Fault, Kind, MS, SECOND};
 use crate::host::Death;
@@ -83,6 +84,10 @@ impl<P: Platform> Runner<P> {
         match &kind {
             Kind::Crash(member) | Kind::Restore { member, .. } => self.crash_all(&[*member], Death::Killed, number),
             Kind::Power { members, disk: Fate::Torn } => self.crash_all(members, Death::Torn, number),
+            Kind::Power { members, disk: Fate::Wiped } => {
+                members.iter().for_each(|member| self.put_site_at_risk(*member, Loss::Disks));
+                self.crash_all(members, Death::Power, number);
+            }
             Kind::Power { members, .. } => self.crash_all(members, Death::Power, number),
             Kind::Stop(member) => {
                 self.lock().held[*member].downs += 1;

@@ -74,8 +74,10 @@ impl<P: Platform> Runner<P> {
             state.count(if again { "write said again" } else { "write" });
             state.unanswered += 1;
             let (number, time) = (state.writes.len() - 1, state.time());
-            let Write { node, key, value, asked, is_written_off, .. } = &mut state.writes[number];
-            (*asked, *is_written_off) = (time, false);
+            let Write { node, key, value, asked, at_risk, is_renamed, .. } = &mut state.writes[number];
+            *asked = time;
+            *at_risk = None;
+            *is_renamed = false;
             (number, crate::step::set(node.as_str(), &format!("{key}={value}")))
         };
         let runner = self.clone();

@@ -1,5 +1,6 @@
 //! Sends the request of a step, as an administrator would with the command line.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response};
@@ -7,11 +8,14 @@ use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
 use super::backup::{Command, Next};
+use super::fates::{self, Loss};
 use super::{LOOK, Platform, Runner, View, WITHIN};
 use crate::host::Death;
 use crate::member::name;
+use crate::notation::values::node_names;
 use crate::outcome::Outcome;
 use crate::step::{What, named};
+use crate::workload::Write;
 
 impl<P: Platform> Runner<P> {
     /// Sends the request of a step, and returns what the command line would report.
@@ -37,7 +41,7 @@ impl<P: Platform> Runner<P> {
             What::Invite { member, dies } => return self.let_in(member, via, dies).await,
             What::InviteAll { members, .. } => return self.join_concurrently(&members, via).await,
             What::Renumber { told } => return self.renumber_all(via, &told).await,
-            What::Recover { keep } => return self.recover_with(via, &named(&keep)).await,
+            What::Recover { keep } => return self.recover_with(via, &keep).await,
             What::Foresee { lose } => return self.foresee(via, &lose).await,
             What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
             What::AddSite { .. } | What::ChangeSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
@@ -53,8 +57,9 @@ impl<P: Platform> Runner<P> {
                 state.nodes.retain(|(name, _)| name.as_str() != node);
                 // The workload's writes are looked up by the node's name.
                 for write in state.writes.iter_mut().filter(|write| write.node.as_str() == node) {
-                    write.is_written_off = true;
+                    write.is_renamed = true;
                 }
+                state.set_by_steps.retain(|write| write.node.as_str() != node);
             }
             if let What::Rename { .. } | What::RenameGroup { .. } = what {
                 // Registers are checked by name.
@@ -68,7 +73,15 @@ impl<P: Platform> Runner<P> {
         }
         let Some(request) = what.request() else { return Outcome::Unknown };
         if let What::Set { .. } | What::Clear { .. } = what {
-            return self.edit(via, request).await;
+            let asked = self.lock().time();
+            let outcome = self.edit(via, request).await;
+            if outcome == Outcome::Done {
+                self.track_values(via, &what, asked);
+            }
+            return outcome;
+        }
+        if let What::EndSite { site, is_gone: true } = &what {
+            return self.end_site_by_force(via, site, request, within).await;
         }
         let send =
             async || self.request(via, request.clone(), within).await.as_ref().map_or(Outcome::Unknown, Outcome::of);
@@ -78,6 +91,47 @@ impl<P: Platform> Runner<P> {
             Outcome::Refused(ErrorCode::TryAgain) if matches!(what, What::AddSite { .. }) => send().await,
             outcome => outcome,
         }
+    }
+
+    /// Records the values that an acknowledged step has set, so that they get a fate, and forgets those it replaced.
+    fn track_values(&self, via: usize, what: &What, asked: u64) {
+        let (key, value) = match what {
+            What::Set { assignment, .. } => assignment.split_once('=').unwrap_or((assignment, "")),
+            What::Clear { attribute, .. } => (attribute.as_str(), ""),
+            _ => return,
+        };
+        let mut state = self.lock();
+        let mut tracked = std::mem::take(&mut state.set_by_steps);
+        let named: BTreeSet<_> = what.nodes().and_then(|nodes| node_names(nodes).ok()).into_iter().flatten().collect();
+        tracked.retain(|write| write.key != key || !named.contains(&write.node));
+        // The noderange may name groups, so the member's data shows which nodes it has selected.
+        for (node, _) in &state.nodes {
+            let mut write = Write::new(node.clone(), key.to_owned(), value.to_owned());
+            if state.stores(via, &write) == Some(true) {
+                write.asked = asked;
+                write.answered = state.time();
+                tracked.push(write);
+            }
+        }
+        tracked.sort_by(|one, other| one.names().cmp(&other.names()));
+        tracked.dedup_by(|one, other| one.names() == other.names());
+        state.set_by_steps = tracked;
+    }
+
+    /// R20: ends a site without its consent, which gives up the writes that only the site has.
+    async fn end_site_by_force(&self, via: usize, site: &str, request: Request, within: Duration) -> Outcome {
+        let nodes: Vec<_> = {
+            let state = self.lock();
+            let all = state.nodes.iter().map(|(node, _)| node);
+            all.filter(|node| state.site_name(node).as_deref() == Some(site)).cloned().collect()
+        };
+        let outcome = self.request(via, request, within).await.as_ref().map_or(Outcome::Unknown, Outcome::of);
+        if !matches!(outcome, Outcome::Refused(_)) {
+            let mut state = self.lock();
+            fates::put_at_risk(&mut *state, &nodes, Loss::Site);
+            state.nodes_at_risk.extend(nodes);
+        }
+        outcome
     }
 
     /// Asks a member what happens if others are lost, and records the managers that it predicts.
@@ -158,9 +212,13 @@ impl<P: Platform> Runner<P> {
 
     /// R11: recovers a member as an administrator would: stops it, removes the lost members from its roster, and
     /// restarts it.
-    async fn recover_with(&self, member: usize, keep: &str) -> Outcome {
+    async fn recover_with(&self, member: usize, keep: &[usize]) -> Outcome {
+        let members = self.lock().members();
+        for left_out in (0..members).filter(|other| !keep.contains(other)) {
+            self.put_site_at_risk(left_out, Loss::Recovery);
+        }
         self.stop_or_kill(member).await;
-        let recovered = self.recover(member, keep);
+        let recovered = self.recover(member, &named(keep));
         self.boot(member);
         match recovered {
             Ok(()) => {

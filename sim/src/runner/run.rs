@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
 use super::assignments::Assignments;
+use super::fates::Fates;
 use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
@@ -22,7 +23,6 @@ use crate::check::{Checker, Rule, Violation};
 use crate::fault::{Active, Fault, MS, SECOND};
 use crate::hash::Hash;
 use crate::history::Histories;
-use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::notation::names;
 use crate::notation::units::in_seconds;
@@ -107,9 +107,12 @@ pub(crate) struct Run {
     /// The violations that the scenario expects, and which therefore do not fail the run.
     pub(crate) expected: Vec<Violation>,
     pub(crate) writes: Vec<Write>,
-    /// The writes that a partitioned site acknowledged, each with the members of that site. Level `core` reads the
-    /// disks instead.
-    pub(super) site_writes: BTreeMap<usize, Vec<usize>>,
+    /// The values that `set` steps have written, where the disks show them.
+    pub(super) set_by_steps: Vec<Write>,
+    /// The nodes whose site has lost copies of their data.
+    pub(crate) nodes_at_risk: BTreeSet<NodeName>,
+    /// What became of the acknowledged writes, once the final check has run.
+    pub(crate) fates: Option<Fates>,
     /// The requests and responses of clients, for the consistency checker.
     pub(crate) histories: Histories,
     pub(crate) rewrites: Rewrites,
@@ -251,7 +254,8 @@ impl Write {
             outcome: None,
             answered: 0,
             taken_back,
-            is_written_off: false,
+            at_risk: None,
+            is_renamed: false,
             is_at_site: false,
         }
     }
@@ -269,27 +273,7 @@ impl Write {
 
     /// Returns the time from which every member with a seat must hold the write, if it must.
     pub(crate) fn counts_since(&self, rewrites: &Rewrites) -> Option<u64> {
-        let is_done = self.outcome == Some(Outcome::Done) && !self.is_written_off;
+        let is_done = self.outcome == Some(Outcome::Done) && self.at_risk.is_none() && !self.is_renamed;
         if is_done { rewrites.counts_since(self.names(), self.asked, self.answered) } else { None }
-    }
-
-    /// Checks what a member holds for this write at the end of the run: an acknowledged value must be present, a
-    /// refused one must not.
-    pub(super) fn check_final_value(
-        &self,
-        rewrites: &Rewrites,
-        member: usize,
-        found: Option<&str>,
-    ) -> Option<(Rule, String)> {
-        let Self { key, value, outcome, .. } = self;
-        match outcome {
-            Some(Outcome::Done) if found != Some(value) && self.counts_since(rewrites).is_some() => {
-                Some((Rule::NothingLost, format!("{key} was acknowledged, but {} does not have it", name(member))))
-            }
-            Some(Outcome::Refused(_)) if found.is_some() => {
-                Some((Rule::RefusedStaysOut, format!("{key} was refused, but {} has it", name(member))))
-            }
-            _ => None,
-        }
     }
 }

@@ -71,6 +71,11 @@ fn liveness_is_demanded_where_the_faults_allow_it() {
 }
 
 #[test]
+fn each_acknowledged_write_has_one_fate() {
+    check("Fates");
+}
+
+#[test]
 fn outages_are_reported_with_their_causes() {
     check("Outages");
 }

@@ -57,6 +57,10 @@ pub(crate) trait View: DerefMut<Target = Run> {
     /// Records a member's answer to a write.
     fn answered(&mut self, _member: usize, _write: usize, _outcome: &Outcome) {}
 
+    /// Returns whether the present disk of a member has a write, where that can be observed.
+    fn stores(&self, _member: usize, _write: &crate::workload::Write) -> Option<bool> {
+        None
+    }
     fn is_up(&self, member: usize) -> bool;
     /// Returns a number that changes whenever the daemon of a member starts.
     fn life(&self, member: usize) -> u64;
@@ -192,6 +196,11 @@ pub(crate) trait View: DerefMut<Target = Run> {
     fn site_members(&self, node: &NodeName) -> Option<Vec<usize>> {
         let site = self.newest_roster()?.sites().of_name(node)?;
         Some((0..self.members()).filter(|at| self.id(*at).is_some_and(|id| site.members.contains(&id))).collect())
+    }
+
+    /// Returns the name of the site that owns a node, if a site does.
+    fn site_name(&self, node: &NodeName) -> Option<String> {
+        Some(self.newest_roster()?.sites().of_name(node)?.name.to_string())
     }
 
     /// Returns the acting managers of each node that has a candidate for which `can_manage` holds.

@@ -24,6 +24,7 @@ use crate::member::name;
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
 use crate::runner::actions::Reserved;
+use crate::runner::fates::Loss;
 use crate::runner::{Platform as _, View as _};
 use crate::trace::Seen;
 use crate::workload::{Write, changes_roster};
@@ -199,10 +200,10 @@ impl World {
     /// Compares what the disks hold after one was rolled back or lost, which the other members may not notice (R9).
     /// Writes and fencing tokens that had a majority of copies only before are no longer guaranteed. Writes that had
     /// too few copies before stay acknowledged, because the disk is not the cause.
-    pub(super) fn write_off(&mut self, at: usize, before: &Copies) {
+    pub(super) fn write_off(&mut self, at: usize, before: &Copies, loss: Loss) {
         let now = self.copies_at(at);
         for number in before.by_majority.difference(&now.by_majority) {
-            self.lose_with_a_disk(*number);
+            self.lose_with_a_disk(*number, loss);
         }
         for number in before.waiting.difference(&now.waiting) {
             self.writes[*number].taken_back.insert(at);
@@ -213,8 +214,8 @@ impl World {
         }
     }
 
-    fn lose_with_a_disk(&mut self, number: usize) {
-        self.writes[number].is_written_off = true;
+    fn lose_with_a_disk(&mut self, number: usize, loss: Loss) {
+        self.writes[number].at_risk = Some(loss);
         self.count("write lost with a disk");
     }
 
@@ -246,7 +247,7 @@ impl World {
         if let Some(copies) = copies {
             self.run.checker.acknowledged(self.time, &key, copies, voters.len());
         } else if is_taken_back {
-            self.lose_with_a_disk(number);
+            self.lose_with_a_disk(number, Loss::Disks);
         }
         self.note(Some(at), || Seen::Acknowledged { write: key.clone(), copies, voters: voters.len() });
         let now = self.hosts[at].now(self.time).boot.as_nanos();
@@ -280,15 +281,13 @@ impl World {
             return;
         };
         let (before, after) = (before.clone(), after.clone());
-        for (number, write) in self.writes.clone().iter().enumerate() {
+        for write in &self.writes.clone() {
             let [old, new] = [&*before, &after].map(|roster| roster.sites().of_name(&write.node));
             if old == new || write.counts_since(&self.rewrites).is_none() {
                 continue;
             }
             let holders = self.hosts.iter().flat_map(|host| host.holders(write)).collect();
-            if old.is_some_and(|site| site.members.iter().any(|id| after.member(*id).is_none())) {
-                self.writes[number].is_written_off |= write.is_at_site;
-            } else {
+            if old.is_none_or(|site| site.members.iter().all(|id| after.member(*id).is_some())) {
                 self.count("write changed its quorum");
                 self.run.checker.held_by_owner(self.time, &after, (&write.node, &write.key), &holders);
             }

@@ -21,9 +21,11 @@ use crate::fault::SECOND;
 use crate::host::Death;
 use crate::member::name;
 use crate::mix::Purpose;
+use crate::runner::fates::Loss;
 use crate::runner::{JOIN_WITHIN, Options, Platform, Runner, View};
 use crate::scenario::Scenario;
 use crate::trace::Seen;
+use crate::workload::Write;
 
 /// How long a joiner waits for a host before it gives an attempt up.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
@@ -115,7 +117,7 @@ impl Platform for Cores {
         if let Err(error) = put_back {
             world.violate(Rule::NothingLost, format!("the disk of {} cannot be restored: {error:#}", name(at)));
         }
-        world.write_off(at, &before);
+        world.write_off(at, &before, Loss::Disks);
     }
 
     fn wipe(&self, at: usize) {
@@ -185,7 +187,7 @@ impl Platform for Cores {
         });
         world.boot(at);
         // Data that only the lost members had is lost too, which the administrator accepted.
-        world.write_off(at, &before);
+        world.write_off(at, &before, Loss::Recovery);
         recovered
     }
 
@@ -216,6 +218,10 @@ impl View for World {
 
     fn note(&mut self, at: Option<usize>, seen: Seen) {
         Self::note(self, at, || seen);
+    }
+
+    fn stores(&self, at: usize, write: &Write) -> Option<bool> {
+        Some(self.hosts[at].value_of(write) == Some(&write.value))
     }
 
     fn is_up(&self, at: usize) -> bool {

@@ -1,7 +1,8 @@
 //! Tests when a report may call a run safe, and that it states its limits.
 
 use super::*;
-use crate::fault::Fault;
+use crate::check::{Rule, Violation};
+use crate::runner::fates::{Fates, Loss};
 
 fn report(mut run: Run, violated: Option<Rule>) -> Report {
     run.checker.violations.extend(violated.map(|rule| Violation { at: 0, rule, what: String::new() }));
@@ -15,20 +16,16 @@ fn labels(report: &Report) -> Vec<Label> {
 }
 
 #[test]
-fn a_run_that_may_have_lost_writes_with_its_disks_is_not_called_safe() {
-    let restore = Kind::Restore { member: 0, age_ms: 1 };
-    for (kind, no_recovery, counter, label) in [
-        (restore.clone(), None, "write", Label::Safe),
-        (restore.clone(), None, "write lost with a disk", Label::Note),
-        (restore, Some("no majority"), "write", Label::Note),
-        (Kind::Crash(0), Some("no majority"), "write", Label::Safe),
+fn the_verdict_follows_from_the_fates_of_the_writes() {
+    let present = Fates { present: 3, ..Fates::default() };
+    for (fates, expected) in [
+        (present.clone(), &[Label::Safe][..]),
+        (Fates { waiting: [("north".to_owned(), 1)].into(), ..present.clone() }, &[Label::Safe, Label::Note]),
+        (Fates { lost: [(Loss::Site, 8)].into(), ..present }, &[Label::Lost, Label::Note]),
     ] {
         let mut run = Run::default();
-        run.count(counter);
-        run.faults.push(Fault::forever(0, kind));
-        run.no_recovery = no_recovery;
-        run.late_polls = 1;
-        assert_eq!(labels(&report(run, None))[..2], [label, Label::Note], "{no_recovery:?}, {counter}");
+        run.fates = Some(fates);
+        assert_eq!(labels(&report(run, None)), expected);
     }
 }
 

@@ -6,6 +6,7 @@ use super::stub::{Stub, stub, under};
 use crate::check::Rule;
 use crate::outcome::Outcome;
 use crate::runner::Platform as _;
+use crate::runner::fates::{self, Fates, Loss};
 use crate::workload::Write;
 
 /// Plays the recovery phase, and checks its violation, or else the reason why none is reported.
@@ -115,10 +116,36 @@ async fn giving_the_votes_to_a_lost_member_does_not_excuse_the_others() {
     assert!(runner.is_over());
 }
 
+/// Judges one write to `n0`, which the converged members `m0` and `m1` both show or both lack.
+fn judge_write(mut state: Stub, outcome: Outcome, at_risk: Option<Loss>, is_shown: bool) -> Result<Fates, Rule> {
+    let write = Write::new("n0".parse().expect("a name"), "custom.w0".to_owned(), "1".to_owned());
+    state.writes.push(Write { outcome: Some(outcome), at_risk, ..write });
+    fates::judge(&mut state, &[0, 1].map(|member| (member, vec![is_shown.then(|| "1".to_owned())])).into());
+    match state.checker.violations.first() {
+        Some(violation) => Err(violation.rule),
+        None => Ok(state.fates.take().expect("they were judged")),
+    }
+}
+
 #[test]
 fn a_refused_write_must_be_absent_at_the_end() {
-    let mut write = Write::new("n0".parse().expect("a name"), "custom.w0".to_owned(), "1".to_owned());
-    write.outcome = Some(Outcome::Refused(ErrorCode::NoQuorum));
-    let violated = |found| write.check_final_value(&Default::default(), 0, found).map(|(rule, _)| rule);
-    assert_eq!([None, Some("1")].map(violated), [None, Some(Rule::RefusedStaysOut)]);
+    let refused = Outcome::Refused(ErrorCode::NoQuorum);
+    assert_eq!(judge_write(stub(""), refused.clone(), None, false), Ok(Fates::default()));
+    assert_eq!(judge_write(stub(""), refused, None, true), Err(Rule::RefusedStaysOut));
+}
+
+#[test]
+fn a_missing_write_needs_a_disconnected_site_or_a_stated_reason() {
+    let waiting = Fates { waiting: [("north".to_owned(), 1)].into(), ..Fates::default() };
+    let lost = Fates { lost: [(Loss::Site, 1)].into(), ..Fates::default() };
+    for (state, at_risk, expected) in [
+        (stub(""), None, Err(Rule::NothingLost)),
+        (stub("").with_site(&[1, 2]), None, Err(Rule::NothingLost)),
+        (stub("").with_site(&[2]), None, Ok(waiting)),
+        (stub(""), Some(Loss::Site), Ok(lost)),
+    ] {
+        assert_eq!(judge_write(state, Outcome::Done, at_risk, false), expected);
+    }
+    let survived = judge_write(stub(""), Outcome::Done, Some(Loss::Disks), true);
+    assert_eq!(survived, Ok(Fates { present: 1, ..Fates::default() }));
 }

@@ -1,0 +1,167 @@
+//! Gives each acknowledged write one fate at the end of a run: it is present, waits at its site, or was lost for a
+//! stated reason. A write that is missing for no such reason violates I3.
+
+use std::collections::BTreeMap;
+
+use collective_types::name::NodeName;
+use collective_types::quorum::majority;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use crate::check::Rule;
+use crate::fault::{self, Kind, SECOND};
+use crate::member::name;
+use crate::outcome::Outcome;
+use crate::workload::Write;
+
+/// The value that each of the converged members shows for each write. It is empty if the members did not converge.
+pub(super) type Shown = BTreeMap<usize, Vec<Option<String>>>;
+
+/// A reason for which an acknowledged write may be lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Loss {
+    /// The disks that held it were wiped or rolled back.
+    Disks,
+    /// Only a site held it, and that site was ended by force.
+    Site,
+    /// A forced recovery left out the members that held it.
+    Recovery,
+}
+
+/// How many acknowledged writes have each fate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Fates {
+    /// The writes that all recovered members have or, if none recovered, that are still on a member's disk.
+    pub(crate) present: usize,
+    /// The writes that a later rename, removal or restore has replaced.
+    pub(crate) replaced: usize,
+    /// The writes that only a disconnected site has, by the name of that site.
+    pub(crate) waiting: BTreeMap<String, usize>,
+    /// The writes that were lost, by the reason.
+    pub(crate) lost: BTreeMap<Loss, usize>,
+}
+
+enum Fate {
+    Present,
+    Replaced,
+    Waiting(String),
+    Lost(Loss),
+}
+
+impl Fates {
+    fn add(&mut self, fate: Fate) {
+        match fate {
+            Fate::Present => self.present += 1,
+            Fate::Replaced => self.replaced += 1,
+            Fate::Waiting(site) => *self.waiting.entry(site).or_default() += 1,
+            Fate::Lost(loss) => *self.lost.entry(loss).or_default() += 1,
+        }
+    }
+}
+
+/// Counts the fates of the acknowledged writes, and checks that no member shows a refused one.
+pub(super) fn judge(state: &mut impl View, shown: &Shown) {
+    let mut fates = Fates::default();
+    let converged: Vec<_> = shown.keys().copied().collect();
+    for (number, write) in state.writes.clone().iter().enumerate() {
+        let has = |member: &usize| shown[member].get(number).is_some_and(|found| found.as_ref() == Some(&write.value));
+        match write.outcome {
+            Some(Outcome::Done) => {
+                let lacking = converged.iter().copied().find(|member| !has(member));
+                match fate_of(state, write, &converged, lacking.is_none()) {
+                    Some(fate) => fates.add(fate),
+                    None => {
+                        let who = lacking.map_or_else(|| "the collective".to_owned(), name);
+                        let what = format!("{} was acknowledged, but {who} does not have it", write.key);
+                        state.violate(Rule::NothingLost, what);
+                    }
+                }
+            }
+            Some(Outcome::Refused(_)) => {
+                if let Some(member) = converged.iter().copied().find(has) {
+                    let what = format!("{} was refused, but {} has it", write.key, name(member));
+                    state.violate(Rule::RefusedStaysOut, what);
+                }
+            }
+            Some(Outcome::Unknown) | None => {}
+        }
+    }
+    for write in &state.set_by_steps {
+        let all_have_it = converged.iter().all(|member| state.stores(*member, write) == Some(true));
+        // Other requests may write the same attribute. I8 decides whether they were entitled to replace this value.
+        fates.add(fate_of(state, write, &converged, all_have_it).unwrap_or(Fate::Replaced));
+    }
+    state.fates = Some(fates);
+}
+
+/// Returns the fate of an acknowledged write, or `None` if it is missing for no reason.
+fn fate_of(state: &impl View, write: &Write, converged: &[usize], all_have_it: bool) -> Option<Fate> {
+    if all_have_it && !converged.is_empty() {
+        return Some(Fate::Present);
+    }
+    if write.is_renamed || state.rewrites.counts_since(write.names(), write.asked, write.answered).is_none() {
+        return Some(Fate::Replaced);
+    }
+    let holders: Vec<_> = (0..state.members()).filter(|member| still_holds(state, *member, write)).collect();
+    if let Some(site) = state.site_members(&write.node)
+        && is_disconnected(&site, converged)
+        && holders.iter().any(|member| site.contains(member))
+        && (!converged.is_empty() || holders.iter().all(|member| site.contains(member)))
+    {
+        return state.site_name(&write.node).map(Fate::Waiting);
+    }
+    if !converged.is_empty() {
+        return write.at_risk.map(Fate::Lost);
+    }
+    if !holders.is_empty() {
+        return Some(Fate::Present);
+    }
+    // Durability assumes that a majority keeps its disks.
+    let has_lost_disks = state.faults.iter().any(|fault| !fault.kind.forgets().is_empty());
+    write.at_risk.or(has_lost_disks.then_some(Loss::Disks)).map(Fate::Lost)
+}
+
+/// R20: returns whether a quorum of a site may have acknowledged a write that none of these members has.
+pub(super) fn is_disconnected(site: &[usize], members: &[usize]) -> bool {
+    site.iter().filter(|member| !members.contains(member)).count() >= majority(site.len())
+}
+
+/// Returns whether a member could still deliver a write. A disk that cannot be observed is assumed to have it.
+fn still_holds(state: &impl View, member: usize, write: &Write) -> bool {
+    // The disk is erased when the fault ends, which a permanent one never does.
+    let is_destroyed = state
+        .active
+        .kinds()
+        .any(|kind| matches!(kind, Kind::Power { members, disk: fault::Fate::Wiped } if members.contains(&member)));
+    let is_member = state.is_enrolled(member) && state.is_on_roster(member) != Some(false);
+    is_member && !is_destroyed && state.stores(member, write).unwrap_or(state.held[member].set_back.is_none())
+}
+
+/// Returns the nodes of the site to which a member belongs.
+pub(super) fn nodes_at_site_of(state: &impl View, member: usize) -> Vec<NodeName> {
+    let nodes = state.nodes.iter().map(|(node, _)| node);
+    nodes.filter(|node| state.site_members(node).is_some_and(|site| site.contains(&member))).cloned().collect()
+}
+
+/// R20: notes that the site of these nodes is about to lose its copies. Only the writes that a majority of the voters
+/// does not hold yet may be lost with them.
+pub(super) fn put_at_risk(state: &mut impl View, nodes: &[NodeName], loss: Loss) {
+    let mut writes = std::mem::take(&mut state.writes);
+    let mut set_by_steps = std::mem::take(&mut state.set_by_steps);
+    for write in writes.iter_mut().chain(&mut set_by_steps) {
+        if nodes.contains(&write.node) && !is_held_by_majority(state, write) {
+            write.at_risk.get_or_insert(loss);
+        }
+    }
+    state.writes = writes;
+    state.set_by_steps = set_by_steps;
+}
+
+fn is_held_by_majority(state: &impl View, write: &Write) -> bool {
+    // Where disks cannot be observed, a write must have left its site if it preceded all active faults.
+    let has_left = state.active.earliest().unwrap_or(state.time()) > write.asked + SECOND;
+    let voters = state.voters();
+    voters.iter().filter(|voter| state.stores(**voter, write).unwrap_or(has_left)).count() >= majority(voters.len())
+}
