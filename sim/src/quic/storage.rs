@@ -1,14 +1,13 @@
 //! Implements the daemon's `Storage` on a simulated disk: the production store, and a writer with simulated fsync
 //! delays.
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use collective_daemon::machine::{Key, OpenedStore, Reporter, Storage};
 use collective_net::Identity;
-use collective_store::{Loaded, OnDamage, RedbStore, Report, Saver, Store, StoreError, StoredRecord};
+use collective_store::{Loaded, OnDamage, RedbStore, SaveQueue, Saver, Store, StoreError, StoredRecord};
 use tokio::sync::Notify;
 
 use super::cluster::Cluster;
@@ -64,7 +63,7 @@ impl Storage for SimStorage {
 
     fn saver(&self, store: Box<dyn Store>, report: Reporter) -> anyhow::Result<Box<dyn Saver>> {
         let writer = Writer(Arc::new(Shared {
-            inner: Mutex::new(Inner { store: Some(store), report, waiting: VecDeque::new() }),
+            inner: Mutex::new(Inner { store: Some(store), report, waiting: SaveQueue::default() }),
             rung: Notify::new(),
         }));
         self.process.run(serve(writer.clone(), self.cluster.clone(), self.member));
@@ -108,7 +107,7 @@ impl Store for Watched {
     }
 }
 
-/// Writes to a store as the production writer thread does: all waiting groups go into one transaction.
+/// Runs the production queue of saves in virtual time, in place of the writer thread.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Writer")]
 pub(super) struct Writer(Arc<Shared>);
@@ -122,7 +121,7 @@ struct Inner {
     /// `None` once the daemon's run has ended.
     store: Option<Box<dyn Store>>,
     report: Reporter,
-    waiting: VecDeque<(u64, Vec<StoredRecord>)>,
+    waiting: SaveQueue,
 }
 
 impl Writer {
@@ -139,24 +138,13 @@ impl Writer {
     pub(super) fn commit(&self, groups: usize) {
         let mut inner = self.lock();
         let Inner { store: Some(store), report, waiting } = &mut *inner else { return };
-        let groups: Vec<_> = waiting.drain(..groups.min(waiting.len())).collect();
-        let all: Vec<_> = groups.iter().flat_map(|(_, records)| records.iter().cloned()).collect();
-        if store.commit(&all).is_ok() {
-            return report(Report::Saved { tickets: groups.iter().map(|(ticket, _)| *ticket).collect() });
-        }
-        // If the transaction fails, each group is stored separately, so that a bad one does not affect the others.
-        for (ticket, records) in groups {
-            match store.commit(&records) {
-                Ok(()) => report(Report::Saved { tickets: vec![ticket] }),
-                Err(error) => report(Report::Failed { ticket, error }),
-            }
-        }
+        waiting.commit_first(groups, store.as_mut(), report);
     }
 }
 
 impl Saver for Writer {
     fn submit(&self, ticket: u64, records: Vec<StoredRecord>) {
-        self.lock().waiting.push_back((ticket, records));
+        self.lock().waiting.push(ticket, records);
         self.0.rung.notify_one();
     }
 
