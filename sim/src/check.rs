@@ -141,6 +141,11 @@ impl Rule {
         }
     }
 
+    /// Returns whether the scenario sets this rule, rather than Collective's guarantees.
+    pub(crate) const fn is_expectation(self) -> bool {
+        matches!(self, Self::BoundedTime | Self::BoundedWork)
+    }
+
     /// Returns the exit code for this violation.
     pub(crate) const fn exit(self) -> u8 {
         self.name_and_exit_code().1

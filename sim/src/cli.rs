@@ -76,6 +76,18 @@ struct RunArgs {
     what_if: Option<String>,
 }
 
+impl RunArgs {
+    /// Returns the command that checks the run in which the outages are measured.
+    fn command_with_probes(&self) -> String {
+        let Self { which, seed, level, .. } = self;
+        let file = which.scenario.replace('\'', r"'\''");
+        let mut command = format!("collective-sim run '{file}' --seed {seed} --level {level} --probe");
+        command.extend(which.window.map(|window| format!(" --window {}", units::duration_to_text(window))));
+        command.extend(self.bin_dir.iter().map(|directory| format!(" --bin-dir {}", directory.display())));
+        command
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a scenario, and report its outages and whether the guarantees held
@@ -392,7 +404,8 @@ fn run_one(args: &RunArgs) -> anyhow::Result<u8> {
     let until_ms = args.until.map(|until| until / fault::MS);
     let mut report = play(Options { story: args.story, trace, probe, until_ms, ..Options::default() })?;
     if shows_outages && !probe {
-        report.add_probed(play(Options { probe: true, skips_final_checks: true, until_ms, ..Options::default() })?);
+        let probed = play(Options { probe: true, skips_final_checks: true, until_ms, ..Options::default() })?;
+        report.add_probed(probed, &args.command_with_probes());
     }
     if !args.probe {
         report.probes.clear();

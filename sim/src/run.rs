@@ -47,14 +47,14 @@ pub(crate) struct Report {
     pub(crate) faults_played: usize,
     /// The hash of everything that happened, in hexadecimal.
     pub(crate) hash: String,
-    /// The exit code: 0, or that of the first violation.
+    /// The exit code: 0, or that of the first violated guarantee, or else that of a missed expectation.
     pub(crate) exit: u8,
-    /// The rule that was violated first.
+    /// The rule that decides the exit code.
     #[serde(skip)]
     pub(crate) first: Option<Rule>,
     /// The violations, each with its time and rule.
     pub(crate) violations: Vec<String>,
-    /// The time of the first violation, in true milliseconds after load and faults began.
+    /// The time of its violation, in true milliseconds after load and faults began.
     #[serde(skip)]
     pub(crate) violated_ms: Option<u64>,
     /// The faults, each with its start and end, counted from when load and faults began.
@@ -70,6 +70,9 @@ pub(crate) struct Report {
     /// With `--probe`, what users could do in each second since load and faults began.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) probes: Vec<Probe>,
+    /// Whether the outages were measured in a second run.
+    #[serde(skip)]
+    pub(crate) has_probe_run: bool,
     #[serde(skip)]
     pub(crate) story: Vec<String>,
     #[serde(skip)]
@@ -84,6 +87,8 @@ impl Report {
     pub(crate) fn of(scenario: &Scenario, seed: u64, run: &mut Run, time: u64, converged: Option<u64>) -> Self {
         let begun = run.begun.unwrap_or(0);
         let violations = &run.checker.violations;
+        // A missed expectation does not stop the run, and must not hide a later violation of a guarantee.
+        let decisive = violations.iter().min_by_key(|violation| violation.rule.is_expectation());
         let on_file_clock =
             |violation: &Violation| Violation { at: violation.at.saturating_sub(begun), ..violation.clone() };
         Self {
@@ -97,10 +102,10 @@ impl Report {
             steps: run.steps.clone(),
             faults_played: run.faults_begun - run.refused_faults.len(),
             hash: run.hash.text(),
-            exit: violations.first().map_or(0, |first| first.rule.exit()),
-            first: violations.first().map(|first| first.rule),
+            exit: decisive.map_or(0, |first| first.rule.exit()),
+            first: decisive.map(|first| first.rule),
             violations: violations.iter().map(|violation| on_file_clock(violation).to_string()).collect(),
-            violated_ms: violations.first().zip(run.begun).map(|(first, begun)| first.at.saturating_sub(begun) / MS),
+            violated_ms: decisive.zip(run.begun).map(|(first, begun)| first.at.saturating_sub(begun) / MS),
             faults: scenario.faults.iter().map(ToString::to_string).collect(),
             virtual_s: time as f64 / 1e9,
             converged_after_ms: converged.map(|time| time / MS),
@@ -108,19 +113,28 @@ impl Report {
             coverage: run.coverage.iter().map(|(what, count)| ((*what).into(), *count)).collect(),
             probes: std::mem::take(&mut run.probes),
             story: std::mem::take(&mut run.story),
+            has_probe_run: false,
             trace: None,
             took_s: 0.0,
         }
     }
 
-    /// Adds the outages that a second run of the same seed has measured.
-    pub(crate) fn add_probed(&mut self, probed: Self) {
+    /// Adds the outages that a second run of the same seed has measured, and any guarantee that only that run has
+    /// violated. `command` repeats that run.
+    pub(crate) fn add_probed(&mut self, probed: Self, command: &str) {
         self.availability = probed.availability;
-        if self.exit == 0 && probed.first.is_some_and(|rule| rule != Rule::BoundedTime) {
-            self.verdict.retain(|finding| finding.label != Label::Safe);
-            let text = "A guarantee was violated in the run that measured the outages. To see it, add --probe.";
-            self.verdict.push(Finding::new(Label::Note, text));
+        self.has_probe_run = true;
+        let is_broken = |finding: &Finding| finding.label == Label::Broken;
+        if probed.first.is_none_or(Rule::is_expectation) || self.verdict.iter().any(is_broken) {
+            return;
         }
+        self.exit = probed.exit;
+        self.first = probed.first;
+        self.violations.extend(probed.violations);
+        self.verdict.retain(|finding| finding.label != Label::Safe);
+        self.verdict.extend(probed.verdict.into_iter().filter(is_broken));
+        let text = format!("Only the run that measured the outages has this violation. To repeat it: {command}");
+        self.verdict.push(Finding::new(Label::Note, text));
     }
 
     /// Returns the sentences with which the report begins.

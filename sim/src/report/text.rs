@@ -24,6 +24,11 @@ pub(crate) fn render(report: &Report) -> String {
     if rows.len() > ROWS_MAX {
         lines.push(format!("... and {}; to see all: -o html", count(rows.len() - ROWS_MAX, "more row")));
     }
+    if report.has_probe_run && report.steps.iter().any(|step| step.held_ms > Some(step.at_ms)) {
+        lines.push(
+            "The timeline and the steps are from two runs, so their times may differ; for one run: --probe".into(),
+        );
+    }
     lines.push(String::new());
     lines.extend(account(report));
     lines.push(String::new());

@@ -30,18 +30,26 @@ fn the_verdict_follows_from_the_fates_of_the_writes() {
 }
 
 #[test]
-fn a_violation_in_the_run_that_measures_the_outages_is_not_hidden() {
-    for (checked, probed, label) in [
-        (None, None, Label::Safe),
-        (None, Some(Rule::BoundedTime), Label::Safe),
-        (None, Some(Rule::OneManager), Label::Note),
-        (Some(Rule::OneManager), Some(Rule::OneManager), Label::Broken),
+fn a_violation_decides_the_exit_code_in_whichever_run_it_occurs() {
+    for (checked, probed, exit, expected) in [
+        (None, None, 0, &[Label::Safe][..]),
+        (None, Some(Rule::BoundedTime), 0, &[Label::Safe]),
+        (None, Some(Rule::OneManager), 2, &[Label::Broken, Label::Note]),
+        (Some(Rule::BoundedTime), Some(Rule::OneManager), 2, &[Label::Failed, Label::Broken, Label::Note]),
+        (Some(Rule::OneManager), Some(Rule::OneManager), 2, &[Label::Broken]),
     ] {
         let mut checked = report(Run::default(), checked);
-        checked.verdict.push(Finding::new(Label::Note, "Other findings stay."));
-        checked.add_probed(report(Run::default(), probed));
-        assert_eq!(labels(&checked), [label, Label::Note], "{probed:?}");
+        checked.add_probed(report(Run::default(), probed), "the command");
+        assert_eq!((checked.exit, &labels(&checked)[..]), (exit, expected), "{probed:?}");
+        assert_eq!(text::render(&checked).contains("To repeat it: the command"), expected.contains(&Label::Note));
     }
+}
+
+#[test]
+fn a_failed_step_does_not_hide_a_later_violation() {
+    let mut run = Run::default();
+    run.checker.violate(0, Rule::BoundedTime, "a step failed".to_owned());
+    assert_eq!(report(run, Some(Rule::OneManager)).exit, 2);
 }
 
 #[test]
