@@ -6,8 +6,10 @@ use collective_api::{EntityAttributes, ErrorCode, Request, Response, Target};
 use collective_nodes::noderange;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::{MemberName, NodeName};
+use collective_types::quorum::majority;
 use collective_types::roster::Role;
 
+use super::probes::reachable;
 use super::{Platform, Runner, View, WITHIN};
 use crate::member::name;
 use crate::notation::names::find;
@@ -27,7 +29,25 @@ impl<P: Platform> Runner<P> {
             self.administer(&What::Drain { member: *member, drain: true }).await?;
         }
         self.define_nodes(scenario).await?;
-        self.define_groups(scenario).await
+        self.define_groups(scenario).await?;
+        self.await_quorum(scenario).await
+    }
+
+    /// Waits until all members that reach a majority have quorum under the last roster of the setup.
+    async fn await_quorum(&self, scenario: &Scenario) -> Result<(), String> {
+        let is_ready = |state: &P::State| {
+            let voters = state.voters();
+            let connected =
+                (0..scenario.joined()).filter(|at| reachable(state, *at, &voters) >= majority(voters.len()));
+            let finals: Result<Vec<_>, _> = connected.map(|at| state.final_of(at)).collect();
+            finals.is_ok_and(|finals| finals.iter().all(|member| member.seated && member.roster == finals[0].roster))
+        };
+        // Only sites change the roster after the members have been seated.
+        if scenario.mesh.sites.is_empty() || self.wait(60, is_ready).await {
+            self.await_managers(&scenario.mesh).await
+        } else {
+            Err("not every member has quorum within 60 s".into())
+        }
     }
 
     async fn assign_votes(&self, scenario: &Scenario) -> Result<(), String> {
