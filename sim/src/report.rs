@@ -17,11 +17,12 @@ use collective_types::name::NodeName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::verdict::verdict;
+pub(crate) use self::verdict::{dependence_on, verdict};
 use crate::fault::{Kind, MS, SECOND};
 use crate::member::name;
 use crate::notation::units::in_seconds;
 use crate::run::Report;
+use crate::runner::admin::Repair;
 use crate::runner::probes::{Cause, Probe};
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
@@ -82,7 +83,7 @@ pub(crate) struct Availability {
 
 impl Availability {
     /// Evaluates the probes of a run, if it has any.
-    pub(crate) fn of(scenario: &Scenario, probes: &[Probe]) -> Option<Self> {
+    pub(crate) fn of(scenario: &Scenario, probes: &[Probe], repairs: &[Repair]) -> Option<Self> {
         let is_decided = |probe: &&Probe| probe.writes.contains(&Some(true)) || probe.members_with(None).is_empty();
         let probes = &probes[..probes.iter().take_while(is_decided).count()];
         if probes.is_empty() {
@@ -93,7 +94,7 @@ impl Availability {
         Some(Self {
             summary: vec![summary::of_writes(&samples), summary::of_nodes(&samples)],
             notices: notices::of(&samples),
-            timeline: timeline::of(&samples),
+            timeline: timeline::of(&samples, repairs),
             cannot_write: (0..scenario.machines()).map(|member| (name(member), periods(member))).collect(),
             represented: samples.represented,
         })

@@ -10,6 +10,7 @@ use crate::check::{Rule, Violation};
 use crate::cpu_time::Spent;
 use crate::fault::MS;
 use crate::report::{self, Availability, Finding, Label};
+use crate::runner::admin::Repair;
 use crate::runner::fates::Fates;
 use crate::runner::probes::Probe;
 use crate::runner::run::Run;
@@ -41,6 +42,8 @@ pub(crate) struct Report {
     pub(crate) verdict: Vec<Finding>,
     /// What became of the acknowledged writes; null if a violation stopped the run.
     pub(crate) writes: Option<Fates>,
+    /// What the simulated administrator did.
+    pub(crate) repairs: Vec<Repair>,
     /// The result of each step.
     pub(crate) steps: Vec<StepResult>,
     /// How many of the faults took effect before the run ended.
@@ -96,9 +99,10 @@ impl Report {
             scenario: scenario.name.clone(),
             seed,
             design: report::design(scenario, run),
-            availability: Availability::of(scenario, &run.probes),
+            availability: Availability::of(scenario, &run.probes, &run.repairs),
             verdict: report::verdict(run),
             writes: run.fates.clone(),
+            repairs: run.repairs.clone(),
             steps: run.steps.clone(),
             faults_played: run.faults_begun - run.refused_faults.len(),
             hash: run.hash.text(),
@@ -124,6 +128,9 @@ impl Report {
     pub(crate) fn add_probed(&mut self, probed: Self, command: &str) {
         self.availability = probed.availability;
         self.has_probe_run = true;
+        if self.repairs.is_empty() {
+            self.verdict.extend(report::dependence_on(&probed.repairs));
+        }
         let is_broken = |finding: &Finding| finding.label == Label::Broken;
         if probed.first.is_none_or(Rule::is_expectation) || self.verdict.iter().any(is_broken) {
             return;

@@ -4,7 +4,7 @@
 //! All simulation levels share this code. A [`Platform`] runs the members and observes them.
 
 pub(crate) mod actions;
-mod admin;
+pub(crate) mod admin;
 mod assignments;
 mod backup;
 mod clients;

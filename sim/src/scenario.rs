@@ -126,6 +126,8 @@ pub(crate) struct Mesh {
     /// If set, all members share this many processors, and events take time.
     #[serde(with = "As::<Option<Within<1, 1_000>>>")]
     pub(crate) processors: Option<usize>,
+    /// Whether a simulated administrator reinstalls and invites members that lost their disk or were removed.
+    pub(crate) repairs: bool,
     profile: Profile,
     #[serde(with = "As::<Option<Lease>>")]
     lease: Option<u32>,
@@ -248,6 +250,7 @@ impl Default for Mesh {
             unlinked: Vec::new(),
             restored: None,
             processors: None,
+            repairs: true,
             profile: Profile::Lan,
             lease: None,
             margin: None,
@@ -349,7 +352,7 @@ impl Scenario {
 
     /// Returns whether administrators must re-invite members that lost their disk or were removed.
     pub(crate) fn needs_admin(&self) -> bool {
-        self.workload.churn || self.faults.iter().any(|fault| !fault.kind.forgets().is_empty())
+        self.mesh.repairs && (self.workload.churn || self.faults.iter().any(|fault| !fault.kind.forgets().is_empty()))
     }
 
     /// Returns whether members publish DNS names. They need them if all addresses change and no member is told the new
@@ -381,7 +384,7 @@ impl Scenario {
         let heals = expanded.faults.iter().all(|fault| fault.until.is_some());
         // Churn may leave members outside the roster for a while, so it is not combined with lost disks.
         let remembers = expanded.faults.iter().all(|fault| fault.kind.forgets().is_empty());
-        expanded.workload.churn |= random.churn && heals && remembers && seed % 2 == 1;
+        expanded.workload.churn |= random.churn && self.mesh.repairs && heals && remembers && seed % 2 == 1;
         expanded
     }
 }

@@ -48,7 +48,7 @@ fn evaluate(scenario: &str, writes: &[&str], managers: &[&str]) -> Availability 
             probe.nodes.insert(node.clone(), manager);
         }
     }
-    Availability::of(&scenario, &probes).expect("there are probes")
+    Availability::of(&scenario, &probes, &[]).expect("there are probes")
 }
 
 fn notices(availability: &Availability) -> Vec<(bool, &str)> {

@@ -66,7 +66,9 @@ pub(crate) fn account(report: &Report) -> Vec<String> {
         heading += &format!(", {passed} of {} passed", count(report.steps.len(), "step"));
     }
     let faults = report.faults.iter().map(|fault| format!("  fault {fault}"));
-    std::iter::once(heading).chain(faults).chain(report.steps.iter().map(step_line)).collect()
+    let repairs =
+        report.repairs.iter().map(|repair| format!("  repair at {}: {}", in_seconds(repair.at_ms), repair.what));
+    std::iter::once(heading).chain(faults).chain(repairs).chain(report.steps.iter().map(step_line)).collect()
 }
 
 fn step_line(step: &StepResult) -> String {

@@ -1,4 +1,4 @@
-//! The timeline of a report: a row for each fault and request, and for each second in which availability changed.
+//! The timeline of a report: a row for each fault, request and repair, and for each second in which availability changed.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{LIST_WIDTH, Samples, list_members};
 use crate::fault::{MS, SECOND};
+use crate::runner::admin::Repair;
 use crate::runner::probes::{MemberSample, Probe};
 
 /// An event, and the state at the next full second.
@@ -22,7 +23,7 @@ pub(crate) struct Row {
     pub(crate) unmanaged: String,
 }
 
-pub(super) fn of(samples: &Samples<'_>) -> Vec<Row> {
+pub(super) fn of(samples: &Samples<'_>, repairs: &[Repair]) -> Vec<Row> {
     let mut planned = Vec::new();
     for fault in &samples.scenario.faults {
         planned.push((fault.at, fault.what()));
@@ -37,6 +38,7 @@ pub(super) fn of(samples: &Samples<'_>) -> Vec<Row> {
     for step in samples.scenario.steps.iter().filter(|step| step.checks.is_empty()) {
         planned.push(((step.at_ms + step.stays_ms) * MS, step.summary()));
     }
+    planned.extend(repairs.iter().map(|repair| (repair.at_ms * MS, format!("repair: {}", repair.what))));
     planned.sort_by_key(|(at, _)| *at);
     let mut rows: Vec<Row> = Vec::new();
     for (second, probe) in samples.probes.iter().enumerate() {

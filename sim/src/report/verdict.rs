@@ -6,6 +6,7 @@ use super::{Finding, Label};
 use crate::check::{Rule, Violation};
 use crate::fault::MS;
 use crate::notation::units::in_seconds;
+use crate::runner::admin::Repair;
 use crate::runner::fates::Loss;
 use crate::runner::run::Run;
 
@@ -28,6 +29,7 @@ pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
     }
     findings.extend(run.expected.first().map(|violation| describe(violation, ", as the scenario expects")));
     findings.extend(violations.iter().map(|violation| describe(violation, "")));
+    findings.extend(dependence_on(&run.repairs));
     for (fault, why) in &run.refused_faults {
         let fault = &run.faults[*fault];
         let text = format!("The fault `{}` at {} was not played: {why}.", fault.what(), in_seconds(fault.at / MS));
@@ -44,6 +46,17 @@ pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
         findings.push(Finding::new(Label::Note, "The run was stopped early, so the final checks were skipped."));
     }
     findings
+}
+
+/// States that the result depends on these repairs, if there are any.
+pub(crate) fn dependence_on(repairs: &[Repair]) -> Option<Finding> {
+    let text = format!(
+        "This result depends on {} by a simulated administrator, beginning at {}. To see it without repairs, set \
+         `repairs = false` in [mesh].",
+        count(repairs.len(), "repair"),
+        in_seconds(repairs.first()?.at_ms)
+    );
+    Some(Finding::new(Label::Note, text))
 }
 
 /// States what held in a run without violations, from the fates of its writes.

@@ -3,15 +3,28 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use super::fates::Loss;
 use super::run::NOTICED_AFTER;
 use super::{LOOK, Platform, Runner, View};
+use crate::fault::MS;
 use crate::member::name;
 
 use crate::host::Death;
 
 /// How often an administrator checks all members.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Something that the simulated administrator did.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Repair {
+    /// The time on the clock of the scenario file, in milliseconds.
+    pub(crate) at_ms: u64,
+    /// What the administrator did.
+    pub(crate) what: String,
+}
 
 impl<P: Platform> Runner<P> {
     /// Monitors and repairs the first `members` members until the run ends.
@@ -34,13 +47,14 @@ impl<P: Platform> Runner<P> {
             held.downs == 0 && held.set_back.is_some_and(|since| state.time() >= since + NOTICED_AFTER)
         };
         if is_noticed {
+            record_repair(&mut *self.lock(), &format!("reinstalls {}", name(member)));
             self.reinstall(member);
         }
         let host = {
             let mut state = self.lock();
             let Some(host) = host_for(&*state, member) else { return };
             state.held[member].host = Some(host);
-            state.tell(|| format!("{} is invited again through {}", name(member), name(host)));
+            record_repair(&mut *state, &format!("invites {} again via {}", name(member), name(host)));
             host
         };
         let runner = self.clone();
@@ -122,6 +136,13 @@ impl<P: Platform> Runner<P> {
             state.held[member].set_back = Some(time);
         }
     }
+}
+
+fn record_repair(state: &mut impl View, what: &str) {
+    let what = format!("an administrator {what}");
+    state.tell(|| what.clone());
+    let at_ms = (state.time() - state.begun.unwrap_or(0)) / MS;
+    state.repairs.push(Repair { at_ms, what });
 }
 
 /// Returns the member through which another one should be re-invited, or `None` if it need not or cannot be.

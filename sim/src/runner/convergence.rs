@@ -189,6 +189,10 @@ fn with_majority(state: &impl View, healthy: &[usize]) -> Vec<usize> {
     // converge.
     let electorates = [state.voters(), state.voters_before_loss.clone()];
     let mut core = healthy.to_vec();
+    if !state.has_admin {
+        // Nobody brings a member back that has lost its disk.
+        core.retain(|at| intact.contains(at) || state.faults.iter().all(|fault| !fault.kind.forgets().contains(at)));
+    }
     core.retain(|at| electorates.iter().any(|voters| reached(state, *at, voters, &intact) >= majority(voters.len())));
     core
 }

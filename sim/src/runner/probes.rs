@@ -145,7 +145,8 @@ impl<P: Platform> Runner<P> {
 fn is_well(state: &impl View) -> bool {
     let Some(last) = state.probes.last() else { return true };
     let can_write = |at: usize| !last.members[at].is_member || last.writes[at] == Some(true) || state.is_lost(at);
-    last.nodes.values().all(Result::is_ok) && (0..state.members()).all(can_write)
+    let awaits_repair = state.has_admin && state.held.iter().any(|held| held.set_back.is_some() || held.host.is_some());
+    !awaits_repair && last.nodes.values().all(Result::is_ok) && (0..state.members()).all(can_write)
 }
 
 /// Returns the sets of members that share one write.

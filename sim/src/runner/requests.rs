@@ -243,7 +243,11 @@ impl<P: Platform> Runner<P> {
         };
         if !dies {
             return match self.join(joiner, via, token).await {
-                Ok(()) => Outcome::Done,
+                Ok(()) => {
+                    // R9: the join has replaced any old copy of its disk.
+                    self.lock().held[joiner].set_back = None;
+                    Outcome::Done
+                }
                 Err(_) => Outcome::Refused(ErrorCode::Failure),
             };
         }

@@ -10,6 +10,7 @@ use collective_types::roster::Role;
 use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
+use super::admin::Repair;
 use super::assignments::Assignments;
 use super::fates::Fates;
 use super::jobs::TrackedJob;
@@ -81,6 +82,7 @@ pub(crate) struct Run {
     pub(crate) begun: Option<u64>,
     /// Whether administrators re-invite members that were removed.
     pub(crate) has_admin: bool,
+    pub(crate) repairs: Vec<Repair>,
     /// The nodes, each with its candidates.
     pub(crate) nodes: Vec<(NodeName, Vec<usize>)>,
     /// The manager of each node when a step last recorded them.

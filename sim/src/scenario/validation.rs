@@ -43,6 +43,9 @@ pub(super) fn warnings(scenario: &Scenario) -> Vec<Mistake> {
             let message = format!("`{}` happens once and is not undone; remove its `for`", tag(&fault.kind));
             warnings.push(Mistake::at(fault.place, message));
         }
+        if matches!(fault.kind, Kind::JoinCrash { .. }) && !scenario.mesh.repairs {
+            warnings.push(Mistake::at(fault.place, "without repairs, `join-crash` only wipes the joiner"));
+        }
         // The member is out of service as the file demands, so the verdict is still true.
         if let Kind::Crash(member)
         | Kind::Stop(member)
