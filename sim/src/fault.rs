@@ -5,7 +5,9 @@ pub(crate) mod plan;
 
 use std::fmt;
 
+use collective_api::text::fold_for_people;
 use collective_config::Profile;
+use collective_types::name::NodeName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Value;
 
@@ -16,7 +18,7 @@ use crate::notation::place::Place;
 pub(crate) use crate::notation::units::{MS, SECOND};
 use crate::notation::units::{duration_to_text, permille_to_text};
 use crate::notation::values::{
-    Group, Member, Ms, Nanos, Share, Sides, SignedMs, SomeMs, Within, allowed, distinct, tag, texts,
+    Group, Member, Ms, Nanos, NodeNames, Share, Sides, SignedMs, SomeMs, Within, allowed, distinct, tag, texts,
 };
 
 /// The kinds of fault, named by their keys in scenario files. Members are numbered in the order in which they joined.
@@ -144,7 +146,19 @@ pub(crate) enum Kind {
         via: usize,
         profile: Profile,
     },
+    /// The members cannot reach the BMCs of these nodes, or of any node.
+    BmcLink {
+        #[serde(with = "As::<Group>")]
+        members: Vec<usize>,
+        #[serde(default, with = "As::<Option<NodeNames>>")]
+        nodes: Option<Vec<NodeName>>,
+    },
+    /// The member cannot start programs.
+    StartError(#[serde(with = "As::<Member>")] usize),
 }
+
+/// The `fsync` from which a slow disk counts as hung, in milliseconds. Its saves complete when the fault ends.
+pub(crate) const HUNG_MS: u64 = 10_000;
 
 /// The state of a machine's disk after a power cut.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -194,7 +208,7 @@ impl Fate {
 pub(crate) fn words() -> impl Iterator<Item = &'static str> {
     "split isolate bridge ring deaf mute one-way link flap jam stall loss delay jitter reorder duplicate corrupt crash \
      power power-torn power-wiped power-stale stop pause freeze slow-cpu slow-disk disk-full fsync-error wall-clock \
-     restore clone rotate join-crash bandwidth mtu upgrade timing"
+     restore clone rotate join-crash bandwidth mtu upgrade timing bmc-link start-error"
         .split(' ')
 }
 
@@ -519,6 +533,7 @@ impl fmt::Display for Kind {
             | Self::DiskFull(member)
             | Self::FsyncError(member)
             | Self::Rotate(member)
+            | Self::StartError(member)
             | Self::Upgrade(member) => write!(f, " {}", name(*member)),
             Self::OneWay { from, to } => write!(f, " from {} to {}", name(*from), name(*to)),
             Self::Link(a, b) | Self::Jam(a, b) => write!(f, " {} {}", name(*a), name(*b)),
@@ -544,6 +559,10 @@ impl fmt::Display for Kind {
             Self::Restore { member, age_ms } => write!(f, " {}, {} old", name(*member), duration_to_text(age_ms * MS)),
             Self::Clone { member, on } => write!(f, " {} on {}", name(*member), name(*on)),
             Self::Timing { via, profile } => write!(f, " {profile} via {}", name(*via)),
+            Self::BmcLink { members, nodes: None } => write!(f, " from {} to all nodes", names(members)),
+            Self::BmcLink { members, nodes: Some(nodes) } => {
+                write!(f, " from {} to {}", names(members), fold_for_people(nodes.iter().map(NodeName::as_str)))
+            }
             Self::Bandwidth(kbit) => write!(f, " {kbit} kbit/s"),
             Self::Mtu(bytes) => write!(f, " {bytes} bytes"),
             Self::JoinCrash { joiner, via, step } => {

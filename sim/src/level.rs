@@ -37,7 +37,7 @@ pub(crate) const BELOW_THE_CORE: [PlantedBug; 1] = [PlantedBug::NoTurns];
 
 /// The keys that only some levels support: the keys, those levels, and why the others do not.
 #[rustfmt::skip]
-const LIMITED: [(&[&str], &[Level], &str); 11] = [
+const LIMITED: [(&[&str], &[Level], &str); 12] = [
     (&["restored"], CORE, "daemons join one by one; use `ideal-voters` or `nonvoting` instead"),
     (&["lease", "margin"], CORE, "daemons have only the timing profiles"),
     (&["processors", "event-budget"], CORE, "the work of an event is not measured"),
@@ -48,6 +48,7 @@ const LIMITED: [(&[&str], &[Level], &str); 11] = [
     (&["stall", "join-crash"], VIRTUAL, "messages are encrypted, so they cannot be told apart"),
     (&["timing", "longest-lease"], VIRTUAL, "the checks assume a constant lease duration"),
     (&["churn", "invite-all", "renumber"], VIRTUAL, "hosts keep their addresses, and join one at a time"),
+    (&["bmc-link", "start-error", "progress"], VIRTUAL, "actions are real programs, which use no BMC"),
     (&["violates"], VIRTUAL, "no assumption of the leases can be broken"),
 ];
 

@@ -135,6 +135,17 @@ impl<'a> Samples<'a> {
         3 * self.lease_s() + 1
     }
 
+    /// Ranks a series of equal causes by how well it explains an outage.
+    fn weight(&self, same: &[Option<Cause>]) -> u8 {
+        match same[0] {
+            // A manager that has lost its majority keeps its lease for a moment.
+            Some(Cause::ActionsFail) if same.len() <= self.lease_s() + 1 => 0,
+            // The recovery from an outage is not its cause.
+            Some(Cause::Failover | Cause::Recovering) => 1,
+            _ => 2,
+        }
+    }
+
     /// Returns the periods in which there is a cause.
     fn gaps(&self, cause: impl Fn(&Probe) -> Option<Cause>) -> Vec<Gap> {
         let causes: Vec<_> = self.probes.iter().map(cause).collect();
@@ -142,9 +153,8 @@ impl<'a> Samples<'a> {
         let mut from = 0;
         for period in causes.chunk_by(|one, next| one.is_some() == next.is_some()) {
             let to = from + period.len();
-            // The recovery from an outage is not its cause. Of equally long causes, the first led to the others.
-            let is_recovery = |cause| matches!(cause, Some(Cause::Failover | Cause::Recovering));
-            let longest = period.chunk_by(PartialEq::eq).rev().max_by_key(|same| (!is_recovery(same[0]), same.len()));
+            // Of equally long causes, the first led to the others.
+            let longest = period.chunk_by(PartialEq::eq).rev().max_by_key(|same| (self.weight(same), same.len()));
             gaps.extend(longest.and_then(|same| same[0]).map(|cause| Gap { from, to, cause, is_failover: false }));
             from = to;
         }
@@ -164,10 +174,14 @@ impl<'a> Samples<'a> {
         let manager = |second: usize| self.probes.get(second)?.nodes.get(node)?.ok();
         let mut gaps = self.gaps(|probe| probe.nodes.get(node)?.err());
         for gap in &mut gaps {
-            let has_moved = manager(gap.to).is_some() && manager(gap.to) != gap.from.checked_sub(1).and_then(manager);
+            let before = self.probes[gap.from.saturating_sub(1)].manager_of(node);
+            let has_moved = manager(gap.to).is_some() && manager(gap.to) != before;
             // R7: after a change of the voters, a manager with quorum may have to claim its nodes again.
-            let is_reclaimed = manager(gap.to).is_some() && gap.cause == Cause::Failover;
+            let is_reclaimed = manager(gap.to).is_some() && matches!(gap.cause, Cause::Failover | Cause::ActionsFail);
             gap.is_failover = (has_moved || is_reclaimed) && gap.seconds() <= self.failover_s();
+            if gap.is_failover && has_moved && gap.cause == Cause::ActionsFail {
+                gap.cause = Cause::Failover;
+            }
         }
         gaps
     }

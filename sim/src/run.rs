@@ -10,6 +10,7 @@ use crate::check::{Rule, Violation};
 use crate::cpu_time::Spent;
 use crate::fault::MS;
 use crate::report::{self, Availability, Finding, Label};
+use crate::runner::action_probes::mark_unavailable;
 use crate::runner::admin::Repair;
 use crate::runner::fates::Fates;
 use crate::runner::probes::Probe;
@@ -88,6 +89,7 @@ pub(crate) struct Report {
 impl Report {
     /// Creates the report of a run, without its trace.
     pub(crate) fn of(scenario: &Scenario, seed: u64, run: &mut Run, time: u64, converged: Option<u64>) -> Self {
+        mark_unavailable(&mut run.probes);
         let begun = run.begun.unwrap_or(0);
         let violations = &run.checker.violations;
         // A missed expectation does not stop the run, and must not hide a later violation of a guarantee.

@@ -3,6 +3,7 @@
 //!
 //! All simulation levels share this code. A [`Platform`] runs the members and observes them.
 
+pub(crate) mod action_probes;
 pub(crate) mod actions;
 pub(crate) mod admin;
 mod assignments;
@@ -14,6 +15,7 @@ mod convergence;
 mod deployments;
 pub(crate) mod fates;
 mod faults;
+mod host_faults;
 #[cfg(test)]
 mod inversion;
 pub(crate) mod jobs;
@@ -65,6 +67,8 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
     type State: View;
     /// Whether the run is in real time, where events happen and are observed slightly late.
     const IS_REAL: bool = false;
+    /// Whether actions are simulated, so that one can probe each node without disturbing the run.
+    const SIMULATES_ACTIONS: bool = false;
     /// How long a member may take to get a change of the roster decided.
     const DECIDED_WITHIN: Duration;
 

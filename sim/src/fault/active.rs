@@ -2,7 +2,7 @@
 
 use std::mem::discriminant;
 
-use super::{Fault, Kind, MS, Network, are_apart};
+use super::{Fault, HUNG_MS, Kind, MS, Network, are_apart};
 
 /// How long a link takes to change to another network, at a level that has no addresses.
 const CHANGE_TAKES: u64 = 100 * MS;
@@ -165,6 +165,18 @@ impl Active {
             _ => None,
         });
         slow.max()
+    }
+
+    /// Returns how much longer a disk operation takes that begins now, in nanoseconds, if the disk is slow.
+    pub(crate) fn disk_delay(&self, of: usize, now: u64) -> Option<u64> {
+        let delays = self.0.iter().filter_map(|holding| match holding.kind {
+            Kind::SlowDisk { member, fsync_ms } if member == of => match holding.until {
+                Some(until) if fsync_ms >= HUNG_MS => Some(until.saturating_sub(now).min(fsync_ms * MS)),
+                _ => Some(fsync_ms * MS),
+            },
+            _ => None,
+        });
+        delays.max()
     }
 
     /// Returns how long each event takes a member, if its processor is slow.

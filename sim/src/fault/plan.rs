@@ -19,6 +19,11 @@ const AFTER_CLONE: u64 = 8 * SECOND;
 
 /// The kind of fault that [`timing_changes`] draws.
 const TIMING: &str = "timing";
+/// The kinds of fault that only [`sick_members`] draws.
+const BMC_LINK: &str = "bmc-link";
+const START_ERROR: &str = "start-error";
+/// For how long a member may stay sick after the window, in milliseconds. That exceeds the limit of I30.
+const SICK_AFTER_WINDOW_MS: u64 = 45_000;
 
 /// The length of the window for which the usual number of random faults is meant, in milliseconds.
 const USUAL_WINDOW_MS: u64 = 60_000;
@@ -55,7 +60,8 @@ impl Default for Random {
 /// members. `profile` is the scenario's timing profile; a custom timing is never changed.
 pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, profile: Option<Profile>) -> Vec<Fault> {
     let mix = mix.fork(Purpose::Faults, 0);
-    let allowed = random.kinds.iter().copied().filter(|kind| ![FORBIDDEN, TIMING].contains(kind));
+    let allowed =
+        random.kinds.iter().copied().filter(|kind| ![FORBIDDEN, TIMING, BMC_LINK, START_ERROR].contains(kind));
     let enabled: Vec<&str> = allowed.filter(|kind| is_enabled(mix, random, kind)).collect();
     let (least, most) = random.count;
     let times = (window_ms / USUAL_WINDOW_MS).max(1);
@@ -112,7 +118,42 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, pr
     if let Some(usual) = profile {
         faults.extend(timing_changes(mix, members, window_ms, random, usual, &faults));
     }
+    // R9: nothing may delay the detection of a clone.
+    if !faults.iter().any(|fault| matches!(fault.kind, Kind::Clone { .. })) {
+        faults.extend(sick_members(mix, members, window_ms, random));
+    }
     numbered(faults)
+}
+
+/// Draws members that keep their leases but cannot work: a lost BMC network, programs that cannot start, and a hung
+/// disk. Some of these faults outlast all others, so that I30 gets the time to apply.
+///
+/// `slow-disk` alone draws only delays that members must ride out. Together with `start-error`, disks also hang.
+fn sick_members(mix: Mix, members: usize, window_ms: u64, random: &Random) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    for word in [BMC_LINK, START_ERROR, "slow-disk"] {
+        if !is_enabled(mix, random, word) || random.count.1 == 0 {
+            continue;
+        }
+        for number in 0..(window_ms / USUAL_WINDOW_MS).max(1) {
+            let mix = mix.fork(Purpose::Faults, index_of(word) << 32 | number);
+            let member = mix.bits(Purpose::Faults, 0) as usize % members;
+            let kind = match word {
+                BMC_LINK => Kind::BmcLink { members: vec![member], nodes: None },
+                START_ERROR => Kind::StartError(member),
+                _ if random.kinds.contains(&START_ERROR) => Kind::SlowDisk { member, fsync_ms: 3_600_000 },
+                _ => continue,
+            };
+            let at = mix.range(Purpose::Faults, 1, 0, window_ms * 3 / 4);
+            let length = if number == 0 && word != BMC_LINK && mix.chance(Purpose::Faults, 2, 400) {
+                window_ms - at + SICK_AFTER_WINDOW_MS
+            } else {
+                mix.range(Purpose::Faults, 3, 1_000, 30_000).min(window_ms - at)
+            };
+            faults.push(Fault::new(at, length, kind));
+        }
+    }
+    faults
 }
 
 /// Draws the restarts that let a wrong wall clock reach the logical clocks, as far as the scenario allows their kinds.

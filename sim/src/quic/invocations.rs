@@ -64,6 +64,15 @@ impl SimInvoker {
 
 impl Invoker for SimInvoker {
     fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done) {
+        let time = self.cluster.lock().time();
+        let intercepted = self.cluster.lock().intercept(time, self.member, member.clone(), &invocation);
+        if let Some(end) = intercepted {
+            self.process.run(async move {
+                sleep(end.takes).await;
+                done(end.result);
+            });
+            return;
+        }
         if !invocation.work.is_for_node() {
             // All actions here change machines, so each needs an audit record.
             let status = Some(i32::from(matches!(invocation.work, Work::Classify { .. })));

@@ -57,6 +57,7 @@ impl Simulated {
 impl Platform for Simulated {
     type State = State;
 
+    const SIMULATES_ACTIONS: bool = true;
     const DECIDED_WITHIN: Duration = WITHIN;
 
     fn lock(&self) -> MutexGuard<'_, State> {

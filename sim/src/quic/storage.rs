@@ -14,6 +14,7 @@ use super::cluster::Cluster;
 use super::disk::Disk;
 use super::ledger::StoredId;
 use super::process::Process;
+use crate::runner::View as _;
 
 /// The storage of one member, opened by one process.
 #[derive(Debug)]
@@ -169,7 +170,7 @@ async fn serve(writer: Writer, cluster: Arc<Cluster>, member: usize) {
         let delay = {
             let mut state = cluster.lock();
             state.hosts[member].syncs += 1;
-            state.fsync_delay(member, state.hosts[member].syncs)
+            state.fsync_delay(member, state.hosts[member].syncs, state.time())
         };
         tokio::time::sleep(Duration::from_nanos(delay)).await;
         writer.commit(groups);

@@ -75,7 +75,13 @@ pub(super) fn of(samples: &Samples<'_>) -> Vec<Notice> {
         notices.push(Notice::new(samples, gap, false, &[], &what));
     }
     for (nodes, gap) in together(waits, samples.lease_s()) {
-        let how = if gap.is_failover { "during failover" } else { "without a manager" };
+        let how = if gap.is_failover {
+            "during failover".to_owned()
+        } else if gap.cause.has_manager() {
+            format!("because {}", gap.cause)
+        } else {
+            "without a manager".to_owned()
+        };
         notices.push(Notice::new(
             samples,
             gap,
@@ -98,7 +104,9 @@ fn together<T>(mut gaps: Vec<(T, Gap)>, near: usize) -> Vec<(Vec<T>, Gap)> {
     let mut joined = Vec::new();
     while let Some(&(_, first)) = gaps.first() {
         let is_like = |gap: &Gap| {
-            gap.is_failover == first.is_failover && gap.from.abs_diff(first.from).max(gap.to.abs_diff(first.to)) <= near
+            gap.is_failover == first.is_failover
+                && gap.cause.has_manager() == first.cause.has_manager()
+                && gap.from.abs_diff(first.from).max(gap.to.abs_diff(first.to)) <= near
         };
         let mut whole = first;
         let mut subjects = Vec::new();

@@ -110,7 +110,10 @@ pub(super) fn of_nodes(samples: &Samples<'_>) -> Finding {
     if totals.is_empty() {
         return Finding::new(label, "No node was without a manager for a second or more.");
     }
-    Finding::new(label, sentences(totals, "had no manager", |nodes| samples.list_nodes(nodes)).join(" "))
+    let (stalled, unmanaged) = totals.into_iter().partition(|(_, total)| total.cause.has_manager());
+    let mut text = sentences(unmanaged, "had no manager", |nodes| samples.list_nodes(nodes));
+    text.extend(sentences(stalled, "could not be controlled", |nodes| samples.list_nodes(nodes)));
+    Finding::new(label, text.join(" "))
 }
 
 /// Groups the members or nodes with similar outages, and describes the groups, the worst first.

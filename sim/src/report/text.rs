@@ -49,7 +49,7 @@ pub(crate) fn timeline(report: &Report) -> Vec<[String; 4]> {
         .iter()
         .cloned()
         .map(|row| [in_seconds(row.at_ms), row.event, row.can_write, row.unmanaged]);
-    std::iter::once(["TIME", "EVENT", "CAN WRITE", "WITHOUT A MANAGER"].map(str::to_owned)).chain(rows).collect()
+    std::iter::once(["TIME", "EVENT", "CAN WRITE", "UNAVAILABLE NODES"].map(str::to_owned)).chain(rows).collect()
 }
 
 fn aligned(rows: &[[String; 4]]) -> impl Iterator<Item = String> {

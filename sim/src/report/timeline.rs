@@ -19,7 +19,7 @@ pub(crate) struct Row {
     pub(crate) event: String,
     /// The members that could write.
     pub(crate) can_write: String,
-    /// The nodes without a manager, with the cause.
+    /// The nodes without a manager, or on which no action completes, with the cause.
     pub(crate) unmanaged: String,
 }
 
@@ -92,9 +92,8 @@ fn changes(samples: &Samples<'_>, before: &Probe, now: &Probe) -> Vec<String> {
             changes.push(format!("{} {what}", list_members(&members)));
         }
     }
-    let taken = now.nodes.iter().filter(|(node, manager)| before.nodes.get(*node) != Some(*manager));
-    let (nodes, mut managers): (Vec<_>, Vec<_>) =
-        taken.filter_map(|(node, manager)| Some((node, manager.ok()?))).unzip();
+    let taken = now.nodes.keys().filter(|node| before.manager_of(node) != now.manager_of(node));
+    let (nodes, mut managers): (Vec<_>, Vec<_>) = taken.filter_map(|node| Some((node, now.manager_of(node)?))).unzip();
     managers.sort_unstable();
     managers.dedup();
     if !nodes.is_empty() {

@@ -1,4 +1,4 @@
-//! Availability probes, once per second: on which members a write succeeds, and which member manages each node.
+//! Availability probes, once per second: on which members a write succeeds, and which nodes can be controlled.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use collective_types::quorum::majority;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::action_probes::{ActionSample, ActionState, PROBE_WITHIN};
 use super::{Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS, SECOND};
 use crate::outcome::Outcome;
@@ -28,9 +29,12 @@ pub(crate) struct Probe {
     pub(crate) managers: Vec<Option<usize>>,
     #[serde(skip)]
     pub(crate) members: Vec<MemberSample>,
-    /// The manager of each node, or why it had none.
+    /// The manager of each node, or why the node was unavailable.
     #[serde(skip)]
     pub(crate) nodes: BTreeMap<NodeName, Result<usize, Cause>>,
+    /// The action on each node that had a manager.
+    #[serde(skip)]
+    pub(crate) actions: BTreeMap<NodeName, ActionSample>,
 }
 
 /// The situation of one member.
@@ -48,7 +52,7 @@ pub(crate) struct MemberSample {
     pub(crate) writes_in_site: bool,
 }
 
-/// Why a member cannot write, or a node has no manager. A member with a later cause is closer to working.
+/// Why a member cannot write, or a node is unavailable. A member with a later cause is closer to working.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(crate) enum Cause {
     #[default]
@@ -80,9 +84,29 @@ pub(crate) enum Cause {
     SiteLocked,
     #[display("failover")]
     Failover,
+    #[display("actions do not complete")]
+    ActionsFail,
+    #[display("actions wait for a slow or full disk")]
+    ActionsNeedDisks,
+    #[display("the manager cannot start programs")]
+    StartsFail,
+    #[display("the manager cannot reach the BMC")]
+    BmcUnreachable,
+}
+
+impl Cause {
+    /// Returns whether a node with this cause has a manager, on which its actions do not complete.
+    pub(crate) const fn has_manager(self) -> bool {
+        matches!(self, Self::ActionsFail | Self::ActionsNeedDisks | Self::StartsFail | Self::BmcUnreachable)
+    }
 }
 
 impl Probe {
+    /// Returns the member that held the lease on a node, whether or not it could act.
+    pub(crate) fn manager_of(&self, node: &NodeName) -> Option<usize> {
+        self.actions.get(node).map(|action| action.manager).or_else(|| self.nodes.get(node)?.ok())
+    }
+
     /// Returns the members whose write had this result.
     pub(crate) fn members_with(&self, write: Option<bool>) -> Vec<usize> {
         (0..self.members.len()).filter(|at| self.members[*at].is_member && self.writes[*at] == write).collect()
@@ -103,7 +127,10 @@ impl<P: Platform> Runner<P> {
             if state.is_over() || state.played.is_some_and(has_ended) {
                 break;
             }
-            let probe = sample(&*state);
+            let mut probe = sample(&*state);
+            if P::SIMULATES_ACTIONS {
+                self.probe_actions(&state, &mut probe);
+            }
             // A write that the collective's quorum decides. A node that does not exist serves as well.
             let outside = state.nodes.iter().map(|(node, _)| node).find(|node| state.site_members(node).is_none());
             let node = outside.map_or("nobody", NodeName::as_str);
@@ -120,6 +147,13 @@ impl<P: Platform> Runner<P> {
         // The writes must end before documents are compared.
         let are_answered = |state: &P::State| state.probes.last().is_none_or(|last| last.members_with(None).is_empty());
         self.wait(WITHIN.as_secs() + 2, are_answered).await;
+        let have_ended = |state: &P::State| {
+            state
+                .probes
+                .last()
+                .is_none_or(|last| last.actions.values().all(|action| action.state != ActionState::Pending))
+        };
+        self.wait(PROBE_WITHIN.as_secs(), have_ended).await;
     }
 
     /// Writes through the first of these members, and records the result for each of them.
@@ -141,12 +175,13 @@ impl<P: Platform> Runner<P> {
     }
 }
 
-/// Returns whether the last probe found every node managed, and every member without a permanent fault writable.
+/// Returns whether the last probe found every node available, and every member without a permanent fault writable.
 fn is_well(state: &impl View) -> bool {
     let Some(last) = state.probes.last() else { return true };
     let can_write = |at: usize| !last.members[at].is_member || last.writes[at] == Some(true) || state.is_lost(at);
     let awaits_repair = state.has_admin && state.held.iter().any(|held| held.set_back.is_some() || held.host.is_some());
-    !awaits_repair && last.nodes.values().all(Result::is_ok) && (0..state.members()).all(can_write)
+    let can_act = last.actions.values().all(|action| matches!(action.state, ActionState::Completed(_)));
+    can_act && !awaits_repair && last.nodes.values().all(Result::is_ok) && (0..state.members()).all(can_write)
 }
 
 /// Returns the sets of members that share one write.

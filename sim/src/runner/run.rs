@@ -228,10 +228,10 @@ impl Run {
     }
 
     /// Returns how long an fsync of a member takes, in nanoseconds. `number` is that of the fsync.
-    pub(crate) fn fsync_delay(&self, member: usize, number: u64) -> u64 {
+    pub(crate) fn fsync_delay(&self, member: usize, number: u64, now: u64) -> u64 {
         let (least, most) = self.fsync;
         let usual = self.mix.range(Purpose::Fsync, (member as u64) << 48 | number, least, most);
-        self.active.fsync_ms(member).map_or(usual, |slow| usual + slow * MS)
+        usual + self.active.disk_delay(member, now).unwrap_or(0)
     }
 
     /// Returns whether a member has a permanent fault.

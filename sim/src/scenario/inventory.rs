@@ -9,6 +9,7 @@ use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::Scenario;
+use crate::fault::Kind;
 use crate::member::name;
 use crate::notation::form::As;
 use crate::notation::values::{Group, Member, NodeNames, node_names, tag};
@@ -126,18 +127,26 @@ impl Scenario {
         inventory
     }
 
-    /// Adds the nodes of the pools. A node only stands for others of the same pool and site that no step names.
+    /// Adds the nodes of the pools. A node only stands for others of the same pool, site and BMC faults that no step
+    /// names.
     fn add_pools(&self, inventory: &mut Inventory) {
         let mentioned = self.mentioned_nodes();
         let mut sites = BTreeMap::new();
         for site in &self.mesh.sites {
             sites.extend(node_names(&site.nodes).unwrap_or_default().into_iter().map(|node| (node, &site.name)));
         }
+        let mut cut_off: Vec<BTreeSet<_>> = Vec::new();
+        for fault in &self.faults {
+            if let Kind::BmcLink { nodes: Some(nodes), .. } = &fault.kind {
+                cut_off.push(nodes.iter().collect());
+            }
+        }
         let total = self.node_count();
         for pool in &self.mesh.pools {
             let mut by_site: BTreeMap<_, Vec<&NodeName>> = BTreeMap::new();
             for node in pool.nodes.iter().filter(|node| !mentioned.contains(*node)) {
-                by_site.entry(sites.get(node)).or_default().push(node);
+                let faults: Vec<_> = cut_off.iter().map(|nodes| nodes.contains(node)).collect();
+                by_site.entry((sites.get(node), faults)).or_default().push(node);
             }
             let mut left_out = BTreeSet::new();
             for alike in by_site.values() {

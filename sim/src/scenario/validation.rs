@@ -193,6 +193,13 @@ fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
             return Err("a clone runs on a spare host; add one with `spare` in [mesh]".to_owned());
         }
         Kind::Rotate(member) | Kind::Timing { via: member, .. } => return check_running(scenario, fault, *member),
+        Kind::BmcLink { members, nodes } => {
+            let known = scenario.node_names();
+            if let Some(node) = nodes.iter().flatten().find(|node| !known.contains(*node)) {
+                return Err(format!("there is no node {node}; `bmc-link` takes the names of nodes, not of groups"));
+            }
+            !members.is_empty() && fault.until != Some(fault.at)
+        }
         Kind::Power { members, .. } => !members.is_empty(),
         Kind::WallClock { by_ms, .. } => *by_ms != 0,
         kind if kind.amount().is_some() => kind.amount() != Some(0) && fault.until != Some(fault.at),

@@ -19,6 +19,15 @@ use crate::trace::{Seen, seconds};
 const SERVICE_POLL_INTERVAL: u64 = 20 * MS;
 
 impl World {
+    /// Performs any invocation for a core.
+    pub(super) fn invoke(&mut self, at: usize, id: InvocationId, invocation: Invocation, until: Instant) {
+        match self.run.intercept(self.time, at, self.hosts[at].name.clone(), &invocation) {
+            Some(end) => self.handle_later(end.takes.as_nanos() as u64, at, Event::JobDone { id, result: end.result }),
+            None if invocation.work.is_for_node() => self.queue_or_run(at, id, invocation, until),
+            None => self.do_duty(at, id, invocation),
+        }
+    }
+
     /// Starts an action for a core.
     pub(super) fn run_invocation(&mut self, at: usize, id: InvocationId, invocation: Invocation, until: Instant) {
         let (time, hosts) = (self.time, &self.hosts);
@@ -71,7 +80,7 @@ impl World {
     }
 
     /// Does what concerns the member itself. An action needs an audit record unless machines know it as read-only.
-    pub(super) fn do_duty(&mut self, at: usize, id: InvocationId, invocation: Invocation) {
+    fn do_duty(&mut self, at: usize, id: InvocationId, invocation: Invocation) {
         let is_read_only = Command::of(&invocation.work).is_some_and(Command::is_read_only);
         let status = Some(i32::from(matches!(invocation.work, Work::Classify { .. }) && !is_read_only));
         let manager = Some(self.hosts[at].name.clone());

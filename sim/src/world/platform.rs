@@ -52,6 +52,7 @@ impl Cores {
 impl Platform for Cores {
     type State = World;
 
+    const SIMULATES_ACTIONS: bool = true;
     const DECIDED_WITHIN: Duration = Duration::from_secs(15);
 
     fn lock(&self) -> MutexGuard<'_, World> {

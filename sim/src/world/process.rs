@@ -291,12 +291,9 @@ impl World {
                     world.boot_later(EXCHANGE, at);
                 });
             }
-            Effect::Run { id, job: invocation, until } if invocation.work.is_for_node() => {
-                self.queue_or_run(at, id, invocation, until);
-            }
+            Effect::Run { id, job: invocation, until } => self.invoke(at, id, invocation, until),
             Effect::Withdraw { id } => self.withdraw(at, id),
             Effect::Serve { id, service, until } => self.serve(at, id, service, until),
-            Effect::Run { id, job: invocation, .. } => self.do_duty(at, id, invocation),
             Effect::Extend { id, until } => self.extend_invocation(at, id, until),
             Effect::Plan { id, job: task } => {
                 let (life, takes) = (self.hosts[at].life, self.run.mix.range(Purpose::Turn, id.0, 0, TURN));
@@ -341,7 +338,7 @@ impl World {
         if !host.disk.sync() {
             return;
         }
-        let (life, delay) = (host.life, self.run.fsync_delay(at, host.disk.syncs));
+        let (life, delay) = (host.life, self.run.fsync_delay(at, host.disk.syncs, self.time));
         self.after(delay, Due::Durable { at, life });
     }
 

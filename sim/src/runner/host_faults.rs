@@ -1,0 +1,77 @@
+//! What the faults of a host do to its invocations: programs that cannot start, unreachable BMCs and slow audit logs.
+
+use std::time::Duration;
+
+use collective_api::operation::ActionClass;
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_core::event::{Invocation, Work};
+use collective_types::name::{MemberName, NodeName};
+
+use super::action_probes::{CHANGING_PROBE, is_probe};
+use super::run::Run;
+use crate::fault::Kind;
+use crate::step::ACTION;
+
+/// How long `bmc` waits for a Redfish connection and for the answer to a ping, and its exit status after that.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(4);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+const NO_ANSWER: i32 = 69;
+
+/// The end of an invocation that does nothing to a machine.
+#[derive(Debug)]
+pub(crate) struct Intercepted {
+    pub(crate) takes: Duration,
+    pub(crate) result: ActionResult,
+}
+
+impl Run {
+    /// Returns whether a member reaches the BMC of a node. The machines of rounds and rollouts have their own models.
+    pub(crate) fn reaches_bmc(&self, member: usize, node: &NodeName) -> bool {
+        !self.active.kinds().any(|kind| match kind {
+            Kind::BmcLink { members, nodes: Some(nodes) } => members.contains(&member) && nodes.contains(node),
+            Kind::BmcLink { members, nodes: None } => members.contains(&member) && self.known_nodes.contains(node),
+            _ => false,
+        })
+    }
+
+    /// Returns how an invocation ends if a fault decides that, or if it is only a probe.
+    pub(crate) fn intercept(
+        &mut self,
+        time: u64,
+        member: usize,
+        name: MemberName,
+        invocation: &Invocation,
+    ) -> Option<Intercepted> {
+        let Invocation { node, work, token, .. } = invocation;
+        let mut result = ActionResult::new(node.clone(), Some(name));
+        result.token = Some(token.clone());
+        result.status = Some(0);
+        let mut takes = Duration::ZERO;
+        match work {
+            Work::Run { .. } | Work::PingBmc { .. } if self.active.has(&Kind::StartError(member)) => {
+                self.count("start failed");
+                result.status = None;
+                result.error = Some(Refusal::new(ErrorCode::TryAgain, "cannot start the program", ""));
+            }
+            Work::Run { action, .. } if (action == ACTION || is_probe(action)) && !self.reaches_bmc(member, node) => {
+                self.count("BMC unreached");
+                takes = LOGIN_TIMEOUT;
+                result.status = Some(NO_ANSWER);
+                result.error = Some(Refusal::new(ErrorCode::BmcUnreached, Work::BMC_UNREACHED, ""));
+            }
+            Work::PingBmc { .. } if !self.reaches_bmc(member, node) => {
+                takes = PING_TIMEOUT;
+                result.status = Some(NO_ANSWER);
+            }
+            // A probe takes no time, so that it never makes the node busy for another action.
+            Work::Run { action, .. } if is_probe(action) => {}
+            Work::Classify { action, .. } if is_probe(action) => {
+                let changes = action == CHANGING_PROBE;
+                result = ActionClass { changes, is_urgent: true, is_light: true, is_shutdown: false }.encode(result);
+            }
+            Work::Keep { .. } => takes = Duration::from_nanos(self.active.disk_delay(member, time)?),
+            _ => return None,
+        }
+        Some(Intercepted { takes, result })
+    }
+}
