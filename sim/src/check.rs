@@ -83,6 +83,8 @@ pub(crate) enum Rule {
     RolloutFinishes,
     /// I29: an acknowledged assignment of a manager takes effect once that member is available.
     AssignmentTakesEffect,
+    /// I30: while a fit majority and a fit candidate exist, an action completes in bounded time.
+    Progress,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -132,6 +134,7 @@ impl Rule {
             Self::RolloutFinishes => ("I33 rollout finishes", 4),
             Self::DoneRunsVersion => ("I24 done runs version", 2),
             Self::AssignmentTakesEffect => ("I29 assignment takes effect", 4),
+            Self::Progress => ("I30 progress", 4),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

@@ -117,6 +117,7 @@ fn keys_of(scenario: &Scenario) -> Vec<(String, Place)> {
         ("workload", "rollouts-every", workload.rollouts_every_ms > 0),
         ("workload", "operators-every", workload.operators_every_ms > 0),
         ("random", "churn", source.has("random.churn") && scenario.random.as_ref().is_some_and(|random| random.churn)),
+        ("expect", "progress", expect.progress_ms.is_some()),
         ("expect", "violates", expect.violates.is_some()),
         ("expect", "event-budget", expect.event_budget != Expect::default().event_budget),
     ];

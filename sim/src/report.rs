@@ -293,7 +293,7 @@ pub(crate) fn coverage<'a>(reports: impl Iterator<Item = &'a Report>) -> BTreeMa
 }
 
 /// The observations without which the checks prove nothing, in addition to the kinds of fault.
-pub(crate) const PREMISES: [&str; 20] = [
+pub(crate) const PREMISES: [&str; 21] = [
     "quorate",
     "act",
     "managers compared",
@@ -311,6 +311,7 @@ pub(crate) const PREMISES: [&str; 20] = [
     "unknown",
     "action",
     "action killed",
+    "action beside a sick member",
     "crash between effects",
     "datagram cut",
     "change of members",

@@ -23,6 +23,7 @@ mod joins;
 mod load;
 mod manager_agreement;
 pub(crate) mod probes;
+mod progress;
 mod requests;
 mod rollouts;
 pub(crate) mod run;
@@ -229,6 +230,9 @@ impl<P: Platform> Runner<P> {
             self.start_admin(scenario.joined());
         }
         self.start_load(scenario.workload, begin + scenario.workload.window_ms * MS);
+        if let Some(limit_ms) = scenario.expect.progress_ms {
+            self.start_progress_checks(limit_ms);
+        }
         let runner = self.clone();
         let probing = options.probe.then(|| tokio::spawn(async move { runner.probe(begin).await }));
         if let Some(until_ms) = options.cut_short_at(scenario) {

@@ -37,6 +37,9 @@ mod validation;
 use inventory::Pool;
 pub(crate) use source::{Mistake, Source};
 
+/// How long a member may take to notice that it is sick, and a client to try again, in milliseconds.
+const SICKNESS_NOTICED_MS: u64 = 20_000;
+
 /// One scenario. Fields are named like their keys, except for units.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -221,6 +224,9 @@ pub(crate) struct Expect {
     /// The most work that one event may do at level `core`, in the units of [`crate::allocations`].
     #[serde(rename = "event-budget", with = "As::<Within<1, 1_000_000_000>>")]
     pub(crate) event_budget: usize,
+    /// I30: how long actions may fail beside a sick member. Without a limit, that is not checked.
+    #[serde(rename = "progress", with = "As::<Option<SomeMs>>")]
+    pub(crate) progress_ms: Option<u64>,
     /// The required number of each observation.
     pub(crate) seen: BTreeMap<String, Bound>,
     /// The rule that must be violated, if the scenario breaks an assumption on purpose.
@@ -272,7 +278,14 @@ impl Default for Disk {
 
 impl Default for Expect {
     fn default() -> Self {
-        Self { converge_ms: 30_000, event_budget: 300_000, seen: BTreeMap::new(), violates: None, planted: None }
+        Self {
+            converge_ms: 30_000,
+            event_budget: 300_000,
+            progress_ms: None,
+            seen: BTreeMap::new(),
+            violates: None,
+            planted: None,
+        }
     }
 }
 
@@ -381,6 +394,10 @@ impl Scenario {
             expanded.mesh.spare = expanded.mesh.spare.max(1);
         }
         expanded.faults.extend(drawn.into_iter().map(|fault| Fault { number: first + fault.number, ..fault }));
+        if random.kinds.contains(&"start-error") {
+            let limit_ms = SICKNESS_NOTICED_MS + 4 * u64::from(expanded.longest_lease_ms());
+            expanded.expect.progress_ms.get_or_insert(limit_ms);
+        }
         let heals = expanded.faults.iter().all(|fault| fault.until.is_some());
         // Churn may leave members outside the roster for a while, so it is not combined with lost disks.
         let remembers = expanded.faults.iter().all(|fault| fault.kind.forgets().is_empty());
@@ -443,7 +460,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands" "relayed-response-lost" "site-pair" "site-gone"
     "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
-    "bmc-network-lost"
+    "bmc-network-lost" "sick-managers"
 };
 
 /// The result of the run that the case records.

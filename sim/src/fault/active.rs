@@ -193,6 +193,17 @@ impl Active {
         self.0.iter().all(|holding| holding.until.is_none() && holding.kind.takes_out())
     }
 
+    /// Returns whether some members run but cannot work, while all others are either well or taken out for good.
+    pub(crate) fn has_only_sick_members(&self) -> bool {
+        let mut others = self.0.iter().filter(|holding| holding.until.is_some() || !holding.kind.takes_out());
+        !self.is_quiet()
+            && others.all(|holding| match holding.kind {
+                Kind::SlowDisk { fsync_ms, .. } => fsync_ms >= HUNG_MS,
+                Kind::StartError(_) | Kind::DiskFull(_) => true,
+                _ => false,
+            })
+    }
+
     pub(crate) fn kinds(&self) -> impl Iterator<Item = &Kind> {
         self.0.iter().map(|holding| &holding.kind)
     }

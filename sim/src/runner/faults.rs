@@ -78,6 +78,7 @@ impl<P: Platform> Runner<P> {
             state.note(None, Seen::Fault { number: fault.number, kind: kind.word().to_owned(), what });
             let since = if P::IS_REAL { time } else { state.time() };
             state.active.begin_fault(number, since, &fault);
+            state.faults_changed = time;
             state.reset_quiescence();
             kind
         };
@@ -119,6 +120,7 @@ impl<P: Platform> Runner<P> {
             let Fault { number: draw, kind, until, at, .. } = state.faults[number].clone();
             state.note(None, Seen::Healed { number: draw, what });
             state.active.end(number);
+            state.faults_changed = time;
             state.reset_quiescence();
             (kind, until.unwrap_or(at) - at)
         };

@@ -96,6 +96,8 @@ pub(crate) struct Run {
     pub(crate) steps: Vec<StepResult>,
     /// How many faults have begun.
     pub(crate) faults_begun: usize,
+    /// When a fault last began or ended.
+    pub(super) faults_changed: u64,
     /// Why some of them had no effect, by their position in `faults`.
     pub(crate) refused_faults: BTreeMap<usize, String>,
     /// How many answers of running members were too late to be used, at level `netns`.
