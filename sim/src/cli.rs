@@ -399,7 +399,8 @@ fn run_one(args: &RunArgs) -> anyhow::Result<u8> {
     // Probes are writes, and a seed must give the same run here as in a sweep. So they get a run of their own. In
     // real time, no run can be repeated anyway, and a second one is worth its time only if it protects the verdict.
     let shares_run = args.level == Level::Netns && !netns::probes_disturb_steps(&scenario);
-    let shows_outages = !args.no_probe && args.output != Output::Jsonl && test.is_none();
+    let shows_outages =
+        !args.no_probe && args.output != Output::Jsonl && test.is_none() && !scenario.workload.life_cycle;
     let probe = args.probe || (shows_outages && shares_run);
     let until_ms = args.until.map(|until| until / fault::MS);
     let mut report = play(Options { story: args.story, trace, probe, until_ms, ..Options::default() })?;

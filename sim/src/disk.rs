@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use collective_core::event::Ticket;
+use collective_core::life_cycle::Milestone;
 use collective_daemon::persist::{self, Restored};
 use collective_store::{MemoryStore, Store};
 
@@ -112,6 +113,10 @@ impl Disk {
         }
         self.queue.clear();
         (self.syncing, self.refused) = (0, 0);
+    }
+
+    pub(crate) fn milestone(&mut self) -> anyhow::Result<Milestone> {
+        Ok(persist::milestone_in(&self.store.load()?))
     }
 
     /// Reads everything that is durable, with the daemon's own code.

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use collective_api::ErrorCode;
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event, InitialState};
+use collective_core::life_cycle::{LifeCycle, Milestone, SeedIntent};
 use collective_daemon::persist::Restored;
 use collective_daemon::recover;
 use collective_db::{Actor, Documents, Entity};
 use collective_nodes::secrets::MemberKey;
 use collective_protocols::facts::Facts;
+use collective_protocols::key_mismatch::KeyMismatch;
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::Message;
 use collective_types::identity::{Fingerprint, MemberId, SessionId};
-use collective_types::invite_token::Seed;
+use collective_types::invite_token::{InviteToken, Seed};
 use collective_types::name::MemberName;
 use collective_types::planted::Planted;
 use collective_types::time::Now;
@@ -68,6 +70,12 @@ pub(crate) struct Host {
     pub(crate) peers: BTreeSet<Fingerprint>,
     /// The keys of removed members, with the notice for each.
     pub(crate) removed: BTreeMap<Fingerprint, String>,
+    /// The token with which it joins its seeds, if it is configured to.
+    pub(crate) token: Option<InviteToken>,
+    /// The last milestone that the process has submitted to its disk.
+    pub(crate) milestone: Milestone,
+    /// The failed handshakes that its core knows of.
+    pub(crate) mismatches: Vec<KeyMismatch>,
     /// The process crashes at this effect of its next event, in this way.
     pub(crate) pending_crash: Option<(usize, Death)>,
 }
@@ -124,6 +132,9 @@ impl Host {
             published: None,
             peers: BTreeSet::new(),
             removed: BTreeMap::new(),
+            token: None,
+            milestone: Milestone::Created,
+            mismatches: Vec::new(),
             pending_crash: None,
         }
     }
@@ -178,6 +189,8 @@ impl Host {
         let mut documents = kept.documents;
         // Much more often than the daemon does, so that members forget changes during every fault.
         documents.snapshot_after(mix.range(Purpose::Start, 5, SNAPSHOT_BYTES.0, SNAPSHOT_BYTES.1) as usize);
+        // The same at every start, as if it were on the disk.
+        let secret = std::array::from_fn(|index| me.0[index % me.0.len()]);
         let birth = InitialState {
             me,
             session: SessionId(mix.bytes(Purpose::Start, 1)),
@@ -197,13 +210,16 @@ impl Host {
             software: self.release.software().to_owned(),
             seed: mix.bytes(Purpose::Start, 2),
             decoy: Seed::new(mix.bytes(Purpose::Start, 3)),
-            // The same at every start, as if it were on the disk.
-            member_key: MemberKey::new(&std::array::from_fn(|index| me.0[index % me.0.len()])),
+            member_key: MemberKey::new(&secret),
             actor: Actor::new(me, mix.bytes(Purpose::Start, 4)),
             intent: Default::default(),
         };
         planted.in_thread();
-        let (core, effects) = Core::start(birth, self.clock.now(time));
+        self.milestone = self.disk.milestone()?;
+        self.mismatches.clear();
+        let seeds = if self.token.is_some() { SeedIntent::Join } else { SeedIntent::Stay };
+        let life = LifeCycle::new(self.milestone, seeds, &secret);
+        let (core, effects) = Core::start_with(birth, life, self.clock.now(time));
         self.core = Some(core);
         self.me = Some(me);
         Ok(effects)

@@ -47,7 +47,7 @@ const LIMITED: [(&[&str], &[Level], &str); 12] = [
     (&["drift-ppm", "wall-clock", "freeze", "slow-cpu"], VIRTUAL, "all members use the clock and CPUs of this host"),
     (&["stall", "join-crash"], VIRTUAL, "messages are encrypted, so they cannot be told apart"),
     (&["timing", "longest-lease"], VIRTUAL, "the checks assume a constant lease duration"),
-    (&["churn", "invite-all", "renumber"], VIRTUAL, "hosts keep their addresses, and join one at a time"),
+    (&["churn", "invite-all", "renumber", "life-cycle"], VIRTUAL, "hosts keep their addresses, and join one at a time"),
     (&["bmc-link", "start-error", "progress"], VIRTUAL, "actions are real programs, which use no BMC"),
     (&["violates"], VIRTUAL, "no assumption of the leases can be broken"),
 ];
@@ -113,6 +113,7 @@ fn keys_of(scenario: &Scenario) -> Vec<(String, Place)> {
         ("mesh", "margin", has_custom_timing),
         ("disk", "fsync", scenario.disk != Disk::default()),
         ("clock", "drift-ppm", !scenario.clock.drift_ppm.is_empty()),
+        ("workload", "life-cycle", workload.life_cycle),
         ("workload", "churn", workload.churn),
         ("workload", "rollouts-every", workload.rollouts_every_ms > 0),
         ("workload", "operators-every", workload.operators_every_ms > 0),

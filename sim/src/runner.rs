@@ -20,6 +20,7 @@ mod host_faults;
 mod inversion;
 pub(crate) mod jobs;
 mod joins;
+pub(crate) mod life_cycle;
 mod load;
 mod manager_agreement;
 pub(crate) mod probes;
@@ -88,6 +89,8 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
     fn crash(&self, member: usize, death: Death, _number: u64) {
         self.die(member, death);
     }
+    /// Configures the seeds and the token file with which a server starts next, or removes them.
+    fn set_seed_token(&self, _member: usize, _token: Option<String>) {}
     /// Asks a member to stop cleanly.
     fn tell_to_stop(&self, member: usize);
     /// Pauses a process, or resumes it.
@@ -217,6 +220,12 @@ impl<P: Platform> Runner<P> {
 
     /// Runs a scenario. Returns how long convergence took at the end, in nanoseconds.
     pub(crate) async fn play(&self, scenario: &Scenario, options: &Options) -> Option<u64> {
+        if scenario.workload.life_cycle {
+            if let Err(what) = life_cycle::play(self.clone()).await {
+                self.fail(Rule::BoundedTime, what);
+            }
+            return None;
+        }
         if let Err(why) = self.set_up(scenario).await {
             self.fail(Rule::Convergence, format!("the collective could not be set up: {why}"));
             return None;

@@ -460,7 +460,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands" "relayed-response-lost" "site-pair" "site-gone"
     "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
-    "bmc-network-lost" "sick-managers"
+    "bmc-network-lost" "sick-managers" "random-life-cycle"
 };
 
 /// The result of the run that the case records.
@@ -512,7 +512,8 @@ const LONG: [&str; 2] = ["elastic-crowd", "fifty-sites"];
 #[cfg(test)]
 pub(crate) fn short() -> Vec<Scenario> {
     let all = all().expect("the library is sound").into_iter().map(|(scenario, _)| scenario);
-    all.filter(|scenario| !LONG.contains(&scenario.name.as_str())).collect()
+    // A trace describes one collective, and the servers of a life cycle found several.
+    all.filter(|scenario| !LONG.contains(&scenario.name.as_str()) && !scenario.workload.life_cycle).collect()
 }
 
 /// Returns the scenario of that name from the library, or reads it from a file.

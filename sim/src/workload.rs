@@ -139,6 +139,9 @@ pub(crate) struct Load {
     pub(crate) moves: bool,
     /// Whether members are deleted, leave, change roles, and are re-invited.
     pub(crate) churn: bool,
+    /// Whether three servers play random life cycles, in place of the setup and all other requests.
+    #[serde(rename = "life-cycle", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) life_cycle: bool,
     /// The mean time between two OS deployments; zero for none.
     #[serde(rename = "deployments-every", with = "As::<Ms>")]
     pub(crate) deployments_every_ms: u64,
@@ -172,6 +175,7 @@ impl Default for Load {
             every_ms: 400,
             moves: false,
             churn: false,
+            life_cycle: false,
             deployments_every_ms: 0,
             jobs_every_ms: 0,
             rollouts_every_ms: 0,

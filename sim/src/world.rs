@@ -7,6 +7,7 @@ mod budget;
 mod gossip;
 mod invocations;
 mod joins;
+mod life_cycle;
 mod links;
 mod notes;
 mod platform;
@@ -24,6 +25,7 @@ use collective_core::event::{Event, InvocationId, JoinId, RequestId};
 use collective_protocols::message::Channel;
 use collective_types::identity::{ClusterId, Fingerprint};
 use collective_types::planted::PlantedBug;
+use collective_types::roster::Timing;
 use derive_more::{Deref, DerefMut};
 
 use crate::disk::Disk;
@@ -111,6 +113,8 @@ pub(crate) struct World {
     received: Received,
     /// A cache of the host of each key, as long as no two hosts share one.
     keys: BTreeMap<Fingerprint, usize>,
+    /// The timing with which an empty host founds its own collective; none if it only runs once it has joined.
+    standalone_timing: Option<Timing>,
     /// Whether an identity was ever cloned.
     has_clones: bool,
     /// The addresses of members, and the addresses at which others look for them.
@@ -140,7 +144,7 @@ impl World {
         let mut hosts: Vec<_> = (0..scenario.machines())
             .map(|number| Host::new(mix, number, scenario.clock.drift_ppm.get(number).copied()))
             .collect();
-        if scenario.faults.iter().any(|fault| fault.kind.needs_history()) {
+        if scenario.workload.life_cycle || scenario.faults.iter().any(|fault| fault.kind.needs_history()) {
             hosts.iter_mut().for_each(|host| host.disk.keep_history());
         }
         let count = hosts.len();
@@ -155,6 +159,7 @@ impl World {
             processors: scenario.mesh.processors.map(|count| count as u64),
             budget: Budget::new(scenario.expect.event_budget as u64),
             last_request: "none",
+            standalone_timing: scenario.workload.life_cycle.then(|| scenario.timing()),
             trace: options.trace.then(Trace::default),
             ..Self::default()
         };
@@ -168,7 +173,7 @@ impl World {
         let cluster = ClusterId(mix.bytes(Purpose::Identity, 1_000));
         match scenario.mesh.restored {
             Some(_) => world.restore(cluster, scenario.timing(), &scenario.mesh),
-            None => world.found(cluster, scenario.timing()),
+            None => world.found(0, 0, scenario.timing()),
         }
         world
     }

@@ -32,7 +32,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
         "damaged packet readable", "damaged packet refused", "token lost with a disk", "write lost with a disk",
         "write changed its quorum", "acknowledged by a site alone", "machine boots", "profile replaced",
         "rollout stopped", "rollout resumed", "rollout node done", "rollout node unknown", "rollout node failed",
-        "rollout node untouched",
+        "rollout node untouched", "superseded",
     ]),
     (DAEMONS, &[
         "network down", "network up", "datagram",

@@ -1,8 +1,6 @@
 //! Transport tests that only level `quic` can run: handshakes, idle timeouts, pinned keys and tokens, between two
 //! endpoints or whole daemons.
 
-mod life_cycle;
-
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
@@ -79,12 +77,6 @@ pub(crate) const ALL: &[HandshakeTest] = &[
         about: "A stranger with a forged token, one that was used before, or one for another host is not let in.",
         members: 4,
         play: |runner| Box::pin(bad_token(runner)),
-    },
-    HandshakeTest {
-        name: "random-life-cycle",
-        about: "Servers wait, join, and are reinstalled, deleted and restored. No acknowledged write is lost.",
-        members: life_cycle::SERVERS,
-        play: |runner| Box::pin(life_cycle::play(runner)),
     },
 ];
 

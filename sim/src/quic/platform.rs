@@ -139,6 +139,10 @@ impl Platform for Simulated {
         }
     }
 
+    fn set_seed_token(&self, member: usize, token: Option<String>) {
+        self.lock().hosts[member].token = token;
+    }
+
     fn tell_to_stop(&self, member: usize) {
         let mut state = self.cluster.lock();
         if let Some(stop) = state.hosts[member].running.as_mut().and_then(|running| running.stop.take()) {

@@ -13,6 +13,7 @@ use crate::fault::{Fault, Kind, UNNUMBERED};
 use crate::member::{name, names};
 use crate::notation::names::find;
 use crate::notation::values::{node_names, tag};
+use crate::runner::life_cycle::SERVERS;
 use crate::step::{Check, Step, What};
 
 /// The most nodes that a scenario may have.
@@ -127,6 +128,10 @@ fn check_members(scenario: &Scenario) -> Result<(), Mistake> {
     }
     if scenario.clock.drift_ppm.len() > scenario.machines() {
         return refuse("clock.drift-ppm", "`drift-ppm` has more clocks than there are hosts");
+    }
+    let has_script = scenario.random.is_some() || !scenario.faults.is_empty() || !scenario.steps.is_empty();
+    if scenario.workload.life_cycle && (joined != SERVERS || mesh.restored.is_some() || has_script) {
+        return refuse("workload.life-cycle", "`life-cycle` needs three members that join, and no faults or steps");
     }
     if scenario.random.is_some() && joined < 2 {
         return refuse("random", "random faults need two members or more");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use collective_core::event::{Event, JoinId};
+use collective_core::life_cycle::Milestone;
 use collective_daemon::persist;
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
@@ -40,16 +41,18 @@ pub(super) struct Join {
 }
 
 impl World {
-    /// Founds the collective on the first host.
-    pub(super) fn found(&mut self, cluster: ClusterId, timing: Timing) {
-        let founder = &mut self.hosts[0];
-        let id = MemberId(self.run.mix.bytes(Purpose::Identity, 2_000));
+    /// Founds a collective on a host with an empty disk. `number` tells the foundations of a run apart.
+    pub(super) fn found(&mut self, at: usize, number: u64, timing: Timing) {
+        let founder = &mut self.hosts[at];
+        let cluster = ClusterId(self.run.mix.bytes(Purpose::Identity, number << 16 | 1_000));
+        let id = MemberId(self.run.mix.bytes(Purpose::Identity, number << 16 | 2_000));
         let (name, fingerprints) = (founder.name.clone(), vec![founder.fingerprint]);
         let member = Member { id, name, role: Role::Voter, learner: false, fingerprints };
         let roster = Roster::genesis(cluster, timing, member);
         founder.disk.commit(&persist::encode_enrolment(id, &roster, &BTreeMap::new()));
         founder.me = Some(id);
-        self.boot(0);
+        self.run.checker.enrolled(at);
+        self.boot(at);
     }
 
     /// Starts a join: the joiner sends its hello with the id from the token.
@@ -143,6 +146,7 @@ impl World {
         let host = &mut self.hosts[joiner];
         host.forget_everything(key);
         host.disk.commit(&persist::encode_enrolment(me, roster, &peers));
+        host.disk.commit(&[persist::milestone(Milestone::Joined)]);
         host.me = Some(me);
         self.boot_later(50 * MS, joiner);
         self.end_join(id, Ok(()));

@@ -60,8 +60,10 @@ impl World {
         for (from, to) in [(a, b), (b, a)] {
             let key = self.hosts[from].fingerprint;
             if !self.hosts[to].peers.contains(&key) {
-                // A member that was removed while it was away is notified when it dials.
-                if let Some(notice) = self.hosts[to].removed.get(&key).cloned() {
+                // A member that was removed while it was away is notified when it dials. One without peers never does.
+                if let Some(notice) = self.hosts[to].removed.get(&key).cloned()
+                    && !self.hosts[from].peers.is_empty()
+                {
                     let delay = self.delay(to, from);
                     self.handle_later(delay, from, Event::Removed { notice });
                 }
@@ -140,6 +142,7 @@ impl World {
         if !self.is_awake(at) {
             return;
         }
+        self.probe_for_restored_members(at);
         for peer in self.network.linked(at) {
             let Some(end) = self.network.end(at, peer) else { continue };
             let hears = self.is_awake(peer)

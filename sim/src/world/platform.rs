@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Response};
+use collective_api::{ErrorCode, Request, Response};
 use collective_core::event::Event;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::{Fingerprint, MemberId};
@@ -39,6 +39,28 @@ impl Cores {
         Self(Arc::new(Mutex::new(World::new(scenario, seed, options))))
     }
 
+    /// A joiner that is cut off tries again with the same token and key. If the token was already used, the host
+    /// repeats its welcome.
+    pub(super) async fn shake_hands(&self, joiner: usize, via: usize, token: &InviteToken) -> Result<(), String> {
+        let (key, end) = {
+            let mut world = self.lock();
+            (world.new_key(), world.time + JOIN_WITHIN.as_nanos() as u64)
+        };
+        loop {
+            let joined = self.lock().join((joiner, via), key, token);
+            let joined = tokio::select! {
+                biased;
+                joined = joined => joined.unwrap_or_else(|_| Err("the run is over".to_owned())),
+                () = self.sleep(ANSWERS_WITHIN) => Err(CUT.to_owned()),
+            };
+            if joined != Err(CUT.to_owned()) || self.lock().time >= end || !self.lock().is_awake(via) {
+                return joined;
+            }
+            self.sleep(Duration::from_nanos(SECOND)).await;
+            self.lock().count("join retried");
+        }
+    }
+
     /// Runs a task that drives the world. Whenever it and all tasks that it started wait, the world goes on until one
     /// of them has something to do.
     pub(crate) fn run<T>(&self, runner: impl Future<Output = T>) -> T {
@@ -66,7 +88,21 @@ impl Platform for Cores {
     }
 
     fn boot(&self, at: usize) {
-        self.lock().boot(at);
+        let mut world = self.lock();
+        match world.standalone_timing {
+            Some(timing) if world.hosts[at].me.is_none() => {
+                let number = world.queued;
+                world.found(at, number, timing);
+            }
+            _ => world.boot(at),
+        }
+        if world.hosts[at].token.is_some() {
+            tokio::spawn(self.clone().join_through_seeds(at));
+        }
+    }
+
+    fn set_seed_token(&self, at: usize, token: Option<String>) {
+        self.lock().hosts[at].token = token.and_then(|token| InviteToken::parse(&token).ok());
     }
 
     fn die(&self, at: usize, death: Death) {
@@ -118,6 +154,7 @@ impl Platform for Cores {
         if let Err(error) = put_back {
             world.violate(Rule::NothingLost, format!("the disk of {} cannot be restored: {error:#}", name(at)));
         }
+        world.checker.enrolled(at);
         world.write_off(at, &before, Loss::Disks);
     }
 
@@ -148,6 +185,9 @@ impl Platform for Cores {
     }
 
     async fn ask(&self, at: usize, request: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
+        if let Request::Join { token, replace, .. } = &request.request {
+            return self.join_if_permitted(at, &InviteToken::parse(&token.0).ok()?, *replace).await;
+        }
         let answered = self.lock().ask(at, request, within)?;
         tokio::select! {
             biased;
@@ -156,27 +196,9 @@ impl Platform for Cores {
         }
     }
 
-    /// A joiner that is cut off tries again with the same token and key. If the token was already used, the host
-    /// repeats its welcome.
     async fn join(runner: &Runner<Self>, joiner: usize, via: usize, token: String) -> Result<(), String> {
         let token = InviteToken::parse(&token).map_err(|error| error.to_string())?;
-        let (key, end) = {
-            let mut world = runner.lock();
-            (world.new_key(), world.time + JOIN_WITHIN.as_nanos() as u64)
-        };
-        loop {
-            let joined = runner.lock().join((joiner, via), key, &token);
-            let joined = tokio::select! {
-                biased;
-                joined = joined => joined.unwrap_or_else(|_| Err("the run is over".to_owned())),
-                () = runner.sleep(ANSWERS_WITHIN) => Err(CUT.to_owned()),
-            };
-            if joined != Err(CUT.to_owned()) || runner.lock().time >= end || !runner.lock().is_awake(via) {
-                return joined;
-            }
-            runner.sleep(Duration::from_nanos(SECOND)).await;
-            runner.lock().count("join retried");
-        }
+        runner.shake_hands(joiner, via, &token).await
     }
 
     fn recover(&self, at: usize, keep: &str) -> Result<(), ErrorCode> {

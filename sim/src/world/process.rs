@@ -321,7 +321,13 @@ impl World {
     }
 
     fn save(&mut self, at: usize, ticket: Ticket, records: Vec<Record>) {
-        let records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
+        let mut records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
+        let host = &mut self.hosts[at];
+        if let Some(milestone) = host.core.as_ref().map(|core| core.view().milestone())
+            && std::mem::replace(&mut host.milestone, milestone) != milestone
+        {
+            records.push(persist::milestone(milestone));
+        }
         self.trace_save(at, ticket, &records);
         let host = &mut self.hosts[at];
         let records = records.into_iter().map(|record| host.release.stored(record));

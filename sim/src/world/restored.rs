@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_core::life_cycle::Milestone;
 use collective_daemon::persist;
 use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER, STANDBY_PREFIX};
 use collective_db::{Actor, Documents, Put};
@@ -36,6 +37,7 @@ impl World {
             let host = &mut self.hosts[at];
             host.disk.commit(&persist::encode_enrolment(member.id, &roster, &peers));
             host.disk.commit(&settings);
+            host.disk.commit(&[persist::milestone(Milestone::Joined)]);
             host.me = Some(member.id);
             peers.extend(own.map(|own| (member.id, own)));
             self.boot_later(0, at);

@@ -253,7 +253,8 @@ pub(super) fn refilling(is_refilling: bool) -> StoredRecord {
 }
 
 /// Encodes the last step of this member's life cycle.
-pub(super) fn milestone(milestone: Milestone) -> StoredRecord {
+#[doc(hidden)]
+pub fn milestone(milestone: Milestone) -> StoredRecord {
     let word = match milestone {
         Milestone::Created => "",
         Milestone::Founded => "founded",
@@ -264,7 +265,8 @@ pub(super) fn milestone(milestone: Milestone) -> StoredRecord {
 }
 
 /// Decodes the last step of this member's life cycle.
-pub(super) fn milestone_in(loaded: &collective_store::Loaded) -> Milestone {
+#[doc(hidden)]
+pub fn milestone_in(loaded: &collective_store::Loaded) -> Milestone {
     match loaded.settings.get(MILESTONE).map(Vec::as_slice) {
         Some(b"founded") => Milestone::Founded,
         Some(b"joined") => Milestone::Joined,

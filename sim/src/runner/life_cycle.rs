@@ -1,4 +1,4 @@
-//! Random life cycles of whole daemons: servers wait for their seeds, join, and are reinstalled, deleted and restored,
+//! Random life cycles of members: servers wait for their seeds, join, and are reinstalled, deleted and restored,
 //! while a client writes to all of them.
 //!
 //! The invariant is that a write which *any* server has acknowledged is in the collective at the end. The only
@@ -11,17 +11,15 @@ use std::time::Duration;
 use collective_api::{ErrorCode, Request, Response, TokenText};
 use collective_types::identity::ClusterId;
 use collective_types::name::MemberName;
-use tokio::time::sleep;
 
 use crate::check::Rule;
 use crate::host::Death;
 use crate::member::name;
 use crate::mix::Purpose;
-use crate::quic::platform::Simulated;
-use crate::runner::{Platform as _, Runner, View as _, WITHIN};
+use crate::runner::{Platform, Runner, View as _, WITHIN};
 
 /// The number of servers.
-pub(super) const SERVERS: usize = 3;
+pub(crate) const SERVERS: usize = 3;
 const FOUNDER: usize = 0;
 /// How many times a member is lost and returns in one run.
 const EPISODES: usize = 3;
@@ -37,15 +35,15 @@ struct Acknowledged {
 }
 
 /// One run.
-struct Lives {
-    runner: Runner<Simulated>,
+struct Lives<P> {
+    runner: Runner<P>,
     draws: AtomicU64,
     acknowledged: Mutex<Vec<Acknowledged>>,
     is_writing: AtomicBool,
 }
 
 /// Plays the life cycles that the seed selects.
-pub(super) async fn play(runner: Runner<Simulated>) -> Result<(), String> {
+pub(super) async fn play<P: Platform>(runner: Runner<P>) -> Result<(), String> {
     let lives = Arc::new(Lives { runner, draws: 0.into(), acknowledged: Mutex::default(), is_writing: true.into() });
     lives.runner.boot(FOUNDER);
     lives.settle(1).await?;
@@ -76,14 +74,14 @@ pub(super) async fn play(runner: Runner<Simulated>) -> Result<(), String> {
     lives.check_writes().await
 }
 
-impl Lives {
+impl<P: Platform> Lives<P> {
     fn draw(&self, below: u64) -> u64 {
         let index = self.draws.fetch_add(1, Ordering::Relaxed);
         u64::from_le_bytes(self.runner.lock().mix.bytes(Purpose::Client, index)) % below
     }
 
     async fn pause(&self, below_ms: u64) {
-        sleep(Duration::from_millis(self.draw(below_ms))).await;
+        self.runner.sleep(Duration::from_millis(self.draw(below_ms))).await;
     }
 
     fn ledger(&self) -> MutexGuard<'_, Vec<Acknowledged>> {
@@ -121,7 +119,7 @@ impl Lives {
             if let Ok(token) = self.runner.invite(server, inviter).await {
                 return Ok(token);
             }
-            sleep(Duration::from_secs(1)).await;
+            self.runner.sleep(Duration::from_secs(1)).await;
         }
         self.runner.invite(server, inviter).await
     }
@@ -130,13 +128,13 @@ impl Lives {
     async fn admit(&self, server: usize, inviter: usize) -> Result<(), String> {
         let token = self.invite(server, inviter).await?;
         if self.draw(2) == 0 {
-            self.runner.lock().hosts[server].token = None;
+            self.runner.set_seed_token(server, None);
             self.runner.boot(server);
             return self.join(server, token).await;
         }
         // Nobody can admit the server while the inviter is down.
         self.runner.die(inviter, Death::Killed);
-        self.runner.lock().hosts[server].token = Some(token);
+        self.runner.set_seed_token(server, Some(token));
         self.runner.boot(server);
         self.pause(3_000).await;
         self.write(server).await;
@@ -167,7 +165,7 @@ impl Lives {
                     return Ok(());
                 }
                 Some(Response::Error(refused)) if refused.error.code == ErrorCode::NeedsForce => replace = true,
-                _ => sleep(Duration::from_secs(1)).await,
+                _ => self.runner.sleep(Duration::from_secs(1)).await,
             }
         }
         Err(format!("{} cannot join: {response:?}", name(server)))
@@ -187,9 +185,10 @@ impl Lives {
         self.runner.roll_back(FOUNDER, copy);
         // Until the others reach it, it has a quorum of its own, so the checks of leases are suspended.
         let cluster = self.runner.lock().cluster.replace(ClusterId([0; 16]));
-        self.runner.lock().hosts[FOUNDER].token = None;
+        self.runner.set_seed_token(FOUNDER, None);
         self.runner.boot(FOUNDER);
         if !self.runner.wait(15, |state| state.watched[FOUNDER].is_removed).await {
+            self.runner.fail(Rule::OneRoster, "the restored first server keeps a quorum of its own".to_owned());
             return Err("the restored first server has not stopped".to_owned());
         }
         self.runner.lock().cluster = cluster;
@@ -201,7 +200,7 @@ impl Lives {
     async fn insist(&self, server: usize, request: Request) -> Result<Response, String> {
         for _ in 0..PATIENCE {
             match self.runner.request(server, request.clone(), WITHIN * 4).await {
-                None | Some(Response::Error(_)) => sleep(Duration::from_secs(1)).await,
+                None | Some(Response::Error(_)) => self.runner.sleep(Duration::from_secs(1)).await,
                 Some(response) => return Ok(response),
             }
         }
