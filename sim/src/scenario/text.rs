@@ -27,6 +27,9 @@ use crate::step::{Check, What};
 const OF_FAULT: [&str; 8] = ["number", "at", "for", "forever", "disk", "age", "network", "between"];
 const OF_STEP: [&str; 3] = ["at", "within", "for"];
 const OF_ACT: [&str; 3] = ["via", "answer", "within"];
+/// The faults that may share one `[[fault]]`, and those that take a list in place of their member.
+const OF_LINK: [&str; 8] = ["delay", "jitter", "loss", "bandwidth", "mtu", "duplicate", "reorder", "corrupt"];
+const OF_EACH_MEMBER: [&str; 8] = ["crash", "stop", "pause", "isolate", "deaf", "mute", "disk-full", "fsync-error"];
 /// The checks of a step. For an unknown key, serde only lists the requests.
 const CHECKS: [&str; 14] = [
     "quorate",
@@ -139,6 +142,9 @@ fn parse(text: &str) -> Result<Scenario, Wrong> {
             return Err((single.span(), format!("write [[{key}]] with double brackets, because there can be several")));
         }
     }
+    if let Some(DeValue::Array(faults)) = root.get_mut().get_mut("fault").map(Spanned::get_mut) {
+        *faults = faults.iter().flat_map(single_faults).collect();
+    }
     let mut places = BTreeMap::new();
     record_places(text, "", root.get_ref(), &mut places);
     for fault in tables(root.get_mut(), "fault") {
@@ -181,6 +187,28 @@ fn parse(text: &str) -> Result<Scenario, Wrong> {
         step.place = scenario.source.place(&format!("step.{number}"));
     }
     Ok(scenario)
+}
+
+/// Expands a `[[fault]]` that lists several members, or degrades a link in several ways, into one table for each.
+fn single_faults<'a>(fault: &Spanned<DeValue<'a>>) -> Vec<Spanned<DeValue<'a>>> {
+    let DeValue::Table(mut common) = fault.get_ref().clone() else { return vec![fault.clone()] };
+    let mut entries: Vec<_> = split_off(&mut common, |key| OF_LINK.contains(&key)).into_iter().collect();
+    if entries.is_empty()
+        && let Some((key, members)) = common.iter().find(|(key, _)| OF_EACH_MEMBER.contains(&key.get_ref().as_ref()))
+        && let DeValue::Array(members) = members.get_ref()
+    {
+        entries.extend(members.iter().map(|member| (key.clone(), member.clone())));
+    }
+    if entries.is_empty() {
+        return vec![fault.clone()];
+    }
+    let mut faults = Vec::new();
+    for (key, value) in entries {
+        let mut table = common.clone();
+        table.insert(key, value);
+        faults.push(Spanned::new(fault.span(), DeValue::Table(table)));
+    }
+    faults
 }
 
 /// Returns the tables of an array, each with its position.
@@ -310,6 +338,31 @@ mod tests {
         ] {
             let text = format!("fault = [{{ at = '1s', for = '5s', crash = 'm0' }}, {{ at = '2s', {fault} }}]");
             assert_eq!(read(&text).expect(fault).source.warnings.len(), warnings, "{fault}");
+        }
+    }
+
+    #[test]
+    fn a_likely_slip_gets_a_warning() {
+        for (slip, sound, mistaken) in [
+            ("fault = [{ at = '1s', for = '1s', split = ['m0', 'm1', 'm2'] }]", ", 'm2'", ""),
+            ("step = [{ at = '1s', for = '1s', idle = 'm0', write.via = 'm0' }]", "idle = 'm0',", ""),
+            ("mesh.sites = [{ name = 'north', members = 'm0', nodes = 'n[1-9]' }]", "n[", "x["),
+        ] {
+            let text = format!("mesh.members = 3\n{slip}");
+            let warnings =
+                [text.replace(sound, mistaken), text].map(|text| read(&text).expect(slip).source.warnings.len());
+            assert_eq!(warnings, [1, 0], "{slip}");
+        }
+    }
+
+    #[test]
+    fn one_table_may_name_several_members_or_properties_of_a_link() {
+        for (keys, expected) in [
+            ("crash = ['m0', 'm2']", [Kind::Crash(0), Kind::Crash(2)]),
+            ("delay = '40ms', loss = '1%'", [Kind::Delay(40), Kind::Loss(10)]),
+        ] {
+            let scenario = read(&format!("fault = [{{ at = '1s', for = '1s', {keys} }}]")).expect(keys);
+            assert!(scenario.faults.into_iter().map(|fault| fault.kind).eq(expected), "{keys}");
         }
     }
 

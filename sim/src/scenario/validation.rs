@@ -44,6 +44,13 @@ pub(super) fn warnings(scenario: &Scenario) -> Vec<Mistake> {
             let message = format!("`{}` happens once and is not undone; remove its `for`", tag(&fault.kind));
             warnings.push(Mistake::at(fault.place, message));
         }
+        if let Kind::Split(groups) | Kind::Stall(groups) = &fault.kind
+            && let Some(omitted) =
+                (0..scenario.joined()).find(|member| groups.iter().all(|group| !group.contains(member)))
+        {
+            let message = format!("{} is in no group, so it is separated from all others", name(omitted));
+            warnings.push(Mistake::at(fault.place, message));
+        }
         if matches!(fault.kind, Kind::JoinCrash { .. }) && !scenario.mesh.repairs {
             warnings.push(Mistake::at(fault.place, "without repairs, `join-crash` only wipes the joiner"));
         }
@@ -56,6 +63,16 @@ pub(super) fn warnings(scenario: &Scenario) -> Vec<Mistake> {
             && let Err(why) = check_running(scenario, fault, member)
         {
             warnings.push(Mistake::at(fault.place, why));
+        }
+    }
+    for step in scenario.steps.iter().filter(|step| step.checks.is_empty() && step.stays_ms > 0) {
+        warnings.push(Mistake::at(step.place, "the step has no conditions, so `for` only delays its request"));
+    }
+    let known = scenario.node_names();
+    for (number, site) in scenario.mesh.sites.iter().enumerate() {
+        if node_names(&site.nodes).is_ok_and(|nodes| !nodes.iter().any(|node| known.contains(node))) {
+            let place = scenario.source.place(&format!("mesh.sites.{number}"));
+            warnings.push(Mistake::at(place, format!("site {} has none of the nodes of this scenario", site.name)));
         }
     }
     if scenario.workload.churn && !scenario.workload.moves {
