@@ -45,7 +45,14 @@ pub(crate) struct Step {
 impl Step {
     /// Returns the keys of the step, such as `locked, write via oslo`.
     pub(crate) fn summary(&self) -> String {
-        let request = self.act.iter().map(|act| format!("{} via {}", tag(&act.what), name(act.via)));
+        let request = self.act.iter().map(|act| {
+            let what = match act.what {
+                What::Drain { member, drain: true } => format!("drain {}", name(member)),
+                What::Drain { member, drain: false } => format!("undrain {}", name(member)),
+                _ => tag(&act.what),
+            };
+            format!("{what} via {}", name(act.via))
+        });
         self.checks.iter().map(tag).chain(request).collect::<Vec<_>>().join(", ")
     }
 

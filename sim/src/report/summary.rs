@@ -71,18 +71,20 @@ impl Total {
 pub(super) fn of_writes(samples: &Samples<'_>) -> Finding {
     let stops = samples.total_gaps();
     let mut totals = Vec::new();
+    let mut partly_in_sites = Vec::new();
     let mut in_sites = Vec::new();
     for member in samples.members() {
         let gaps = samples.write_gaps(member);
         if !gaps.iter().all(|gap| stops.iter().any(|stop| samples.is_part_of(gap, stop))) {
             totals.extend(Total::of(samples, &gaps).map(|total| (member, total)));
         }
-        if samples
-            .probes
-            .iter()
-            .any(|probe| probe.writes[member] == Some(false) && probe.members[member].writes_in_site)
-        {
+        let failed = samples.probes.iter().filter(|probe| probe.writes[member] == Some(false));
+        let in_site = failed.clone().filter(|probe| probe.members[member].writes_in_site).count();
+        // A site needs a moment to notice that it is on its own.
+        if in_site > 0 && failed.count() <= in_site + in_site.min(samples.failover_s()) {
             in_sites.push(member);
+        } else if in_site > 0 {
+            partly_in_sites.push(member);
         }
     }
     let mut text = vec![match Total::of(samples, &stops) {
@@ -93,6 +95,12 @@ pub(super) fn of_writes(samples: &Samples<'_>) -> Finding {
     text.extend(sentences(totals, "could not write", list_members));
     if !in_sites.is_empty() {
         text.push(format!("{} could still write within the site.", list_members(&in_sites)));
+    }
+    if !partly_in_sites.is_empty() {
+        text.push(format!(
+            "Within the site, {} could write for only part of that time.",
+            list_members(&partly_in_sites)
+        ));
     }
     Finding::new(if stops.is_empty() { Label::Ok } else { Label::Outage }, text.join(" "))
 }

@@ -56,6 +56,8 @@ fn writes_within_a_site_are_mentioned_for_its_members_only() {
     let expected = ["from 0 s to 1 s m1 cannot write outside of sites", "from 3 s to 4 s m2 cannot write"];
     assert_eq!(notices(&found), expected.map(|message| (false, message)));
     assert!(found.summary[0].text.ends_with(". m1 could still write within the site."));
+    let mostly_down = observed("", &["SSSSS", "s...."], &["00000"]);
+    assert!(mostly_down.summary[0].text.ends_with("m1 could write for only part of that time."));
 }
 
 #[test]
