@@ -168,6 +168,23 @@ fn heavy_the_forecasts_of_crashes_match_real_daemons() {
 }
 
 #[test]
+#[ignore = "second tier"]
+fn heavy_a_forecast_includes_the_links_that_are_broken_now() {
+    let Some(lab) = Lab::build(3) else { return };
+    if !simulator_is_built() {
+        return;
+    }
+    let members = lab.three();
+    let survives_partition = || outcome_of(&what_if(&members[2], &["--cut", "mgt3"])).has_quorum;
+    assert!(survives_partition());
+    lab.cut(1, 2);
+    wait_until("the link is reported", PATIENCE, || {
+        members[2].ok(&words("what-if --print-scenario")).contains(r#"link = ["mgt1", "mgt2"]"#)
+    });
+    assert!(!survives_partition());
+}
+
+#[test]
 fn the_printed_scenario_has_the_real_names_and_settings_and_runs() {
     if !simulator_is_built() {
         return;
@@ -193,9 +210,13 @@ fn the_printed_scenario_has_the_real_names_and_settings_and_runs() {
         r#"groups."front" = "web[1-3]""#,
         r#"candidates = ["mgt2", "mgt1"]"#,
         "ordered = true",
+        "repairs = false",
     ] {
         assert!(scenario.lines().any(|found| found == line), "{line} is not in {scenario}");
     }
+    assert!(!scenario.contains("pinned"), "{scenario}");
+    members[0].ok(&words("attrib web1 collective.manager=mgt2"));
+    assert_eq!(members[0].ok(&words("what-if --print-scenario")).matches("pinned = true").count(), 1);
     std::fs::write(&file, scenario).expect("our directory");
     let simulator = Path::new(COLLECTIVE).with_file_name("collective-sim");
     let ran = run(std::process::Command::new(simulator).arg("run").arg(&file));

@@ -25,7 +25,8 @@ Without an option, every single member failure and every partition of a site is 
 points are listed.
 
 --cut and --simulate run collective-sim with your members, roles, voter settings, sites, timing and
-nodes. Members that are down now stay down. Each outage is reported with its duration and its nodes;
+nodes. Nothing is repaired: members and links that are down now stay down, and a member that loses
+its disk is not invited again. Each outage is reported with its duration and its nodes;
 -v adds the simulator's full report. A scenario file uses your own names and has no [mesh] section.
 A [[step]] adds an expectation:
 
@@ -38,7 +39,7 @@ split = [[\"mgt1\"], [\"mgt2\", \"mgt3\"]]
 at = \"20s\"
 quorate = [\"mgt2\"]
 
-Exit codes: 0 no outage; 1 writes stop for a time, or nodes lack a manager for
+Exit codes: 0 no outage; 1 writes stop for a time or are lost, or nodes are unavailable for
 longer than a failover takes; 3 a step failed; 2 or 4 a guarantee was violated; 65 invalid file.")]
 #[command(group = ArgGroup::new("simulated").conflicts_with("lose"))]
 pub(crate) struct WhatIfArgs {

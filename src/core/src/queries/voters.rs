@@ -89,10 +89,16 @@ impl CoreView<'_> {
         let is_standby =
             |member: &&Member| !member.is_voter() && settings.is_standby(member.id) && settings.volunteers(member.id);
         let standbys: Vec<_> = self.cx.roster.members().filter(is_standby).map(|member| member.name.as_str()).collect();
+        let mut broken_links = Vec::new();
+        for (member, voters) in self.leases.reach(self.cx, self.peers).unreached {
+            let member = self.cx.name_of(member);
+            broken_links.extend(voters.into_iter().map(|voter| format!("{member}:{}", self.cx.name_of(voter))));
+        }
         let values = [
             ("ideal", (policy.ideal > 0).then(|| policy.ideal.to_string())),
             ("replace_after", policy.replace_after.map(|after| after.as_secs().to_string())),
             ("standbys", (!standbys.is_empty()).then(|| standbys.join(","))),
+            ("unreached", (!broken_links.is_empty()).then(|| broken_links.join(","))),
         ];
         let attributes = values.into_iter().filter_map(|(name, value)| {
             Some((AttributeName::new(name).ok()?, AttributeValue { value: Some(value?), ..AttributeValue::default() }))

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use collective_api::{EntityAttributes, ManagerStatus, MemberStatus, Status, Target, call};
+use collective_nodes::schema::MANAGER;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Role, Timing};
 
@@ -49,7 +50,7 @@ impl Model {
         status.members.sort_by_key(|member| !member.votes);
         let managers = cx.call(call::Managers { nodes: None, why: false }, MANY_TIMEOUT)?;
         let target = Target::Nodes(EVERYTHING.to_owned());
-        let names = vec![POLICY.to_owned(), FAILBACK.to_owned()];
+        let names = vec![POLICY.to_owned(), FAILBACK.to_owned(), MANAGER.to_owned()];
         // A user who may not read attributes gets the default policies, which only changes where nodes fail over to.
         let found = cx.call_optional(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT);
         let policies: BTreeMap<_, _> =
@@ -100,7 +101,7 @@ impl Model {
 
     /// Returns the part of a scenario that describes the collective.
     pub(super) fn mesh(&self) -> String {
-        let mut mesh = format!("[mesh]\n{}profile = {:?}\n", self.membership(), self.timing().name());
+        let mut mesh = format!("[mesh]\n{}profile = {:?}\nrepairs = false\n", self.membership(), self.timing().name());
         match self.pools.values().map(Vec::len).sum::<usize>() {
             // The simulator needs a node to write to.
             0 => mesh += "nodes = 1\n",
@@ -120,7 +121,26 @@ impl Model {
         for member in self.members(is_down) {
             let _ = writeln!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nstop = {:?}", member.as_str());
         }
+        for link in self.broken_links() {
+            let _ = writeln!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nlink = {}", list(&link));
+        }
         mesh
+    }
+
+    /// Returns the pairs of running members of which one reports that it does not reach the other.
+    pub(super) fn broken_links(&self) -> BTreeSet<[MemberName; 2]> {
+        let running = self.members(|member| !is_down(member));
+        let find = |name| running.iter().find(|member| member.as_str() == name).cloned();
+        let reported = value_of(self.voter_settings.as_ref(), "unreached").unwrap_or_default();
+        let mut links = BTreeSet::new();
+        for (member, voter) in reported.split(',').filter_map(|pair| pair.split_once(':')) {
+            if let (Some(member), Some(voter)) = (find(member), find(voter)) {
+                let mut link = [member, voter];
+                link.sort();
+                links.insert(link);
+            }
+        }
+        links
     }
 
     /// Returns the keys for the members, their roles and the voter settings.
@@ -168,7 +188,7 @@ impl Pool {
             candidates.sort();
         }
         let failback = value_of(policies, FAILBACK).filter(|value| ["prefer", "balance"].contains(value));
-        let is_pinned = node.preferred.as_ref() == Some(&manager);
+        let is_pinned = value_of(policies, MANAGER) == Some(manager.as_str());
         Some(Self { candidates, manager, is_pinned, is_ordered, failback: failback.map(str::to_owned) })
     }
 

@@ -49,6 +49,8 @@ struct Finding {
 enum Label {
     Failed,
     Broken,
+    Lost,
+    Note,
     #[serde(other)]
     Other,
 }
@@ -75,6 +77,7 @@ struct Notice {
 impl Report {
     fn has_outage(&self) -> bool {
         self.availability.notices.iter().any(|notice| notice.is_loss)
+            || self.verdict.iter().any(|finding| matches!(finding.label, Label::Lost))
     }
 }
 
@@ -91,6 +94,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
     }
     if model.voter_settings.is_none() && !model.members(|member| !member.votes).is_empty() {
         cx.note("the replacement of failed voters is not simulated, because this member runs an older release")?;
+    }
+    if model.broken_links().is_empty() && model.status.health.iter().any(|alert| alert.code == "voters-unreached") {
+        cx.note("some links are broken, but are simulated as working, because this member does not list them")?;
     }
     // The user's text comes first, so that its lines keep their numbers.
     let scenario = format!("{faults}\n{}", model.mesh());
@@ -218,6 +224,10 @@ fn words(model: &Model, report: &Report) -> String {
             fold_for_people(down.iter().map(|it| it.as_str()))
         ));
     }
+    let links: Vec<_> = model.broken_links().iter().map(|[one, other]| format!("{one} to {other}")).collect();
+    if !links.is_empty() {
+        text.line(format!("links that are broken now and throughout the simulation: {}", links.join(", ")));
+    }
     if !model.left_out.is_empty() {
         text.line(format!(
             "not simulated, because no member that this one reaches can manage them: {}",
@@ -238,6 +248,8 @@ fn words(model: &Model, report: &Report) -> String {
         match finding.label {
             Label::Failed => text.line(format!("! the scenario failed: {}", finding.text)),
             Label::Broken => text.line(format!("! a guarantee was violated; details with -v. {}", finding.text)),
+            Label::Lost => text.line(format!("! {}", finding.text)),
+            Label::Note => text.line(format!("note: {}", finding.text)),
             Label::Other => {}
         }
     }
