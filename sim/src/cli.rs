@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use collective_config::DaemonArgs;
 
 use crate::audit::audit;
@@ -34,10 +34,18 @@ const NOT_DETERMINISTIC: u8 = 6;
 /// to be clean.
 const UNREAD: i32 = 128 + 13;
 
+/// The commands that the help lists first. The others serve contributors.
+const FOR_USERS: [&str; 4] = ["run", "list", "describe", "sweep"];
+const LEVELS: &str = "\
+What each --level cannot predict:
+  core   QUIC's behavior, such as with an MTU below 1200 or on congested links
+  quic   real disks, processors, programs and DNS
+  netns  faults of disks, clocks and BMC links, and whether a manager can run actions
+No level predicts corrupted data, NAT timeouts, exhausted memory or an older release.";
+
 /// Simulates collectives whose networks, disks and processes fail.
 #[derive(Debug, Parser)]
 #[command(name = "collective-sim", version)]
-#[command(after_help = "To begin: collective-sim list, then collective-sim run NAME or FILE")]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -91,7 +99,15 @@ impl RunArgs {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a scenario, and report its outages and whether the guarantees held
+    #[command(after_help = LEVELS)]
     Run(RunArgs),
+    /// List the built-in scenarios
+    List,
+    /// Print a scenario as a file that you can edit and run
+    Describe {
+        /// The scenario (see `collective-sim list`)
+        scenario: String,
+    },
     /// Run many seeds and stop at the first violation
     Sweep {
         #[command(flatten)]
@@ -244,13 +260,6 @@ enum Command {
         #[arg(value_enum, default_value_t)]
         of: schema::Of,
     },
-    /// List the scenarios
-    List,
-    /// Describe a scenario
-    Describe {
-        /// The scenario (see `collective-sim list`)
-        scenario: String,
-    },
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -278,9 +287,25 @@ fn seeds(text: &str) -> Result<(u64, u64), String> {
     if from < to { Ok((from, to)) } else { Err(format!("the range {from}..{to} contains no seeds")) }
 }
 
+/// Returns the command line, whose help lists the commands for contributors separately.
+fn command_line() -> clap::Command {
+    let command = Args::command();
+    let mut others = String::new();
+    for other in command.get_subcommands().filter(|it| !it.is_hide_set() && !FOR_USERS.contains(&it.get_name())) {
+        others += &format!("  {:9} {}\n", other.get_name(), other.get_about().unwrap_or_default());
+    }
+    let begin = "To begin: collective-sim list, then collective-sim run NAME or FILE";
+    command.after_help(format!("{begin}\n\n{LEVELS}\n\nCommands for contributors:\n{others}")).mut_subcommands(
+        |command| {
+            let is_for_users = FOR_USERS.contains(&command.get_name());
+            command.hide(!is_for_users)
+        },
+    )
+}
+
 /// Parses the command line, runs, and returns the exit code.
 pub fn main() -> ExitCode {
-    let args = match Args::try_parse() {
+    let args = match command_line().try_get_matches().and_then(|matches| Args::from_arg_matches(&matches)) {
         Ok(args) => args,
         Err(error) => {
             let _ = error.print();
@@ -563,8 +588,7 @@ fn describe(named: &str) -> anyhow::Result<String> {
         let (least, most) = random.count;
         output.push_str(&format!("  {least} to {most} faults per minute, from: {}\n", random.kinds.join(", ")));
     }
-    if let Some(text) = scenario::text_of(named) {
-        output.push_str(&format!("\n{text}"));
-    }
-    Ok(output)
+    let comments: Vec<_> = output.lines().map(|line| format!("# {line}").trim_end().to_owned()).collect();
+    let file = scenario::text_of(named).map_or_else(|| scenario.text(), str::to_owned);
+    Ok(format!("{}\n\n{file}", comments.join("\n")))
 }

@@ -55,6 +55,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
             let configuration = pages::configuration(help::FILES, help::ENVIRONMENT);
             std::fs::write(dir.join("collective.toml.5"), configuration).map_err(failed)?;
             std::fs::write(dir.join("bmc.1"), pages::bmc()).map_err(failed)?;
+            std::fs::write(dir.join("collective-sim.1"), include_str!("gen/collective-sim.1")).map_err(failed)?;
             std::fs::write(dir.join("noderange.7"), pages::noderange(help::NODERANGE)).map_err(failed)?;
         }
         GenAction::Openapi => writeln!(cx.io.stdout, "{:#}", collective_api::openapi())?,
