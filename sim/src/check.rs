@@ -1,5 +1,5 @@
 //! The invariant checkers: safety properties (I1, I2, I3, I5, I6, I10, I11), agreement in quiescent periods (I7), and
-//! convergence at the end of a run (I4). docs/simulation.md lists the invariants.
+//! convergence at the end of a run (I4). docs/internals/simulator.md lists the invariants.
 //!
 //! The checkers know nothing of the core's internals: they consume observations and report violations. So the self-test
 //! can feed each one a broken trace and verify that it reports a violation.

@@ -1,7 +1,7 @@
 //! Simulation level `netns`: the production daemons as processes in network namespaces, in real time.
 //!
-//! The scenarios, the trace and the checkers are the same as at the other levels. docs/simulation.md explains what can
-//! be observed from outside and what cannot.
+//! The scenarios, the trace and the checkers are the same as at the other levels. docs/internals/simulator.md explains
+//! what can be observed from outside and what cannot.
 
 mod cluster;
 mod lab;

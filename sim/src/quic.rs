@@ -2,7 +2,7 @@
 //! virtual time.
 //!
 //! Each run uses one single-threaded tokio runtime with a paused clock. All random values come from the seed, so a run
-//! can be repeated byte for byte. See docs/simulation.md.
+//! can be repeated byte for byte. See docs/internals/simulator.md.
 
 mod cluster;
 mod crypto;

@@ -1,6 +1,6 @@
 //! The trace of a run: a log of externally visible events, such as process starts, leases, requests and responses.
 //!
-//! The format is JSON lines, documented in docs/simulation.md. Observations of real daemons can use it as well.
+//! The format is JSON lines, documented in docs/internals/simulator.md. Real daemons can be traced in it as well.
 
 use std::collections::BTreeSet;
 
