@@ -168,7 +168,7 @@ enum Command {
         #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
     },
-    /// Run clients against real members under fault injection, and check the responses (requires root)
+    /// Run clients against real members under faults, and check the responses (needs root)
     Trial(netns::trial::Trial),
     /// Check a JSON Lines trace from the simulator or from real daemons
     Check {
@@ -214,7 +214,7 @@ enum Command {
         #[arg(long)]
         gossip: bool,
     },
-    /// Test each checker against known violations, and verify that every planted bug is detected
+    /// Verify that the checkers detect known violations and every planted bug
     Selftest {
         /// Test only this bug
         bug: Option<String>,
