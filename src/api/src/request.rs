@@ -1019,7 +1019,8 @@ pub enum Request {
     /// older release. Answered without quorum.
     Capabilities,
     /// Returns the voter settings as the attributes of one entry: `ideal`, `replace_after` in seconds, and `standbys`,
-    /// the members that may be given a vote. A setting without a value is absent. Answered without quorum.
+    /// the members that may be given a vote. `unreached` lists the broken links to voters, as `MEMBER:VOTER`.
+    /// A setting without a value is absent. Answered without quorum.
     VoterSettings,
     /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without
     /// quorum.
