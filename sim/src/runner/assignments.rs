@@ -96,6 +96,12 @@ impl Run {
         let name = view.name();
         let watched = &self.watched[at];
         let is_available = is_quiet && watched.is_seated() && watched.is_quorate(now) && watched.lets_manage(view.id());
+        // R20: the nodes of a site have no manager once most of its members are lost for good.
+        let stranded_site = view.roster().sites().of_member(view.id()).filter(|site| {
+            let of_site =
+                (0..self.held.len()).filter(|at| self.held[*at].id.is_some_and(|id| site.members.contains(&id)));
+            2 * of_site.filter(|at| self.is_lost(*at)).count() > site.members.len()
+        });
         // The members settle first, and then the manager completes its actions on the node.
         let limit = 2 * settles_in(view.roster().longest_timing());
         self.assignments.awaited.retain(|_, assignment| {
@@ -109,7 +115,9 @@ impl Run {
             if watched.acts(&assignment.node, now) || assignment.is_recorded(view) {
                 return false;
             }
-            if !is_available || !assignment.is_in_force(view) {
+            let is_stranded =
+                stranded_site.is_some() && view.roster().sites().of_name(&assignment.node) == stranded_site;
+            if !is_available || is_stranded || !assignment.is_in_force(view) {
                 assignment.due_since = None;
             } else if time > *assignment.due_since.get_or_insert(time) + limit {
                 let Assignment { node, member, .. } = assignment;
