@@ -217,6 +217,7 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::SitesTakeCollectiveLock, "site-fault-stays-there", 0..10, 0),
     Find::new(PlantedBug::DependentCommandsShareTurn, "one-turn", 0..10, 0),
     Find::new(PlantedBug::OutsidersManageSite, "site-partitioned", 0..10, 0),
+    Find::new(PlantedBug::RestoredGoesOn, "random-life-cycle", 0..10, 1),
     Find::new(PlantedBug::ArmedAfterRecovery, "deployed-before-recovery", 0..10, 0),
     Find::new(PlantedBug::ArmedRecordWins, "deployed-unconfirmed", 0..10, 0),
     Find::new(PlantedBug::ReservedIsInstalled, "deployed-unconfirmed", 0..10, 0),

@@ -243,6 +243,8 @@ bugs! {
     OlderJobPowersOn = "older-job-powers-on",
     /// A rollback returns to the previous version, whether or not that has worked.
     RollbackToPrevious = "rollback-to-previous",
+    /// R21: a restored sole voter ignores the proof that its collective has continued.
+    RestoredGoesOn = "R21-restored",
 }
 
 impl Planted {

@@ -1,7 +1,7 @@
 //! Named safety checks, which mark the places where the code enforces a safety rule.
 //!
 //! A safeguard *requires* a condition, *forbids* one, or *prefers* the correct value to a plausible mistake. Its name
-//! shows which rule demands the check (docs/architecture.md lists the rules R1 to R20). The simulator can disable each
+//! shows which rule demands the check (docs/architecture.md lists the rules R1 to R21). The simulator can disable each
 //! safeguard to show what it prevents; see [`planted`](crate::planted).
 
 use crate::planted::PlantedBug;
@@ -180,6 +180,8 @@ safeguards! {
     SITE_LOCK = SiteNotLocked,
     /// R20: only the members of a site manage its nodes.
     ONLY_SITE_MANAGES = OutsidersManageSite,
+    /// R21: a sole voter stops when it is shown its own statement about a roster that it does not know.
+    RESTORED_STOPS = RestoredGoesOn,
     /// A failover overrules `collective.manager` only once that member has managed the node.
     ASSIGNMENT_OUTLASTS_FAILOVER = AssignmentForgotten,
     /// I16: a recovery ends all deployments, because it may have lost the records that ended them.

@@ -6,6 +6,7 @@ use collective_api::{Done, Refusal, Request, Response};
 use collective_protocols::record::Record;
 use collective_protocols::restore_proof;
 use collective_types::invite_token::InviteToken;
+use collective_types::safeguards::RESTORED_STOPS;
 
 use crate::context::AfterSave;
 use crate::core::Core;
@@ -51,7 +52,7 @@ impl Core {
             return false;
         }
         let Some(key) = &self.cx.life.proof_key else { return false };
-        if !restore_proof::verify(key, &self.cx.roster, frame, exporter) {
+        if !RESTORED_STOPS.forbids(restore_proof::verify(key, &self.cx.roster, frame, exporter)) {
             return false;
         }
         let notice = format!(
