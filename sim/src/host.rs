@@ -13,6 +13,7 @@ use collective_daemon::recover;
 use collective_db::{Actor, Documents, Entity};
 use collective_nodes::secrets::MemberKey;
 use collective_protocols::facts::Facts;
+use collective_protocols::fitness::Faults;
 use collective_protocols::key_mismatch::KeyMismatch;
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::Message;
@@ -76,6 +77,8 @@ pub(crate) struct Host {
     pub(crate) milestone: Milestone,
     /// The failed handshakes that its core knows of.
     pub(crate) mismatches: Vec<KeyMismatch>,
+    /// The faults of the host that its core knows of.
+    pub(crate) faults: Faults,
     /// The process crashes at this effect of its next event, in this way.
     pub(crate) pending_crash: Option<(usize, Death)>,
 }
@@ -135,6 +138,7 @@ impl Host {
             token: None,
             milestone: Milestone::Created,
             mismatches: Vec::new(),
+            faults: Faults::new(),
             pending_crash: None,
         }
     }
@@ -217,6 +221,7 @@ impl Host {
         planted.in_thread();
         self.milestone = self.disk.milestone()?;
         self.mismatches.clear();
+        self.faults.clear();
         let seeds = if self.token.is_some() { SeedIntent::Join } else { SeedIntent::Stay };
         let life = LifeCycle::new(self.milestone, seeds, &secret);
         let (core, effects) = Core::start_with(birth, life, self.clock.now(time));

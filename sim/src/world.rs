@@ -29,7 +29,7 @@ use collective_types::roster::Timing;
 use derive_more::{Deref, DerefMut};
 
 use crate::disk::Disk;
-use crate::fault::MS;
+use crate::fault::{Kind, MS};
 use crate::host::Host;
 use crate::mix::Purpose;
 use crate::network::{Frame, Network};
@@ -169,6 +169,9 @@ impl World {
             }
             world.then(CHECK_INTERVAL, move |world| world.start_link_checks(a));
             world.then(500 * MS, move |world| world.gossip_periodically(a));
+        }
+        if scenario.faults.iter().any(|fault| matches!(fault.kind, Kind::SlowDisk { .. } | Kind::StartError(_))) {
+            world.poll_faults();
         }
         let cluster = ClusterId(mix.bytes(Purpose::Identity, 1_000));
         match scenario.mesh.restored {

@@ -179,6 +179,15 @@ impl Active {
         delays.max()
     }
 
+    /// Returns how long the slowest operation on a member's disk has been delayed so far, in nanoseconds.
+    pub(crate) fn disk_latency(&self, of: usize, now: u64) -> u64 {
+        let latencies = self.0.iter().filter_map(|holding| match holding.kind {
+            Kind::SlowDisk { member, fsync_ms } if member == of => Some((now - holding.since).min(fsync_ms * MS)),
+            _ => None,
+        });
+        latencies.max().unwrap_or(0)
+    }
+
     /// Returns how long each event takes a member, if its processor is slow.
     pub(crate) fn event_ms(&self, of: usize) -> Option<u64> {
         let slow = self.0.iter().filter_map(|holding| match holding.kind {

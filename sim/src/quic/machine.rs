@@ -9,6 +9,7 @@ use collective_core::core::Core;
 use collective_core::event::{Effect, Event};
 use collective_daemon::machine::{Interface, Invoker, Machine, MakeHello, Storage};
 use collective_net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
+use collective_protocols::fitness::Faults;
 use collective_types::time::{Instant, Now};
 use quinn::TimeSource;
 
@@ -122,6 +123,11 @@ impl Machine for SimMachine {
         let networks = Network::BOTH.into_iter().filter(|network| *network == Network::A || state.has_two_networks);
         let ips = networks.map(|network| wire::address_on(network, self.member, state.moves).ip());
         ips.map(|ip| Interface { ip, prefix_bits: wire::PREFIX_BITS, is_inner: false }).collect()
+    }
+
+    fn faults(&self) -> Faults {
+        let state = self.cluster.lock();
+        state.detected_faults(state.time(), self.member)
     }
 
     fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Storage>> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use collective_api::operation::ActionClass;
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_core::event::{Invocation, Work};
+use collective_protocols::fitness::{Fault, Faults};
 use collective_types::name::{MemberName, NodeName};
 
 use super::action_probes::{CHANGING_PROBE, is_probe};
@@ -12,7 +13,7 @@ use super::run::Run;
 use crate::fault::Kind;
 use crate::step::ACTION;
 
-/// How long `bmc` waits for a Redfish connection and for the answer to a ping, and its exit status after that.
+/// How long `bmc` waits for the answer to a login and to a ping, and its exit status after that.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_ANSWER: i32 = 69;
@@ -25,6 +26,13 @@ pub(crate) struct Intercepted {
 }
 
 impl Run {
+    /// Returns the faults that the probes of a daemon find on its host.
+    pub(crate) fn detected_faults(&self, time: u64, member: usize) -> Faults {
+        let of_disk = Fault::of_disk_latency(Duration::from_nanos(self.active.disk_latency(member, time)));
+        let of_programs = self.active.has(&Kind::StartError(member)).then_some(Fault::CannotStartPrograms);
+        of_disk.into_iter().chain(of_programs).map(|fault| (fault, String::new())).collect()
+    }
+
     /// Returns whether a member reaches the BMC of a node. The machines of rounds and rollouts have their own models.
     pub(crate) fn reaches_bmc(&self, member: usize, node: &NodeName) -> bool {
         !self.active.kinds().any(|kind| match kind {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use collective_api::{Done, ErrorCode, Refusal, Response};
 use collective_core::core::{Input, JoinPermit, Output};
-use collective_core::event::Event;
 use collective_core::life_cycle::SeedIntent;
 use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 use collective_types::invite_token::InviteToken;
@@ -18,18 +17,6 @@ use crate::runner::{LOOK, Platform as _, View as _};
 const READ_EVERY: Duration = Duration::from_secs(1);
 
 impl World {
-    /// Passes an input to a core that is awake, and performs its effects.
-    pub(super) fn apply(&mut self, at: usize, input: Input) -> Output {
-        let now = self.hosts[at].now(self.time);
-        let is_awake = self.is_awake(at);
-        let output = match &mut self.hosts[at].core {
-            Some(core) if is_awake => core.apply(input, now),
-            _ => return Output::None,
-        };
-        self.handle(at, Event::Wake);
-        output
-    }
-
     /// Reports a member's failed handshakes to its core, and presents the restore proofs that it then asks for.
     pub(super) fn probe_for_restored_members(&mut self, at: usize) {
         let mismatches: Vec<_> = (0..self.hosts.len()).filter_map(|other| self.key_mismatch(at, other)).collect();

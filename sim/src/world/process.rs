@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use collective_api::{EventKind, Standing};
+use collective_core::core::{Input, Output};
 use collective_core::event::{Effect, Event, Ticket};
 use collective_daemon::persist;
 use collective_protocols::message::Message;
@@ -32,6 +33,8 @@ const TURN: u64 = 2 * MS;
 const ENCODING: u64 = 50 * MS;
 /// How long it takes to replace a stopped process by another release.
 const EXCHANGE: u64 = 300 * MS;
+/// How often the daemon asks its host for faults.
+const FAULT_POLL_INTERVAL: u64 = 250 * MS;
 
 impl World {
     /// Starts a process, unless a fault keeps it down.
@@ -120,6 +123,30 @@ impl World {
         if let Some(busy) = self.take_in(at, event) {
             self.be_busy(at, busy);
         }
+    }
+
+    /// Passes an input to a core that is awake, and performs its effects.
+    pub(super) fn apply(&mut self, at: usize, input: Input) -> Output {
+        let now = self.hosts[at].now(self.time);
+        let is_awake = self.is_awake(at);
+        let output = match &mut self.hosts[at].core {
+            Some(core) if is_awake => core.apply(input, now),
+            _ => return Output::None,
+        };
+        self.handle(at, Event::Wake);
+        output
+    }
+
+    /// Reports each change in the faults of the hosts to their cores, until the run ends.
+    pub(super) fn poll_faults(&mut self) {
+        for at in 0..self.hosts.len() {
+            let faults = self.detected_faults(self.time, at);
+            if self.is_awake(at) && faults != self.hosts[at].faults {
+                self.hosts[at].faults.clone_from(&faults);
+                self.apply(at, Input::Faults(faults));
+            }
+        }
+        self.then(FAULT_POLL_INTERVAL, Self::poll_faults);
     }
 
     /// Handles the events that arrived while a process was paused or busy.
