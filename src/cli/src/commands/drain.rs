@@ -19,6 +19,8 @@ use crate::timeouts::EPOCH_TIMEOUT;
 /// How long a member may take to be drained, and how often this is checked. Actions may take long.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
+/// After this time, nodes that have not moved may be stuck.
+const STUCK_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(crate) struct DrainArgs {
@@ -84,6 +86,7 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
     // Print the notes before waiting, because they may make the user cancel the drain.
     std::mem::take(&mut drained.notes).iter().try_for_each(|note| cx.note(note))?;
     let mut reported = Vec::new();
+    let mut has_reported_stuck = false;
     loop {
         let running = if now { Vec::new() } else { running_on(cx, name)? };
         if running != reported && !running.is_empty() {
@@ -92,6 +95,9 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
         let nodes = managed_by(cx, name)?;
         if running.is_empty() && nodes == 0 {
             return cx.print_change(&Response::Done(drained));
+        }
+        if running.is_empty() && !has_reported_stuck && start.elapsed() > STUCK_AFTER {
+            has_reported_stuck = note_stuck_services(cx)?;
         }
         if start.elapsed() + DRAIN_INTERVAL > limit {
             let left = if running.is_empty() { count(nodes, "node") } else { running.join(", ") };
@@ -103,6 +109,16 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
         reported = running;
         std::thread::sleep(DRAIN_INTERVAL);
     }
+}
+
+/// Prints the alerts about services that cannot be stopped, and returns whether there are any.
+fn note_stuck_services(cx: &mut Context<'_, '_>) -> Result<bool, Failure> {
+    let mut alerts = cx.call(call::Status, ANSWER_TIMEOUT)?.health;
+    alerts.retain(|alert| alert.code == "service-stuck");
+    for alert in &alerts {
+        cx.note(&format!("! {}. {}", alert.message, alert.hint))?;
+    }
+    Ok(!alerts.is_empty())
 }
 
 /// Notes if no other member of its site can take over the site's nodes.
