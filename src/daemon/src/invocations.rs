@@ -19,6 +19,8 @@ use collective_config::Config;
 use collective_core::event::{Invocation, InvocationId, Service, Work};
 use collective_core::hooks::Source;
 use collective_nodes::schema;
+use collective_protocols::fitness::Fault;
+use collective_store::latency;
 use collective_types::bmc::{DURING_UPDATE, REFUSE};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
@@ -163,7 +165,9 @@ impl Commands {
     /// Reads this member's audit log outside the event loop.
     fn access_audit_log(&self, invocation: Invocation, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
-        let Ok(permit) = AUDIT_READERS.try_acquire() else {
+        // The other members have the records too, so no search should wait for a disk that hangs.
+        let (None, Ok(permit)) = (Fault::of_disk_latency(latency::longest_running()), AUDIT_READERS.try_acquire())
+        else {
             return done(ActionResult { status: Some(1), ..result_of(invocation, member) });
         };
         tokio::task::spawn_blocking(move || {

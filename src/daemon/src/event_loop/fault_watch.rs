@@ -58,13 +58,12 @@ impl EventLoop {
         if faults == self.fault_watch.reported {
             return;
         }
-        let before = std::mem::replace(&mut self.fault_watch.reported, faults.clone());
-        for (fault, detail) in faults.iter().filter(|(fault, _)| !before.contains_key(fault)) {
-            tracing::warn!(?fault, detail, "this member has a fault; see `collective status`");
+        if faults.is_empty() {
+            tracing::info!("this member has no fault any more");
+        } else {
+            tracing::warn!(?faults, "the faults of this member have changed; see `collective status`");
         }
-        for fault in before.keys().filter(|fault| !faults.contains_key(fault)) {
-            tracing::info!(?fault, "a fault of this member has ended");
-        }
+        self.fault_watch.reported.clone_from(&faults);
         self.handle_input(Input::Faults(faults));
     }
 
