@@ -56,6 +56,8 @@ pub struct Planner {
     pub incompatibility: Option<String>,
     /// The members that are down.
     pub down: BTreeSet<MemberId>,
+    /// The members that run, but cannot do their work.
+    pub unfit: BTreeSet<MemberId>,
     pub me: MemberId,
     pub name: MemberName,
     /// The candidates for elections, and random bytes. Plain writes need neither.

@@ -109,6 +109,9 @@ impl Core {
             Request::Invite { name, .. } if self.cx.roster.namesake(&name).is_some() => {
                 self.view().refuse_namesake(&name).map(|()| None)
             }
+            Request::Invite { .. } | Request::RevokeInvite { .. } if self.cx.stores_nothing() => {
+                Err(self.cx.fitness.disk_refusal("it cannot store invitations"))
+            }
             Request::Invite { name, role, ttl_ms, uses } => {
                 self.view().refuse_site_member(&name)?;
                 let until = self.cx.now.boot + within;
@@ -245,6 +248,7 @@ impl Core {
             let message = "cannot leave: this is the only member of the collective";
             return Err(Refusal::new(ErrorCode::Usage, message, "to retire the collective, stop collectived"));
         }
+        self.view().check_vote_is_dispensable(self.cx.me)?;
         if self.leave_site_first(id, self.cx.me, Request::Leave, within)? {
             return Ok(None);
         }
@@ -267,6 +271,10 @@ impl Core {
         if member == self.cx.me {
             let message = "a member cannot delete itself";
             return Err(Refusal::new(ErrorCode::Usage, message, "to remove this member: collective leave"));
+        }
+        // The vote of a member that is down is lost already.
+        if self.view().is_live(member) {
+            self.view().check_vote_is_dispensable(member)?;
         }
         let change = Change::Remove { id: member };
         let site = match self.cx.roster.next(&change, self.cx.now.wall) {

@@ -16,10 +16,13 @@ use crate::leases::Leases;
 use crate::peers::Peers;
 
 impl Leases {
-    /// Returns who reaches which voters. A voter has failed if it is not live, or runs from an old disk.
+    /// Returns who reaches which voters. A voter has failed if it is not live, runs from an old disk, or could
+    /// not store the next roster.
     pub(crate) fn reach(&self, cx: &Context, peers: &Peers) -> Reach {
         let voters = cx.roster.voters().clone();
-        let failed = voters.iter().copied().filter(|id| !self.keeps_its_place(cx, peers, *id)).collect();
+        let has_failed =
+            |id: &MemberId| !self.keeps_its_place(cx, peers, *id) || peers.condition(cx, *id).refuses_writes;
+        let failed = voters.iter().copied().filter(has_failed).collect();
         let mut unreached = BTreeMap::from([(cx.me, peers.unreached.clone())]);
         for (id, (facts, _)) in &peers.facts {
             let missing = facts.unreached_among(voters.iter().chain(cx.roster.learners()).copied());

@@ -140,7 +140,10 @@ impl CoreView<'_> {
                 _ => None,
             },
             live: match request {
-                Request::WhatIf { .. } => self.cx.roster.ids().filter(|id| self.is_live(*id)).collect(),
+                Request::WhatIf { .. } => {
+                    let storing = self.cx.roster.ids().filter(|id| !self.peers.condition(self.cx, *id).refuses_writes);
+                    storing.filter(|id| self.is_live(*id)).collect()
+                }
                 _ => BTreeSet::new(),
             },
         }

@@ -84,6 +84,24 @@ impl CoreView<'_> {
         Err(Refusal::new(ErrorCode::Failure, message, "for the cause on each of them: collective status"))
     }
 
+    /// Refuses to take a vote away if the quorum would then depend on voters that cannot store the new roster.
+    pub(crate) fn check_vote_is_dispensable(&self, member: MemberId) -> Result<(), Refusal> {
+        let mut voters = self.cx.roster.voters().clone();
+        let has_vote = voters.remove(&member);
+        let sick = voters.iter().filter(|id| self.peers.condition(self.cx, **id).refuses_writes);
+        let sick: Vec<_> = sick.map(|id| self.cx.name_of(*id).to_string()).collect();
+        let is_sick_itself = self.peers.condition(self.cx, member).refuses_writes;
+        if !has_vote || is_sick_itself || sick.is_empty() || voters.len() - sick.len() >= majority(voters.len()) {
+            return Ok(());
+        }
+        let message = format!(
+            "writes would stop without the vote of {}, because these voters have a full or hung disk: {}",
+            self.cx.name_of(member),
+            sick.join(", ")
+        );
+        Err(Refusal::new(ErrorCode::TryAgain, message, "repair or delete those members first: collective status"))
+    }
+
     /// Refuses a name that differs from a member's only in letter case, because people would confuse the two.
     pub(crate) fn refuse_namesake(&self, name: &MemberName) -> Result<(), Refusal> {
         let Some(member) = self.cx.roster.namesake(name) else { return Ok(()) };

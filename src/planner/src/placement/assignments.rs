@@ -117,6 +117,8 @@ impl Planner {
             ));
         } else if self.down.contains(id) {
             notes.push(format!("{name} is down; {nodes_move} to it when it returns"));
+        } else if self.unfit.contains(id) {
+            notes.push(format!("{name} is unfit; {nodes_move} to it when it is repaired"));
         }
         notes
     }

@@ -84,7 +84,7 @@ pub fn verdict(
     };
     let narrowed;
     let electorate = if electorate.impairments().apply_to(site.map(|site| &site.name)) {
-        narrowed = fittest(electorate, &election::elect(&input, electorate, expressions));
+        narrowed = fittest(electorate, &election::elect(&input, electorate, expressions), input.candidates.is_some());
         &narrowed
     } else {
         electorate

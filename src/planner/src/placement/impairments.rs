@@ -48,14 +48,18 @@ impl Impairments {
 }
 
 /// Returns the electorate without the members that are passed over for one node. `election` must have its ranking.
-pub(super) fn fittest(electorate: &Candidates, election: &ElectionResult) -> Candidates {
+pub(super) fn fittest(electorate: &Candidates, election: &ElectionResult, has_candidates: bool) -> Candidates {
     let impairments = electorate.impairments();
     let mut usable = Vec::new();
     for ranked in election.ranked.iter().filter(|ranked| ranked.ruled_out.is_none()) {
         usable.extend(electorate.candidate(&ranked.member).map(|candidate| (ranked, candidate.id)));
     }
     let mut narrowed = electorate.clone();
-    let Some(best) = usable.iter().map(|(_, id)| impairments.agreed_fitness(*id)).min() else { return narrowed };
+    // Without candidates, the holder is not ranked, but may keep the node until the pinned member can take it.
+    let keeper =
+        if has_candidates { None } else { electorate.available().find(|name| election.holder.as_ref() == Some(*name)) };
+    let options = usable.iter().map(|(_, id)| *id).chain(keeper.and_then(|name| Some(electorate.candidate(name)?.id)));
+    let Some(best) = options.map(|id| impairments.agreed_fitness(id)).min() else { return narrowed };
     for (ranked, id) in usable {
         let fitness = impairments.agreed_fitness(id);
         let is_passed_over = if election.holder.as_ref() == Some(&ranked.member) {

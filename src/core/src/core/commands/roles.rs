@@ -26,6 +26,9 @@ impl Core {
         if role == Role::Witness {
             self.view().refuse_last_site_manager(member)?;
         }
+        if !role.votes() && self.view().is_live(member) {
+            self.view().check_vote_is_dispensable(member)?;
+        }
         let change = Change::SetRole { id: member, role };
         // The elastic voter set must not override an administrator's decision about a vote.
         let puts = self.membership.by_order(&self.data, member, role);

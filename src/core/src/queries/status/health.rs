@@ -123,6 +123,9 @@ impl CoreView<'_> {
         if let Some(advice) = self.incompatible_majority() {
             return advice.to_owned();
         }
+        if self.cannot_store_roster() {
+            return "repair this member's disk, on which it must store the new member list".to_owned();
+        }
         if let Some(advice) = self.key_mismatch_hint() {
             return advice;
         }

@@ -74,6 +74,10 @@ impl CoreView<'_> {
 
     /// Returns the alert about servers that dial this one as a member, although the two share no member list.
     pub(super) fn unknown_callers(&self) -> Option<Health> {
+        // The callers are then new members.
+        if self.cannot_store_roster() {
+            return None;
+        }
         if let Some(callers) = self.callers(RejectedKey::Theirs) {
             let symptom = format!("servers with unknown keys connect to this member as their peer, from {callers}");
             if !self.cx.is_sole_voter() && self.is_quorate(self.cx.now.boot) {
@@ -94,6 +98,11 @@ impl CoreView<'_> {
         // Only a server with nodes can be a second manager.
         let severity = if self.user_data().is_some() { CRITICAL } else { WARNING };
         Some(finding("unknown-peer", severity, message, capitalized(&self.rejoin_hint())))
+    }
+
+    /// Returns whether this member has received a new roster, which waits for its faulty disk.
+    pub(super) fn cannot_store_roster(&self) -> bool {
+        self.cx.fitness.condition().has_disk_fault() && self.membership.is_adopting(self.cx)
     }
 
     /// Returns whether other servers dial this one, and expect another key at its address.

@@ -247,3 +247,37 @@ fn a_silent_bmc_raises_an_alert_only_if_the_others_are_silent_too() {
         mesh.until(|mesh| mesh.alert(1, "bmcs-silent").is_none());
     }
 }
+
+#[test]
+fn no_healthy_voter_gives_up_a_vote_that_a_hung_one_cannot_replace() {
+    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+    mesh.hang_disk(3);
+    mesh.until(|mesh| mesh.managed_by(2) == 1);
+    let view = mesh.view(1);
+    assert_eq!(view.leases.reach(view.cx, view.peers).failed, BTreeSet::from([id(3)]));
+    for (via, request) in [
+        (1, Request::Leave),
+        (1, Request::SetRole { member: name(2), role: Role::Nonvoting }),
+        (1, Request::Delete { member: name(2), force: true, dry_run: false }),
+        (3, Request::Invite { name: name(4), role: Role::Voter, ttl_ms: 60_000, uses: 1 }),
+    ] {
+        mesh.member(via).request(request);
+        mesh.until(|mesh| !mesh.running[&via].replies.is_empty());
+        let Response::Error(refused) = mesh.member(via).replies.remove(0) else { panic!("it was allowed") };
+        assert!(refused.error.code == ErrorCode::TryAgain && refused.error.message.contains("disk"), "{refused:?}");
+    }
+    mesh.set_role(3, Role::Nonvoting);
+    mesh.until(|mesh| mesh.alert(3, "no-quorum").is_some_and(|alert| alert.hint.contains("Repair this member's disk")));
+}
+
+#[test]
+fn a_move_to_an_unfit_member_waits_for_its_repair() {
+    let mut mesh = Mesh::with_n1_on_m3(&["collective.managercandidates=", "collective.manager=m3"]);
+    mesh.report(2, &[Fault::CannotStartPrograms]);
+    mesh.until(|mesh| mesh.fitness(2) == Fitness::Unfit);
+    mesh.member(1).set("n1", "collective.manager=m2");
+    assert!(mesh.await_reply().notes.concat().contains("m2 is unfit"));
+    mesh.assert_n1_stays(LEASE);
+    mesh.report(2, &[]);
+    mesh.until(|mesh| mesh.managed_by(2) == 1);
+}
