@@ -9,6 +9,7 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use collective_nodes::schema;
+pub use collective_types::power::PowerCommand;
 
 pub use self::class::ActionClass;
 use crate::{
@@ -56,27 +57,6 @@ pub enum Operation {
     Query,
     /// Any other action. Only its definition says what it does.
     Action,
-}
-
-/// The argument of the action `power`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PowerCommand {
-    /// Read the power state.
-    Status,
-    /// Power on.
-    On,
-    /// Cut the power.
-    Off,
-    /// Ask the OS to shut down.
-    Shutdown,
-    /// Restart immediately.
-    Reset,
-    /// Power off and on.
-    Cycle,
-    /// Reset a node that is on, and power on one that is off.
-    Boot,
-    /// Arguments that only the action itself understands, such as `diag`.
-    Other,
 }
 
 /// The options of a clean reboot.
@@ -145,7 +125,8 @@ impl Operation {
         Ok(match (action, arguments) {
             (POWER_ACTION, [first, options @ ..]) if first == REBOOT => Self::Reboot(RebootOptions::parse(options)?),
             (POWER_ACTION, _) if is_query => Self::Power(PowerCommand::Status),
-            (POWER_ACTION, _) => Self::Power(PowerCommand::parse(arguments)),
+            (POWER_ACTION, [word]) => Self::Power(PowerCommand::parse(word)),
+            (POWER_ACTION, _) => Self::Power(PowerCommand::Other),
             (BIOS_APPLY_ACTION, [first, options @ ..]) if first == REBOOT => {
                 Self::ApplyBios { reboot: Some(RebootOptions::parse(options)?) }
             }
@@ -254,21 +235,6 @@ impl JobSpec {
         }
         self.max_failures = self.failure_limit();
         self
-    }
-}
-
-impl PowerCommand {
-    fn parse(arguments: &[String]) -> Self {
-        let [word] = arguments else { return Self::Other };
-        match word.as_str() {
-            "on" => Self::On,
-            "off" => Self::Off,
-            "shutdown" => Self::Shutdown,
-            "reset" => Self::Reset,
-            "cycle" => Self::Cycle,
-            "boot" => Self::Boot,
-            _ => Self::Other,
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 pub use collective_types::person::Person;
-use collective_types::power::POWER_QUERIES;
+use collective_types::power::PowerCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -213,7 +213,7 @@ impl Right {
                 _,
             )
             | ("eventlog" | "power" | "setboot", [] | [""]) => Self::Look,
-            ("power", [word]) if POWER_QUERIES.contains(word) => Self::Look,
+            ("power", [word]) if PowerCommand::parse(word) == PowerCommand::Status => Self::Look,
             ("virtual-media", [] | ["" | "list"]) => Self::Look,
             ("bmcreset" | "eventlog" | "identify" | "power" | "setboot" | "virtual-media", _) => Self::Switch,
             (crate::SYNC_ACTION | crate::DIFF_ACTION, _) => Self::Deploy,

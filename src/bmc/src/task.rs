@@ -1,7 +1,7 @@
 //! Parses the command line into a task, and runs it against a BMC. The output is the same for Redfish and IPMI.
 
 use collective_types::bmc::{DURING_UPDATE, PROCEED, REFUSE};
-use collective_types::power::POWER_QUERIES;
+use collective_types::power::PowerCommand;
 
 use super::desired::Desired;
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power, PowerState};
@@ -77,16 +77,18 @@ impl Task {
     pub(super) fn parse(words: &[&str]) -> Result<Self, CommandError> {
         let unknown = || usage(&format!("unknown command: bmc {}", words.join(" ")));
         Ok(match words {
-            // Confluent's command has the short words, too.
             ["power"] => Self::Status,
-            ["power", word] if POWER_QUERIES.contains(word) => Self::Status,
-            ["power", "on"] => Self::Switch(Power::On),
-            ["power", "off"] => Self::Switch(Power::Off),
-            ["power", "shutdown" | "soft" | "softoff"] => Self::Switch(Power::ShutDown),
-            ["power", "reset"] => Self::Switch(Power::Reset),
-            ["power", "diag"] => Self::Switch(Power::Diagnose),
-            ["power", "boot"] => Self::Boot,
-            ["power", "cycle"] => Self::Cycle,
+            ["power", word] => match PowerCommand::parse(word) {
+                PowerCommand::Status => Self::Status,
+                PowerCommand::On => Self::Switch(Power::On),
+                PowerCommand::Off => Self::Switch(Power::Off),
+                PowerCommand::Shutdown => Self::Switch(Power::ShutDown),
+                PowerCommand::Reset => Self::Switch(Power::Reset),
+                PowerCommand::Diagnose => Self::Switch(Power::Diagnose),
+                PowerCommand::Boot => Self::Boot,
+                PowerCommand::Cycle => Self::Cycle,
+                PowerCommand::Other => return Err(unknown()),
+            },
             ["bootdev"] => Self::ShowDevice,
             ["bootdev", device, options @ ..] => Self::SetDevice(boot(device, options).ok_or_else(unknown)?),
             ["identify", "on"] => Self::Identify(Light::On),

@@ -9,7 +9,7 @@ use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 
 use crate::hints::shell_word;
-use crate::suggestions::{has, operations_of};
+use crate::suggestions::{has, is_operation};
 use crate::typed_command::{Argument, TypedCommand};
 
 /// Commands for members, with their counterparts for nodes.
@@ -195,7 +195,7 @@ fn for_unknown_node(command: &TypedCommand, word: &str, is: Lookup<'_>) -> Optio
     {
         return Some(format!("the nodes come first: collective {name} {} {}", shell_word(nodes), shell_word(word)));
     }
-    if operations_of(name).contains(&word) {
+    if is_operation(name, word) {
         return Some(format!("the nodes come first: collective {name} NODES {word}"));
     }
     if word.contains('.') && schema::is_known(word) {

@@ -3,6 +3,12 @@
 //! In the tables, commands and words are separated by commas, and `$WORD` in a hint stands for the word that was typed.
 //! A hint must work whatever the word is: a wrong guess misleads more than the usage, which is shown otherwise.
 
+use std::sync::LazyLock;
+
+use collective_api::REBOOT;
+use collective_api::operation::POWER_ACTION;
+use collective_types::power::PowerCommand;
+
 use crate::hints::shell_word;
 
 /// Words that people try as subcommands, operations or rights: the command before them, the words, and the hint.
@@ -213,9 +219,8 @@ const STRAY_RIGHTS: &[(&str, &str)] = &[
     ("rights check", "if $WORD is a user, write --user $WORD; nodes follow the right"),
 ];
 
-/// The commands whose operation follows the nodes, with their operations.
-const OPERATIONS: [(&str, &[&str]); 4] = [
-    ("power", &["status", "on", "off", "shutdown", "reboot", "reset", "cycle", "boot", "diag"]),
+/// The commands whose operation follows the nodes, with their operations. Those of `power` have a type.
+const OPERATIONS: [(&str, &[&str]); 3] = [
     ("setboot", &["default", "network", "hd", "cd", "usb", "http", "setup", "floppy"]),
     ("identify", &["on", "off", "blink"]),
     ("eventlog", &["clear"]),
@@ -300,7 +305,18 @@ fn hint_of(table: &[(&str, &str)], command: &str, word: &str) -> Option<String> 
 
 /// Returns the operations of a hardware command.
 pub(super) fn operations_of(command: &str) -> &'static [&'static str] {
-    OPERATIONS.iter().find(|(name, _)| *name == command).map_or(&[], |(_, operations)| operations)
+    static POWER: LazyLock<Vec<&str>> =
+        LazyLock::new(|| PowerCommand::ALL.into_iter().filter_map(PowerCommand::main_word).chain([REBOOT]).collect());
+    if command == POWER_ACTION {
+        return &POWER;
+    }
+    OPERATIONS.iter().find(|(name, _)| *name == command).map_or(&[], |(_, words)| words)
+}
+
+/// Returns whether a word is an operation of a hardware command, or a synonym of one.
+pub(super) fn is_operation(command: &str, word: &str) -> bool {
+    operations_of(command).contains(&word)
+        || (command == POWER_ACTION && PowerCommand::parse(word) != PowerCommand::Other)
 }
 
 #[cfg(test)]

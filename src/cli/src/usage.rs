@@ -158,7 +158,7 @@ fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
 /// Returns whether a word names a positional argument of the command, or one of its operations.
 fn is_positional(command: &TypedCommand, word: &str) -> bool {
     let mut names = command.definition.get_positionals().flat_map(|it| it.get_value_names().unwrap_or_default());
-    names.any(|name| name.eq_ignore_ascii_case(word)) || suggestions::operations_of(&command.name).contains(&word)
+    names.any(|name| name.eq_ignore_ascii_case(word)) || suggestions::is_operation(&command.name, word)
 }
 
 fn extra_argument_hint(command: &TypedCommand, word: &str) -> Option<String> {

@@ -18,6 +18,7 @@ mod store;
 
 use clap::Args;
 use collective_api::{ActionResult, ErrorCode, Ran};
+use collective_types::power::PowerCommand;
 
 pub(crate) use self::alive::{AliveArgs, alive};
 pub(crate) use self::bios::{BiosArgs, bios};
@@ -76,10 +77,9 @@ fn run_with_synonyms(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall
         "none" => Some("default"),
         // After a boot device, this argument is the boot mode.
         "bios" if at == 0 => Some("setup"),
-        "soft" | "softoff" => Some("shutdown"),
         // An action that rejects this argument offers no choice of boot mode, so drop it.
         "uefi" => None,
-        other => Some(other),
+        other => PowerCommand::parse(other).main_word().or(Some(other)),
     });
     let usual: Vec<_> = usual.map(str::to_owned).collect();
     if usual != order.arguments && !usual.is_empty() {

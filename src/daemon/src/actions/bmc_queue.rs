@@ -3,7 +3,7 @@
 //! A BMC supports only a few sessions, so it gets one call at a time from each of its queues.
 
 use collective_nodes::addresses::bmc_key;
-use collective_types::power::POWER_QUERIES;
+use collective_types::power::PowerCommand;
 
 use super::Invocation;
 
@@ -32,8 +32,11 @@ impl Queue {
             | ["events"]
             | ["bios", "show" | "drift" | "compare" | "verify", ..] => Self::Surveys,
             ["power" | "bootdev" | "bootprogress" | "certificate" | "media"] | ["media", "list"] => Self::Questions,
-            ["power", word] if POWER_QUERIES.contains(&word) => Self::Questions,
-            ["power", "shutdown" | "soft" | "softoff"] => Self::Shutdowns,
+            ["power", word] => match PowerCommand::parse(word) {
+                PowerCommand::Status => Self::Questions,
+                PowerCommand::Shutdown => Self::Shutdowns,
+                _ => Self::Changes,
+            },
             _ => Self::Changes,
         }
     }
@@ -73,6 +76,26 @@ pub fn ping_instead_of(mut invocation: Invocation) -> Option<Invocation> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_word_of_the_power_action_is_classified_like_its_main_word() {
+        use collective_api::Right;
+        use collective_api::operation::Operation;
+
+        let action: toml::Table = toml::from_str(include_str!("shipped/power.toml")).expect("valid");
+        let choices = action["choices"].as_array().expect("a list");
+        assert_eq!(choices.len(), PowerCommand::ALL.into_iter().flat_map(PowerCommand::words).count());
+        for choice in choices {
+            let word = choice.as_str().expect("a word");
+            let command = PowerCommand::parse(word);
+            let main = command.main_word().expect(word);
+            assert_eq!(Operation::from_call("power", &[word.to_owned()]), Operation::Power(command));
+            assert_eq!(Right::of_action("power", &[word.to_owned()]), Right::of_action("power", &[main.to_owned()]));
+            assert_eq!(Queue::of(["power", word]), Queue::of(["power", main]));
+            assert_eq!(action["reads"].as_array().expect("a list").contains(choice), command == PowerCommand::Status);
+        }
+        assert_eq!(["soft", "softoff"].map(PowerCommand::parse), [PowerCommand::Shutdown; 2]);
+    }
 
     #[test]
     fn only_known_read_only_calls_bypass_the_change_queue() {

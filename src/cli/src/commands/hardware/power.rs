@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use collective_api::text::armed_note;
 use collective_api::{ErrorCode, REBOOT, Ran, call};
-use collective_types::power::POWER_QUERIES;
+use collective_types::power::PowerCommand;
 
 use super::{MachineArgs, run_with_synonyms};
 use crate::commands::run::{ActionCall, RolloutOptions, Run, trouble};
@@ -79,7 +79,7 @@ impl RebootArgs {
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
     let PowerArgs { machines: MachineArgs { mut run_options, noderange, word }, showprevious, reboot, rollout } = args;
-    let changes_power = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
+    let changes_power = word.as_deref().is_some_and(|word| PowerCommand::parse(word) != PowerCommand::Status);
     let options = reboot.words();
     if !options.is_empty() && word.as_deref() != Some(REBOOT) {
         let message = "--force, --shutdown-timeout and --boot-timeout apply only to reboot; nothing was done";

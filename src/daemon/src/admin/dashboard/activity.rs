@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use collective_api::{ChangeLine, LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
+use collective_types::power::PowerCommand;
 use collective_types::time::millis;
 use maud::{Markup, html};
 
@@ -24,9 +25,8 @@ const READ_WITHIN: Duration = Duration::from_secs(8);
 const PATIENCE: Duration = Duration::from_millis(100);
 /// How long a result is reused.
 const REUSE_FOR: Duration = Duration::from_secs(4);
-/// The arguments that are shown.
-const POWER_CONTROL: [&str; 10] =
-    ["on", "off", "shutdown", "softoff", "reset", "cycle", "boot", "diag", "blink", "clear"];
+/// The arguments that are shown, beside those for power control.
+const SHOWN_ARGUMENTS: [&str; 2] = ["blink", "clear"];
 
 /// Returns the content of the panel; none if it is not ready in time.
 pub(super) async fn get(api: &Api) -> Option<Arc<Markup>> {
@@ -105,10 +105,15 @@ fn manager_event(command: &str) -> &str {
     }
 }
 
+fn is_shown(argument: &str) -> bool {
+    SHOWN_ARGUMENTS.contains(&argument)
+        || !matches!(PowerCommand::parse(argument), PowerCommand::Status | PowerCommand::Other)
+}
+
 /// Names an action or a change. The name says nothing about the outcome.
 fn operation(line: &LogLine) -> String {
     match line.arguments.first() {
-        Some(word) if line.kind == LineKind::Action && POWER_CONTROL.contains(&word.as_str()) => {
+        Some(word) if line.kind == LineKind::Action && is_shown(word) => {
             format!("{} {word}", capitalized(&line.command))
         }
         _ => change_title(line).map_or_else(|| capitalized(&line.command), str::to_owned),
