@@ -63,6 +63,7 @@ mod service;
 mod setup;
 mod site_owners;
 mod site_partitions;
+mod slips;
 mod states;
 mod streams;
 mod templates;

@@ -7,6 +7,7 @@
 mod aliases;
 mod args;
 mod attribute_names;
+mod boot_networks;
 mod capabilities;
 mod changes;
 mod commands;

@@ -7,6 +7,7 @@ use collective_api::{ErrorCode, Refusal};
 use collective_config::Config;
 use collective_core::life_cycle::SeedIntent;
 use collective_protocols::facts::{PORT, host_port};
+use collective_types::endpoint::parse_seed;
 use collective_types::identity::InviteId;
 use collective_types::invite_token::InviteToken;
 use tokio::time::Instant;
@@ -29,6 +30,18 @@ pub(super) fn read_token(config: &Config, machine: &dyn Machine) -> Result<Invit
     let file = config.token_file.as_ref().ok_or("seeds are configured, but no token; pass one with --token @FILE")?;
     let text = machine.read_token(file).map_err(|error| format!("cannot read the token (will retry): {error}"))?;
     InviteToken::parse(text.trim()).map_err(|error| format!("cannot use {} (will retry): {error}", file.display()))
+}
+
+/// Returns the endpoints of the valid seeds, and logs the others. They must not keep a member from starting.
+pub(super) fn usable_seeds(seeds: &[String]) -> Vec<String> {
+    let mut endpoints = Vec::new();
+    for seed in seeds {
+        match parse_seed(seed, PORT) {
+            Ok(endpoint) => endpoints.push(endpoint),
+            Err(problem) => tracing::warn!("{problem}"),
+        }
+    }
+    endpoints
 }
 
 /// Returns whether a server without a token founds the collective, waits for a token, or stays as it is.

@@ -42,7 +42,7 @@ use collective_db::{Actor, ReadHistory};
 use collective_net::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
 use collective_net::{CloseCode, Identity, Net, NetEvent};
 use collective_nodes::secrets::MemberKey;
-use collective_protocols::facts::{self, Facts};
+use collective_protocols::facts::Facts;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::{Channel, Delivery, Hello};
@@ -267,7 +267,7 @@ impl EventLoop {
         let resolver = network.resolver.clone();
         let net = Arc::new(Net::start(network, net_in)?);
         net.set_lease(timing.lease());
-        net.look_at(config.seeds.iter().filter_map(|seed| facts::host_port(seed, facts::PORT)).collect());
+        net.look_at(auto_join::usable_seeds(&config.seeds));
         let may_move = config.advertise.is_some() || !config.listen_also.is_empty() || address.ip().is_unspecified();
         let address_watch = may_move.then(|| {
             tokio::spawn(addresses::watch(

@@ -181,32 +181,7 @@ pub fn of_runs(runs: &str) -> impl Iterator<Item = char> {
 ///
 /// Returns none for a text that is neither a host name nor an address, and for an address that cannot be called.
 pub fn host_port(text: &str, port: u16) -> Option<String> {
-    let text = text.trim();
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    let address = text.parse::<SocketAddr>().ok().or_else(|| Some(SocketAddr::new(bare.parse().ok()?, port)));
-    if let Some(address) = address {
-        return is_callable(address).then(|| address.to_string());
-    }
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0)?),
-        None => (text, port),
-    };
-    let is_label = |label: &str| {
-        !label.is_empty()
-            && label.len() <= 63
-            && !label.starts_with('-')
-            && label.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_'))
-    };
-    let host = host.strip_suffix('.').unwrap_or(host);
-    let is_host = host.len() <= 253 && host.split('.').all(is_label);
-    // Only digits and dots, but not an address: a typing error, not a name.
-    let is_number = host.chars().all(|letter| letter.is_ascii_digit() || letter == '.');
-    (is_host && !is_number).then(|| format!("{host}:{port}"))
-}
-
-/// Returns whether packets can be sent to an address at all.
-fn is_callable(address: SocketAddr) -> bool {
-    !address.ip().is_unspecified() && !address.ip().is_multicast() && address.port() > 0
+    collective_types::endpoint::host_port(text, port)
 }
 
 /// Why other members cannot use an address that a member might publish.

@@ -7,6 +7,8 @@
 #[doc(hidden)]
 pub mod bmc;
 pub mod count;
+#[doc(hidden)]
+pub mod endpoint;
 pub mod identity;
 pub mod invite_token;
 pub mod manager_record;

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use collective_api::{ErrorCode, Request};
-use collective_config::{Config, ConfigError, KEYS, Origin, Origins, Overrides, Profile};
-use collective_types::subnet::Subnet;
+use collective_config::{Config, ConfigError, KEYS, Origin, Origins, Overrides, Profile, QUIC_PORT};
+use collective_types::endpoint::{AdvertisedEntry, parse_seed};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::timing;
+use crate::boot_networks::{parse_networks, parse_pools};
 use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::format::table;
 use crate::render::Form;
@@ -63,13 +64,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
                     "after fixing it, run: systemctl restart collectived",
                 ));
             }
-            // The daemon only warns of these, and then uses all its networks.
-            for entry in config.advertise.iter().flat_map(|text| text.split([',', ' '])).filter(|it| it.contains('/')) {
-                if let Err(why) = entry.trim().parse::<Subnet>() {
-                    let message = format!("the advertised network {entry:?} is not valid: {why}");
-                    return Err(refuse(ErrorCode::Configuration, message, "use CIDR notation, such as 10.1.0.0/24"));
-                }
-            }
+            check_addresses(&config)?;
             check_listeners(cx, &config)?;
             if config.is_profile_set {
                 compare_profile(cx, &config, &origins)?;
@@ -87,6 +82,25 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
         }
     }
     Ok(0)
+}
+
+/// Finds the addresses that the daemon or the boot service cannot use. The daemon itself only warns of them.
+fn check_addresses(config: &Config) -> Result<(), Failure> {
+    for seed in &config.seeds {
+        let hint = "write each seed as HOST or HOST:PORT, without a scheme such as http://";
+        parse_seed(seed, QUIC_PORT).map_err(|problem| refuse(ErrorCode::Configuration, problem, hint))?;
+    }
+    for entry in AdvertisedEntry::split(config.advertise.as_deref().unwrap_or_default()) {
+        let hint = "use HOST, HOST:PORT, or CIDR notation, such as 10.1.0.0/24";
+        AdvertisedEntry::parse(entry, QUIC_PORT).map_err(|problem| refuse(ErrorCode::Configuration, problem, hint))?;
+    }
+    let Some(boot) = &config.boot else { return Ok(()) };
+    let networks = parse_networks(boot).map_err(|problem| refuse(ErrorCode::Configuration, problem, "correct boot"))?;
+    if let Some(pools) = &config.boot_pool {
+        parse_pools(pools, &networks)
+            .map_err(|problem| refuse(ErrorCode::Configuration, problem, "correct boot_pool"))?;
+    }
+    Ok(())
 }
 
 /// Finds the settings of the dashboard and the HTTPS API with which the daemon does not start.

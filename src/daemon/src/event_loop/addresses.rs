@@ -21,6 +21,7 @@ use collective_config::Config;
 use collective_core::event::{Event, OwnNetworks};
 use collective_net::{Resolver, look_up};
 use collective_protocols::facts::{self, ADDRESSES_MAX};
+use collective_types::endpoint::AdvertisedEntry;
 use collective_types::subnet::Subnet;
 use tokio::sync::mpsc;
 
@@ -57,27 +58,23 @@ impl Advertised {
     /// Reads the entries. Host names are not looked up yet.
     fn read(advertise: Option<&str>, listen: &[SocketAddr], interfaces: &[Interface]) -> Self {
         let mut found = Self::default();
-        for entry in advertise.into_iter().flat_map(|text| text.split([',', ' '])).map(str::trim) {
-            if entry.contains('/') {
-                found.add_network(entry, listen, interfaces);
-            } else if let Some(place) = facts::host_port(entry, port_of(entry, listen)) {
-                found.has_loopback |= facts::means_the_caller(&place);
-                match place.parse() {
-                    Ok(address) => found.addresses.push(address),
-                    Err(_) => found.names.push(place),
+        for entry in AdvertisedEntry::split(advertise.unwrap_or_default()) {
+            match AdvertisedEntry::parse(entry, port_of(entry, listen)) {
+                Ok(AdvertisedEntry::Network(subnet)) => found.add_network(subnet, listen, interfaces),
+                Ok(AdvertisedEntry::Endpoint(place)) => {
+                    found.has_loopback |= facts::means_the_caller(&place);
+                    match place.parse() {
+                        Ok(address) => found.addresses.push(address),
+                        Err(_) => found.names.push(place),
+                    }
                 }
-            } else if !entry.is_empty() {
-                found.problems.push(format!("the advertised address {entry:?} is not a valid address"));
+                Err(problem) => found.problems.push(problem),
             }
         }
         found
     }
 
-    fn add_network(&mut self, entry: &str, listen: &[SocketAddr], interfaces: &[Interface]) {
-        let subnet: Subnet = match entry.parse() {
-            Ok(subnet) => subnet,
-            Err(why) => return self.problems.push(format!("the advertised network {entry:?} is not valid: {why}")),
-        };
+    fn add_network(&mut self, subnet: Subnet, listen: &[SocketAddr], interfaces: &[Interface]) {
         self.has_networks = true;
         // An interface that is named counts even if it looks like one for containers.
         let inside = interfaces.iter().filter(|interface| subnet.contains(interface.ip));

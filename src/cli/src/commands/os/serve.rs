@@ -9,11 +9,12 @@ use std::process::Command;
 
 use clap::Args;
 use collective_api::{ErrorCode, Response};
-use collective_boot::{Network, Options, Pool};
+use collective_boot::Options;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{DaemonArgs, RUNTIME_DIR, restart_with_allocator_settings};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::boot_networks::{parse_networks, parse_pools};
 use crate::commands::export::node_template;
 use crate::context::{Context, Failure, refuse};
 
@@ -37,18 +38,6 @@ pub(crate) struct ServeArgs {
     /// Render templates from stdin, as a child of the service
     #[arg(long = node_template::RENDER_FLAG, hide = true)]
     render: bool,
-}
-
-fn parse_networks(text: &str) -> Result<Vec<Network>, String> {
-    text.split(',').map(str::parse).collect()
-}
-
-fn parse_pools(text: &str, networks: &[Network]) -> Result<Vec<Pool>, String> {
-    let parse = |range: &str| match range.parse::<Pool>()? {
-        pool if networks.iter().any(|network| pool.is_in(*network)) => Ok(pool),
-        _ => Err(format!("the pool {} is not among the hosts of one boot network", range.trim())),
-    };
-    text.split(',').map(parse).collect()
 }
 
 /// Sets `boot` in this machine's configuration, and restarts the service.

@@ -1,0 +1,49 @@
+//! Tests that a typing mistake or a misunderstanding never takes effect in silence.
+
+use std::fs;
+
+use crate::rights::words;
+use crate::test_member::{Plan, TestMember, collective};
+
+/// Starts a member with n1 and n2 in rack1, which belong to physics, and n3 in rack2.
+fn start() -> TestMember {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&words("group define rack1,rack2"));
+    member.ok(&words("node define n1,n2 groups=rack1 rack=r1 custom.Owner=physics"));
+    member.ok(&words("node define n3 groups=rack2 rack=r2"));
+    member
+}
+
+/// Runs a command, asserts its exit code and a part of its stderr, and returns all of that.
+#[track_caller]
+fn reports(member: &TestMember, line: &str, code: i32, expected: &str) -> String {
+    let output = member.run(&words(line));
+    assert!(output.code == code && output.stderr.contains(expected), "{line}: {output:?}");
+    output.stderr
+}
+
+#[track_caller]
+fn succeeds_without_warning(member: &TestMember, line: &str) {
+    let output = member.run(&words(line));
+    assert!(output.code == 0 && !output.stderr.contains("! "), "{line}: {output:?}");
+}
+
+#[test]
+fn config_check_accepts_only_usable_addresses() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("collective.toml");
+    for (text, code) in [
+        ("seeds = ['mgt1', 'mgt2:7000', '[fd00::1]:7461']", 0),
+        ("seeds = ['mgt1', 'http://mgt2:7461']", 78),
+        ("seeds = ['mgt1,mgt2']", 78),
+        ("seeds = ['10.0.0.256']", 78),
+        ("advertise = 'mgt1, 10.0.0.0/24'", 0),
+        ("advertise = 'mgt1:99999'", 78),
+        ("boot = '10.0.0.0/24'\nboot_pool = '10.0.0.5-10.0.0.9'", 0),
+        ("boot = '10.0.0.0/24'\nboot_pool = '10.0.1.5-10.0.1.9'", 78),
+    ] {
+        fs::write(&file, text).expect("writable");
+        let output = collective(&["config", "check", &file.to_string_lossy()]);
+        assert_eq!(output.code, code, "{text}: {output:?}");
+    }
+}
