@@ -47,3 +47,15 @@ fn config_check_accepts_only_usable_addresses() {
         assert_eq!(output.code, code, "{text}: {output:?}");
     }
 }
+
+#[test]
+fn a_typed_password_in_a_plain_attribute_gets_a_warning_with_the_safe_name() {
+    let member = start();
+    for command in ["attrib n1", "attrib --group rack1", "node define n7", "group define g"] {
+        let notes = reports(&member, &format!("{command} custom.pduPass=made-up"), 0, "custom.nodesecret.pduPass");
+        assert!(!notes.contains("made-up"), "{notes}");
+    }
+    reports(&member, "attrib n1 info.note=https://root:made-up@pdu1/", 0, "secret");
+    succeeds_without_warning(&member, "attrib n1 custom.nodesecret.pduPass=hush-1 custom.pduPass=");
+    succeeds_without_warning(&member, "attrib n1 custom.password_policy=long bios.PasswordStatus=Unlocked");
+}

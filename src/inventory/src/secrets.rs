@@ -4,41 +4,9 @@
 //! secrets, such as a password policy or the path of a key, are not secrets.
 
 pub(super) use collective_nodes::secrets::names::{is_secret_name, words};
+pub(super) use collective_nodes::secrets::values::{is_meaningful, is_secret, is_secret_value};
 
 use super::tree::Tree;
-
-/// Prefixes of values that are secrets under any name.
-const MARKS: &[&str] = &[
-    "$ANSIBLE_VAULT;",
-    "$1$",
-    "$2a$",
-    "$2b$",
-    "$2y$",
-    "$5$",
-    "$6$",
-    "$y$",
-    "$7$",
-    "$argon2",
-    "grub.pbkdf2.",
-    "{SSHA",
-    "{SHA",
-    "ghp_",
-    "github_pat_",
-    "glpat-",
-    "xoxb-",
-    "xoxp-",
-    "hvs.",
-    "AGE-SECRET-KEY-",
-    "PuTTY-User-Key-File",
-    "Bearer ",
-];
-
-/// Returns whether a variable of this name and value is likely to hold a secret.
-///
-/// `name` is the whole path to the value, separated by dots.
-pub(super) fn is_secret(name: &str, value: &str) -> bool {
-    is_secret_value(value) || is_meaningful(value) && is_secret_name(name)
-}
 
 /// Returns the key of the secret in an object such as `{"name": "DB_PASSWORD", "value": "..."}`.
 pub(super) fn beside_its_name(object: &Tree<'_>) -> Option<String> {
@@ -46,85 +14,6 @@ pub(super) fn beside_its_name(object: &Tree<'_>) -> Option<String> {
     let (values, others): (Vec<_>, Vec<_>) = object.entries().into_iter().partition(|(key, _)| is_value(key));
     let (key, _) = values.iter().find(|(_, value)| value.text().is_none_or(|text| is_meaningful(&text)))?;
     others.iter().filter_map(|(_, name)| name.text()).any(|name| is_secret_name(&name)).then(|| key.to_string())
-}
-
-/// Returns whether a value could be a secret at all. An empty value, `yes` or `no` reveals nothing.
-pub(super) fn is_meaningful(value: &str) -> bool {
-    const NOTHING: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "none", "~"];
-    let value = value.trim();
-    !value.is_empty() && !NOTHING.iter().any(|word| word.eq_ignore_ascii_case(value))
-}
-
-/// Returns whether a text is or contains a secret: a key, a hash, a URL with a password, `password=...`.
-pub(super) fn is_secret_value(value: &str) -> bool {
-    if MARKS.iter().any(|mark| value.starts_with(mark)) {
-        return true;
-    }
-    // A JSON Web Token has three parts, the first of which is an object.
-    if value.starts_with("eyJ") && value.matches('.').count() == 2 && !value.contains(' ') {
-        return true;
-    }
-    // Most values are single words, and all other forms of secrets contain a separator.
-    if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')) {
-        return false;
-    }
-    if value.contains("$ANSIBLE_VAULT;") || value.contains("-----BEGIN") && value.contains("PRIVATE KEY") {
-        return true;
-    }
-    // A cell may have JSON as its text.
-    let is_json = value.starts_with(['{', '[']) && (value.contains("\":") || value.contains("':"));
-    is_json && value.split(['"', '\'']).any(is_secret_name)
-        || has_login(value)
-        || has_assignment(value)
-        || is_login_at(value)
-}
-
-/// Returns whether a text is a login with its host, as in `root:calvin@10.0.1.1`.
-fn is_login_at(value: &str) -> bool {
-    if value.contains(char::is_whitespace) {
-        return false;
-    }
-    let Some((login, host)) = value.rsplit_once('@') else {
-        return false;
-    };
-    let is_host = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '.' | '-' | ':' | '[' | ']');
-    let is_pair = login
-        .split_once(':')
-        .is_some_and(|(user, word)| !user.is_empty() && !word.is_empty() && !word.starts_with("//"));
-    is_pair && !host.is_empty() && host.chars().all(is_host)
-}
-
-/// Returns whether a text contains a URL with a password: `scheme://user:password@host`.
-fn has_login(value: &str) -> bool {
-    value.match_indices("://").any(|(at, mark)| {
-        let rest = &value[at + mark.len()..];
-        let host = rest.split(['/', ' ', '\n', '"', '?']).next().unwrap_or_default();
-        host.rsplit_once('@').is_some_and(|(login, _)| login.split_once(':').is_some_and(|(_, word)| !word.is_empty()))
-    })
-}
-
-/// Returns whether a text contains `password=...`, `--token=...`, `Password: ...` or `sshpass -p`.
-fn has_assignment(value: &str) -> bool {
-    let is_name = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-' | '.');
-    let assigned = value.match_indices(['=', ':']).any(|(at, sign)| {
-        let name = value[..at].trim_end().rsplit(|letter| !is_name(letter)).next().unwrap_or_default();
-        let rest = value[at + 1..].split('\n').next().unwrap_or_default().trim();
-        // After a colon, only a single word is a value. A sentence only mentions the secret.
-        let word = rest.split([',', ';', '&', '"', '\'']).next().unwrap_or_default();
-        let is_value = if sign == "=" { !rest.is_empty() } else { !word.is_empty() && !word.contains(' ') };
-        !name.is_empty() && is_value && is_meaningful(rest) && is_secret_name(name)
-    });
-    assigned || value.contains("sshpass -p") || has_login_options(value)
-}
-
-/// Returns whether a text has the login of a BMC as options: `U:ops,P:...` or `-U ops -P ...`.
-fn has_login_options(value: &str) -> bool {
-    let words = || value.split([' ', ',', '"', '\'']).filter(|word| !word.is_empty());
-    let is_pair = words().any(|word| word.len() > 2 && word.starts_with("P:"))
-        && words().any(|word| word.starts_with("U:") || word.starts_with("P:") && value.starts_with("P:"));
-    // For other programs, `-P` is the number of a port.
-    let is_option = words().zip(words().skip(1)).any(|(option, word)| option == "-P" && word.parse::<u32>().is_err());
-    is_pair || is_option && (value.contains("-U ") || value.contains("ipmi"))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use collective_types::count::count;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
-use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions};
+use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions, notes_on_plain_secrets};
 use crate::attributes::credentials::Replay;
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use crate::attributes::overridden::notes_on_overrides;
@@ -98,6 +98,8 @@ impl Planner {
             self.keep_credentials(&mut plan, Replay::Undo)?;
         } else {
             self.carry_over_rotations(&mut plan);
+            let assignments = parse_all(request.assignments())?;
+            plan.notes.extend(notes_on_plain_secrets(&assignments));
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
