@@ -59,3 +59,24 @@ fn a_typed_password_in_a_plain_attribute_gets_a_warning_with_the_safe_name() {
     succeeds_without_warning(&member, "attrib n1 custom.nodesecret.pduPass=hush-1 custom.pduPass=");
     succeeds_without_warning(&member, "attrib n1 custom.password_policy=long bios.PasswordStatus=Unlocked");
 }
+
+#[test]
+fn an_ansible_import_names_the_variable_files_that_it_leaves_out() {
+    let member = start();
+    let hosts = member.home().join("hosts");
+    let import = format!("import {}", hosts.display());
+    for name in ["group_vars", "host_vars"] {
+        let directory = member.home().join(name);
+        fs::create_dir(&directory).expect("writable");
+        fs::write(&hosts, "[web]\nweb1\n").expect("writable");
+        succeeds_without_warning(&member, &format!("{import} --strict"));
+
+        fs::write(directory.join("web.yml"), "port: 80\n").expect("writable");
+        reports(&member, &format!("{import} --strict"), 65, "ansible-inventory -i");
+        reports(&member, &format!("{import} -q"), 0, &format!("{name} (web.yml)"));
+
+        fs::write(&hosts, r#"{"_meta": {"hostvars": {}}, "web": {"hosts": ["web1"]}}"#).expect("writable");
+        succeeds_without_warning(&member, &format!("{import} --strict"));
+        fs::remove_dir_all(directory).expect("writable");
+    }
+}

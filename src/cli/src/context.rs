@@ -3,6 +3,7 @@
 pub(super) mod clock;
 mod provision;
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -150,6 +151,7 @@ pub(super) struct Context<'a, 'io> {
     pub(super) colored: bool,
     pub(super) destination: Destination,
     session: Option<Session>,
+    printed_warnings: BTreeSet<String>,
 }
 
 impl<'a, 'io> Context<'a, 'io> {
@@ -195,6 +197,7 @@ impl<'a, 'io> Context<'a, 'io> {
             },
             destination: Destination::select(global.socket, global.host.as_deref(), environment)?,
             session: None,
+            printed_warnings: BTreeSet::new(),
             io,
             environment,
             offline,
@@ -426,7 +429,16 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Prints a note to stderr, unless `--quiet`.
     pub(super) fn note(&mut self, line: &str) -> Result<(), Failure> {
-        if !self.quiet {
+        if !self.quiet && !self.printed_warnings.contains(line) {
+            let line = self.hint(line);
+            writeln!(self.io.stderr, "{}", shown(&line))?;
+        }
+        Ok(())
+    }
+
+    /// Prints a warning to stderr, even with `--quiet`. It is printed once, also if a response repeats it as a note.
+    pub(super) fn warn(&mut self, line: &str) -> Result<(), Failure> {
+        if self.printed_warnings.insert(line.to_owned()) {
             let line = self.hint(line);
             writeln!(self.io.stderr, "{}", shown(&line))?;
         }

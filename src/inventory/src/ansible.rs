@@ -64,7 +64,7 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 /// # Errors
 /// [`InventoryError`] if the document is not an inventory, or if groups contain one another.
 pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("an Ansible inventory", false);
+    builder.taken_for(crate::READ_AS_ANSIBLE, false);
     let entries = &match tree.open().into_owned() {
         Value::Map(entries) => entries,
         Value::List(documents) => documents.iter().flat_map(Tree::entries).collect(),

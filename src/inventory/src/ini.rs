@@ -11,7 +11,7 @@ use super::{InventoryError, ranges};
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
 pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("an Ansible inventory", false);
+    builder.taken_for(crate::READ_AS_ANSIBLE, false);
     let mut groups = Hierarchy::default();
     let (mut group, mut part) = (UNGROUPED, "hosts");
     groups.add(group, &"line 1");

@@ -72,6 +72,13 @@ pub use self::fields::destination;
 pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
+/// The value of [`Inventory::read_as`] for an Ansible inventory.
+#[doc(hidden)]
+pub const READ_AS_ANSIBLE: &str = "an Ansible inventory";
+/// The value of [`Inventory::read_as`] for a file with one name per line.
+#[doc(hidden)]
+pub const READ_AS_NAMES: &str = "a list of names";
+
 /// Maximum number of nodes in an inventory.
 pub const NODES_MAX: usize = 100_000;
 

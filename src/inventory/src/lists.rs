@@ -130,7 +130,7 @@ pub(super) fn read_ssh(text: &str, builder: &mut InventoryBuilder) -> Result<(),
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_names(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("a list of names", true);
+    builder.taken_for(crate::READ_AS_NAMES, true);
     lines(text).try_for_each(|(line, text)| {
         let word = text.trim_matches([',', ';', '"', '\'']);
         builder.nodes(word, word.contains(['[', ',']), &format!("line {line}")).map(drop)

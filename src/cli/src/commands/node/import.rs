@@ -1,5 +1,6 @@
 //! `collective node import`: previews how an inventory file is interpreted, and sends it to the daemon.
 
+mod ansible_vars;
 mod corrections;
 mod includes;
 mod preview;
@@ -193,9 +194,14 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut shown_notes, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     let mut has_invalid_entries = false;
+    let mut left_out = None;
     let mut nodes = BTreeSet::new();
     if let Ok((inventory, kinds)) = read_classified(&import, &Allowance::default()) {
         shown_notes = show(cx, args, &file, &inventory, &kinds)?;
+        left_out = ansible_vars::check(args, &inventory, &import.document)?;
+        if let Some(warning) = &left_out {
+            cx.warn(warning)?;
+        }
         has_invalid_entries = kinds.has_invalid_entries;
         // A `reading` file may apply to several inventories, but command-line options are meant for this one.
         let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
@@ -236,6 +242,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     if is_shown {
         done.notes.retain(|note| !shown_notes.contains(note));
     }
+    done.notes.extend(left_out);
     note_undo(&mut done);
     renames::report(&renames, &mut done);
     let removed = prune::remove(cx, &gone, args.dry_run);
