@@ -35,6 +35,10 @@ struct Script<F> {
 #[async_trait]
 impl<F: Fn(&Request) -> Option<Response> + Send + Sync + 'static> Handler for Script<F> {
     async fn request(&self, request: Request, _: RequestOrigin, _: Duration) -> Answer {
+        // This precedes most requests with a noderange, and is tested with real members.
+        if matches!(request, Request::CheckExclusions { .. }) {
+            return Response::done("exclusions checked").into();
+        }
         let unknown = format!("invalid request: there is none named `{}`", request.kind());
         let response = (self.respond)(&request).unwrap_or_else(|| Refusal::new(ErrorCode::Usage, unknown, "").into());
         self.requests.lock().expect("no panic before").push(request);

@@ -1,5 +1,7 @@
 //! Tests that a typing mistake or a misunderstanding never takes effect in silence.
 
+mod exclusions;
+
 use std::fs;
 
 use crate::rights::words;
@@ -26,6 +28,12 @@ fn reports(member: &TestMember, line: &str, code: i32, expected: &str) -> String
 fn succeeds_without_warning(member: &TestMember, line: &str) {
     let output = member.run(&words(line));
     assert!(output.code == 0 && !output.stderr.contains("! "), "{line}: {output:?}");
+}
+
+/// Returns the nodes of a noderange, separated by spaces.
+#[track_caller]
+fn selected(member: &TestMember, noderange: &str) -> String {
+    member.ok(&["range", "expand", noderange]).trim().replace('\n', " ")
 }
 
 #[test]

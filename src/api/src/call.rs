@@ -170,6 +170,7 @@ calls! {
     Done(crate::Done) <= [
         Converge,
         Configuration, Capabilities,
+        CheckExclusions { nodes: String, for_change: bool },
         May { question: Box<Request> },
         Preview { question: Box<Request> },
         Init { name: Option<MemberName>, advertise: Option<String> },

@@ -1,7 +1,7 @@
 //! The properties of a request, as `table.rs` describes them.
 
 use crate::table::{Asker, Concerns, DryRun, Effect, Load, Named, QuorumOf, Reveals, fields, fields_mut, row};
-use crate::{ErrorCode, Needs, Refusal, Request, ServedBy};
+use crate::{ErrorCode, Needs, Refusal, Request, ServedBy, Target};
 
 /// The maximum number of attribute names and patterns in a request. Each is matched against every attribute of every
 /// node.
@@ -123,6 +123,38 @@ impl Request {
     /// Returns the nodes that a write or its preview names.
     pub fn named(&self) -> Named<'_> {
         fields(self.previewed()).named
+    }
+
+    /// Returns the noderange by which a request or its preview selects existing nodes.
+    #[doc(hidden)]
+    pub fn noderange(&self) -> Option<&str> {
+        match self.previewed() {
+            Self::Attributes { target: Target::Nodes(nodes), .. }
+            | Self::Reveal { target: Target::Nodes(nodes), .. }
+            | Self::PlanUndo { target: Target::Nodes(nodes), .. }
+            | Self::Expand { expression: nodes, .. }
+            | Self::AddSite { nodes, .. }
+            | Self::Run { nodes, .. } => Some(nodes),
+            Self::SubmitJob { job, .. } | Self::SubmitDescribedJob { job, .. } => Some(&job.nodes),
+            Self::ListNodes { nodes, .. }
+            | Self::Managers { nodes, .. }
+            | Self::Machines { nodes, .. }
+            | Self::Conflicts { nodes, .. }
+            | Self::Deployments { nodes }
+            | Self::Revisions { nodes }
+            | Self::Log { nodes, .. }
+            | Self::PlanBalance { nodes }
+            | Self::Undo { nodes, .. }
+            | Self::RetryJobNodes { nodes, .. }
+            | Self::ChangeSite { nodes, .. }
+            | Self::Grant { nodes, .. }
+            | Self::CreateToken { nodes, .. } => nodes.as_deref(),
+            Self::DefineNodes { .. } => None,
+            other => match other.named() {
+                Named::Range(nodes) => Some(nodes),
+                _ => None,
+            },
+        }
     }
 
     /// Returns the assignments of a write or its preview, as typed.

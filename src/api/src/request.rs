@@ -1105,6 +1105,14 @@ pub enum Request {
         /// What to store on the nodes.
         write: crate::revision::JobWrite,
     },
+    /// Returns a note for each term of a noderange that should exclude nodes, but matches none in the local copy.
+    CheckExclusions {
+        /// The noderange.
+        nodes: String,
+        /// Whether to fail if a change of these nodes would be refused because of such a term.
+        #[serde(default)]
+        for_change: bool,
+    },
 }
 
 impl Request {

@@ -318,6 +318,8 @@ table! {
         => "list-nodes",                 read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     Expand { stale, .. }
         => "expand",                     read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    CheckExclusions { .. }
+        => "check-exclusions",           Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     FindNodes { stale, .. }
         => "find-nodes",                 read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     Overview
@@ -653,6 +655,7 @@ macro_rules! fields {
             | Documents { .. }
             | ListNodes { .. }
             | Expand { .. }
+            | CheckExclusions { .. }
             | Overview
             | Resources { .. }
             | GroupAttributes { .. }

@@ -168,6 +168,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"plan-balance"}
 {"request":"hand-over","nodes":["n1"],"to":"mgt2"}
 {"request":"expand","expression":"n1"}
+{"request":"check-exclusions","nodes":"n1"}
 {"request":"events"}
 {"request":"run","nodes":"n1","action":"power"}
 {"request":"submit-job","job":{"nodes":"rack1","run":{"action":"power","arguments":["cycle"]},"at_once":10}}

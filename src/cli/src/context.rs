@@ -1,6 +1,7 @@
 //! The context passed to every command: the connection to the daemon, the standard streams and the output format.
 
 pub(super) mod clock;
+mod exclusions;
 mod provision;
 
 use std::collections::BTreeSet;
@@ -152,6 +153,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) destination: Destination,
     session: Option<Session>,
     printed_warnings: BTreeSet<String>,
+    /// The noderanges whose exclusions were checked.
+    checked_noderanges: BTreeSet<String>,
 }
 
 impl<'a, 'io> Context<'a, 'io> {
@@ -198,6 +201,7 @@ impl<'a, 'io> Context<'a, 'io> {
             destination: Destination::select(global.socket, global.host.as_deref(), environment)?,
             session: None,
             printed_warnings: BTreeSet::new(),
+            checked_noderanges: BTreeSet::new(),
             io,
             environment,
             offline,
@@ -283,6 +287,7 @@ impl<'a, 'io> Context<'a, 'io> {
         request: &Request,
         usual: Duration,
     ) -> Result<Response, Failure> {
+        self.check_typed_noderange(request)?;
         let limit = self.timeout.unwrap_or(usual);
         let relayed = self.relayed_to.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
         let request = relayed.as_ref().unwrap_or(request);
@@ -346,6 +351,7 @@ impl<'a, 'io> Context<'a, 'io> {
         every: Duration,
         mut poll: impl AsyncFnMut(&mut Client, &mut Io<'_>),
     ) -> Result<Response, Failure> {
+        self.check_typed_noderange(request)?;
         let limit = self.timeout.unwrap_or(usual);
         let runtime = runtime()?;
         let answer = runtime.block_on(async {

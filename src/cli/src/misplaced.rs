@@ -97,13 +97,13 @@ fn for_invalid_name(command: &TypedCommand, argument: &Argument) -> Option<(Stri
     // `claim` and `attrib` take assignments elsewhere, and the plural placeholders take lists.
     let kind = kind_of(argument).filter(|kind| argument.placeholder.eq_ignore_ascii_case(kind))?;
     let text = argument.value.as_str();
-    if text.contains('=') {
+    // With an expression as the new name, `node rename` takes a noderange.
+    let takes_several = command.words.iter().any(|word| word.contains('{'));
+    if text.contains('=') && !(takes_several && command.name == "node rename") {
         let option = command.word_before(text).filter(|word| word.starts_with('-'));
         let hint = option.map_or_else(|| command.usage(), |option| format!("put the {kind} directly after {option}"));
         return Some((format!("expected the name of a {kind}, but found {text}"), hint));
     }
-    // With an expression as the new name, `node rename` takes a noderange.
-    let takes_several = command.words.iter().any(|word| word.contains('{'));
     let message = format!("{text} names several {kind}s, but only one can be given here");
     (text.contains([',', '[']) && !takes_several).then(|| (message, command.usage()))
 }

@@ -54,6 +54,10 @@ impl Handler for Scripted {
         deadline: Duration,
     ) -> collective_core::core::Answer {
         assert!(peer.uid.is_some() && peer.pid.is_some());
+        // This precedes most requests with a noderange, and is tested with real members.
+        if matches!(request, Request::CheckExclusions { .. }) {
+            return Response::done("exclusions checked").into();
+        }
         let response = (self.answer)(&request);
         self.asked.lock().expect("no panic before").push(request);
         if matches!(&response, Response::Done(done) if done.message == "never") {

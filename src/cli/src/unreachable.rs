@@ -19,6 +19,7 @@ pub(crate) fn without_unreachable(cx: &mut Context<'_, '_>, range: String) -> Re
     let unreachable = nodes_of(&sites, SiteState::Unreachable);
     // A partitioned site can write only its own nodes.
     let is_writable = |node: &&str| if own.is_empty() { !unreachable.contains(*node) } else { own.contains(*node) };
+    cx.guard_change(&range)?;
     let selected = selection(cx, &range)?;
     let (kept, skipped): (Vec<_>, Vec<_>) = selected.iter().map(String::as_str).partition(is_writable);
     // If nothing is left, the daemon says why.

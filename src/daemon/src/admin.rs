@@ -12,6 +12,7 @@ mod boot_relay;
 mod caller;
 mod certificate;
 mod dashboard;
+mod exclusions;
 mod fast_path;
 mod json_stream;
 mod limits;

@@ -17,6 +17,8 @@
 mod condition;
 mod confluent;
 mod evaluate;
+#[doc(hidden)]
+pub mod exclusions;
 mod fold;
 mod name_ranges;
 mod parse;
@@ -113,6 +115,8 @@ struct Step {
     operator: Operator,
     /// Number of bytes from here to the end of the expression.
     left: usize,
+    /// The length of its text in bytes.
+    length: usize,
     atom: Atom,
 }
 

@@ -6,6 +6,7 @@ pub mod authorities;
 pub mod boot_columns;
 pub mod conditions;
 pub mod credentials;
+pub mod exclusions;
 pub mod find;
 pub mod group_attributes;
 pub mod group_membership;

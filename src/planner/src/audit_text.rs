@@ -212,6 +212,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         | Request::ListGroups { .. }
         | Request::GroupAttributes { .. }
         | Request::Expand { .. }
+        | Request::CheckExclusions { .. }
         | Request::At { .. }
         | Request::Jobs { .. } => (String::new(), Vec::new()),
         _ => (String::new(), Vec::new()),

@@ -16,6 +16,7 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
 use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions, notes_on_plain_secrets};
 use crate::attributes::credentials::Replay;
+use crate::attributes::exclusions::{check_write, notes_on_dynamic_groups};
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use crate::attributes::overridden::notes_on_overrides;
 use crate::attributes::replacement::note_on_replacement;
@@ -100,6 +101,7 @@ impl Planner {
             self.carry_over_rotations(&mut plan);
             let assignments = parse_all(request.assignments())?;
             plan.notes.extend(notes_on_plain_secrets(&assignments));
+            plan.notes.extend(check_write(&self.values, request, &assignments)?);
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
@@ -145,6 +147,7 @@ impl Planner {
         };
         let review = review(&self.values, &plan.puts, context)?;
         plan.notes.extend(review.warnings);
+        plan.notes.extend(notes_on_dynamic_groups(&self.values, &plan.puts));
         if let Some(stored) = &mut plan.stored_as {
             // A rename stores none of `puts`, but may change which private files its node gets.
             let is_renamed = |entity: &Entity| stored.iter().any(|put| put.entity == *entity);
@@ -182,9 +185,9 @@ impl Planner {
         match request {
             Request::SetAttributes { target, assignments, clear, wait, yes, .. }
             | Request::SetAttributesIf { target, assignments, clear, wait, yes, .. } => {
-                let plan = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, dry_run))?;
+                let mut plan = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, dry_run))?;
                 if let Request::SetAttributesIf { conditions, .. } = request {
-                    self.check_conditions(target, conditions)?;
+                    plan.notes.extend(self.check_conditions(target, conditions)?);
                 }
                 Ok(PlannedWrite { wait: *wait, ..plan })
             }

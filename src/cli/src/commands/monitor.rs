@@ -76,6 +76,7 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
     if monitors.is_empty() {
         monitors.extend(USUAL);
     }
+    cx.guard_change(&nodes)?;
     // A monitor that was enabled on a virtual IP must be easy to disable.
     let nodes = if off { nodes } else { machine_range(cx, &nodes)? };
     let value = if off {

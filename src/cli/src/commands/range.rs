@@ -48,6 +48,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, F
         cx.print(&Response::Nodes(Nodes { nodes, folded, ..Nodes::default() }), form)?;
         return Ok(0);
     }
+    cx.check_exclusions(&expression, false)?;
     let expanded = cx.call(call::Expand { expression: expression.clone(), stale }, ANSWER_TIMEOUT);
     if expanded.as_ref().is_ok_and(|found| found.stale) {
         cx.note_stale(None, OWN_COPY)?;

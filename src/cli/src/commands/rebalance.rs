@@ -62,6 +62,7 @@ fn at_a_time(text: &str) -> Result<usize, String> {
 /// Plans the moves, asks for confirmation if there are many, and executes them.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
     exchange_first(cx)?;
+    cx.guard_change(args.noderange.as_deref().unwrap_or_default())?;
     let request = call::PlanBalance { nodes: args.noderange.clone() };
     let plan = cx.call(request, PLAN_TIMEOUT)?;
     if args.dry_run || plan.moves.is_empty() {

@@ -21,6 +21,7 @@ use collective_api::{
     ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Request, Response, call,
     only_read,
 };
+use collective_nodes::noderange::exclusions::may_exclude_by_attribute;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 
@@ -263,6 +264,9 @@ impl Run {
             require_action(cx, &order.nodes, option, &step.action)?;
         }
         job::check(cx, &run_options, order)?;
+        if may_exclude_by_attribute(&order.nodes) && order.changes(&known_actions(cx)) != Some(false) {
+            cx.guard_change(&order.nodes)?;
+        }
         if run_options.dry_run {
             order.check_rights(cx)?;
             let (nodes, known) = (expand_machines(cx, &order.nodes)?, known_actions(cx));

@@ -107,6 +107,7 @@ impl CoreView<'_> {
             | Request::Resources { .. }
             | Request::Documents { .. }
             | Request::Expand { .. }
+            | Request::CheckExclusions { .. }
             | Request::GroupAttributes { .. }
             | Request::FindNodes { .. }
             | Request::History { .. }

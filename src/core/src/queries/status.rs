@@ -3,6 +3,7 @@
 
 mod clock_skew;
 pub(crate) mod duplicate_addresses;
+mod dynamic_groups;
 mod even_votes;
 mod faults;
 mod health;

@@ -32,8 +32,8 @@ use super::json_stream::{Pieces, json};
 use super::limits::{Connection, Kind};
 use super::resources::{entities, jobs, pages};
 use super::{
-    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, metrics, offload, scrape_targets, status_of,
-    tokens,
+    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, exclusions, metrics, offload, scrape_targets,
+    status_of, tokens,
 };
 use crate::memory;
 
@@ -141,10 +141,13 @@ fn api_routes() -> Router<Api> {
                 _ => {}
             }
             let ignored = given.into_iter().filter(|name| !parameters.contains(&name.as_str()));
-            let warnings =
+            let mut warnings: Vec<_> =
                 ignored.map(|name| format!("{WARNING_PREFIX}{path} ignores the query parameter {name:?}")).collect();
             match read_filter(filter).and_then(build) {
-                Ok(request) => answer_with_warnings(api.ask(request, &caller).await, warnings),
+                Ok(request) => {
+                    warnings.extend(exclusions::check(&api, &caller, &request).await.unwrap_or_default());
+                    answer_with_warnings(api.ask(request, &caller).await, warnings)
+                }
                 Err(refusal) => answer(refusal),
             }
         };
@@ -247,7 +250,7 @@ async fn requests(
     } else {
         IMPORT_BYTES_MAX
     };
-    let ParsedRequest { mut request, warnings } = match read_request(body, uri, limit).await {
+    let ParsedRequest { mut request, mut warnings } = match read_request(body, uri, limit).await {
         Ok(parsed) => parsed,
         Err(refusal) => {
             let mut response = answer(refusal);
@@ -263,6 +266,10 @@ async fn requests(
         && let Err(refusal) = connection.change_kind(kind)
     {
         return answer(refusal);
+    }
+    match exclusions::check(&api, &caller, &request).await {
+        Ok(unmatched) => warnings.extend(unmatched),
+        Err(refusal) => return answer(refusal),
     }
     if request.is_write() || !request.is_repeatable() {
         caller.notice_disconnect().await;
@@ -466,10 +473,15 @@ fn answer_with_warnings(mut outcome: Answer, mut warnings: Vec<String>) -> HttpR
     if let Answer::Whole(Response::Done(done)) = &mut outcome {
         done.notes.append(&mut warnings);
     }
+    with_warnings(answer(outcome), warnings)
+}
+
+/// Adds the key `warnings` to the JSON object in a response, unless there are none.
+pub(super) fn with_warnings(response: HttpResponse, warnings: Vec<String>) -> HttpResponse {
     if warnings.is_empty() {
-        return answer(outcome);
+        return response;
     }
-    answer(outcome).map(|body| {
+    response.map(|body| {
         Body::from_stream(body.into_data_stream().enumerate().map(move |(index, piece)| match piece {
             Ok(first) if index == 0 => {
                 let mut first = first.to_vec();

@@ -113,6 +113,16 @@ impl Comparison {
         !matches!(self.wanted, Wanted::Pattern(_))
     }
 
+    /// Returns whether it selects the nodes that do not match.
+    pub(super) const fn is_negated(&self) -> bool {
+        self.is_negated
+    }
+
+    /// Returns the text that values must equal; none for a pattern or a truth value.
+    pub(super) fn value(&self) -> Option<&str> {
+        if let Wanted::Value(value) = &self.wanted { Some(value) } else { None }
+    }
+
     /// Returns whether it has a pattern that is expensive to compile.
     pub(super) const fn is_large(&self) -> bool {
         matches!(&self.wanted, Wanted::Pattern(pattern) if pattern.is_large)

@@ -230,6 +230,35 @@ impl Names {
     }
 }
 
+/// Expands single terms of expressions, and lists the names of the universe only once for all of them.
+pub(super) struct Terms<'u>(Evaluation<'u>);
+
+impl<'u> Terms<'u> {
+    pub(super) fn new(universe: &'u dyn Universe) -> Self {
+        Self(Evaluation::new(Some(universe), true))
+    }
+
+    /// Returns the number of all names.
+    pub(super) fn total(&self) -> usize {
+        self.0.names.len()
+    }
+
+    /// Returns what a term selects by itself.
+    pub(super) fn evaluate(&mut self, atom: &Atom) -> Result<TermMatches, NoderangeProblem> {
+        let found = self.0.find(atom, Operator::Union, &Set::default(), true);
+        let unknown = std::mem::take(&mut self.0.unknown);
+        let several = std::mem::take(&mut self.0.several);
+        Ok(TermMatches { count: found?.len(), unknown, several })
+    }
+}
+
+/// What one term selects.
+pub(super) struct TermMatches {
+    pub(super) count: usize,
+    pub(super) unknown: Vec<String>,
+    pub(super) several: Vec<Several>,
+}
+
 /// The state of an expansion.
 struct Evaluation<'u> {
     universe: Option<&'u dyn Universe>,
@@ -282,7 +311,7 @@ impl<'u> Evaluation<'u> {
     /// Returns the names in a selection. `is_added` is whether it adds names to the result.
     fn select(&mut self, selection: &Selection, is_added: bool) -> Result<Vec<u32>, (usize, NoderangeProblem)> {
         let mut set = Set::default();
-        for Step { operator, left, atom } in &selection.steps {
+        for Step { operator, left, atom, .. } in &selection.steps {
             let is_added = is_added && *operator != Operator::Exclude;
             let found = match atom {
                 Atom::Parentheses(inner) => self.select(inner, is_added)?,

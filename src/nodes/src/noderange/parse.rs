@@ -82,13 +82,13 @@ fn selection(input: &mut Input<'_>, open: Option<&Input<'_>>) -> Read<Selection>
     spaces(input)?;
     // `<5>2` without names selects a page of all names.
     if input.input.starts_with(['<', '>']) {
-        steps.push(Step { operator, left: input.input.len(), atom: Atom::All });
+        steps.push(Step { operator, left: input.input.len(), length: 0, atom: Atom::All });
     } else {
         loop {
             spaces(input)?;
             let left = input.input.len();
             let atom = atom(input, operator)?;
-            steps.push(Step { operator, left, atom });
+            steps.push(Step { operator, left, length: left - input.input.len(), atom });
             spaces(input)?;
             let Some(next) = sign(input)? else { break };
             operator = next;

@@ -1,10 +1,14 @@
 //! Checks the conditions of a compare-and-set command (`attrib --if`).
 
+use std::collections::BTreeSet;
+
 use collective_api::{ErrorCode, Refusal, Target};
 use collective_nodes::attributes::{self, Shown};
+use collective_nodes::noderange::exclusions::sole_other_case;
 use collective_nodes::schema;
 use collective_types::name::AttributeName;
 
+use crate::attributes::exclusions::refuse_case;
 use crate::lookups::owners;
 use crate::planner::Planner;
 use crate::refusals::refuse_attribute;
@@ -41,16 +45,30 @@ impl<'a> Condition<'a> {
 }
 
 impl Planner {
-    /// Checks that the effective values of all targets meet all conditions.
-    pub(crate) fn check_conditions(&self, target: &Target, conditions: &[String]) -> Result<(), Refusal> {
+    /// Checks that the effective values of all targets meet all conditions. Returns warnings.
+    pub(crate) fn check_conditions(&self, target: &Target, conditions: &[String]) -> Result<BTreeSet<String>, Refusal> {
         if conditions.len() > CONDITIONS_MAX {
             let message = format!("a request can have at most {CONDITIONS_MAX} conditions");
             return Err(Refusal::new(ErrorCode::Usage, message, "nothing was changed"));
         }
         let conditions = conditions.iter().map(|text| Condition::parse(text)).collect::<Result<Vec<_>, _>>()?;
+        let mut warnings = BTreeSet::new();
+        let mut searched = BTreeSet::new();
         for owner in owners(&self.values, target)? {
             let values = attributes::shown(&self.values, &owner);
             for Condition { attribute, is_equal, value } in &conditions {
+                // Other nodes are searched only for an attribute that the target lacks, and only once.
+                if !values.contains_key(attribute.as_str()) {
+                    if searched.insert(attribute)
+                        && let Some(stored) = sole_other_case(&self.values, attribute.as_str())
+                    {
+                        let message = format!("a condition tests {attribute}, but the attribute is spelled {stored}");
+                        return Err(refuse_case(message, stored));
+                    }
+                    if let Some(other) = values.keys().find(|name| name.eq_ignore_ascii_case(attribute.as_str())) {
+                        warnings.insert(format!("! the condition on {attribute} ignores the value of {other}"));
+                    }
+                }
                 let actual = values.get(attribute.as_str()).map_or("", Shown::text);
                 if (actual == *value) != *is_equal {
                     let state = match actual {
@@ -63,6 +81,6 @@ impl Planner {
                 }
             }
         }
-        Ok(())
+        Ok(warnings)
     }
 }

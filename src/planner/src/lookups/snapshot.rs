@@ -8,19 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{
-    AttributeValue, Attributes, Conflict, Conflicts, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
+    AttributeValue, Attributes, Conflict, Conflicts, Done, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
     RuledOut, SavedDocuments, Standing, Target, UndoPlan,
 };
 use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
+use collective_nodes::noderange::exclusions::cannot_exclude;
 use collective_nodes::secrets::{self, Keyring};
 use collective_nodes::{machines, noderange, schema};
 use collective_types::identity::MemberId;
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
+use crate::attributes::exclusions::check_noderange;
 use crate::lookups::streaming::{Answer, AnswerStream};
 use crate::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
 use crate::placement::candidates::ElectionSnapshot;
@@ -84,6 +86,7 @@ impl ReadSnapshot {
             }
             Request::Managers { nodes: Some(name), why: false } => is_node(name),
             Request::Resources { selection: ResourceSelection::Name(_) | ResourceSelection::Id(_), .. } => true,
+            Request::CheckExclusions { nodes, .. } => is_node(nodes) || cannot_exclude(&self.values, nodes),
             Request::CheckToken(_) | Request::Jobs { job: Some(_), nodes: false, .. } => true,
             _ => false,
         }
@@ -208,6 +211,10 @@ impl ReadSnapshot {
                         stale: self.is_selection_stale(Some(expression), &nodes),
                         ..named(nodes)
                     })
+                }
+                Request::CheckExclusions { nodes, for_change } => {
+                    let notes = check_noderange(&self.values, nodes, *for_change)?;
+                    Response::Done(Done { message: "exclusions checked".to_owned(), notes, ..Done::default() })
                 }
                 Request::ListGroups { .. } => Response::Groups(self.groups()),
                 Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),

@@ -14,6 +14,7 @@ use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
 use collective_nodes::attributes::{self, GROUPS};
+use collective_nodes::noderange::exclusions::{Cause, unmatched};
 use collective_nodes::noderange::{self, NoderangeError};
 use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
@@ -77,6 +78,9 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     let source = Source::open(cx, &args.file)?;
     let backup = &source.backup;
     let noderange = args.noderange.as_deref();
+    if let Some(noderange) = noderange {
+        check_exclusions(cx, &backup.values, noderange)?;
+    }
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
     if is_interactive(cx) && !args.yes && !args.dry_run {
         confirm_if_needed(cx, &source, noderange, &here)?;
@@ -97,6 +101,17 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     // The restored nodes are reported even if restoring the settings or files failed.
     cx.print_change(&Response::Done(done))?;
     rest.map(|()| 0)
+}
+
+/// Reports the exclusions that match no node of the backup, which the daemon never sees.
+fn check_exclusions(cx: &mut Context<'_, '_>, values: &Values, noderange: &str) -> Result<(), Failure> {
+    for term in unmatched(values, noderange) {
+        if matches!(term.cause, Cause::WrongCase(_)) && term.group.is_none() {
+            return Err(refuse(ErrorCode::BadData, format!("in the backup, {term}"), "nothing was restored"));
+        }
+        cx.warn(&format!("! in the backup, {term}"))?;
+    }
+    Ok(())
 }
 
 /// Previews a restore and asks for confirmation, unless the collective is empty or a single node was named.

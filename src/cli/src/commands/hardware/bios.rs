@@ -161,6 +161,7 @@ fn apply_with_reboot(
     noderange: &str,
     reboot: &RebootArgs,
 ) -> Result<u8, Failure> {
+    cx.guard_change(noderange)?;
     let (nodes, action) = (noderange.to_owned(), BIOS_DRIFT_ACTION.to_owned());
     let check = call::Run { nodes, action, arguments: Vec::new(), number: None, anyway: false, part_of: None };
     let ran = cx.call(check, RUN_TIMEOUT)?;

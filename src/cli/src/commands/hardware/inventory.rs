@@ -37,6 +37,9 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
     let InventoryArgs { mut run_options, noderange, facts, json, store } = args;
     // A dry run still queries the BMCs; it only skips storing the results.
     let dry_run = store && std::mem::take(&mut run_options.dry_run);
+    if store {
+        cx.guard_change(&noderange)?;
+    }
     let order = ActionCall::new(&noderange, ACTION, listed(&facts));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if !json && !store {

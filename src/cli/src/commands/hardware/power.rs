@@ -87,6 +87,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     }
     let action = ActionCall::new(&noderange, "power", word.into_iter().chain(options));
     if changes_power {
+        cx.guard_change(&noderange)?;
         run_options.printed_note = warn_of_armed_nodes(cx, &noderange)?;
     }
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &action)? else { return Ok(0) };

@@ -156,6 +156,7 @@ impl From<ImportArg> for FileFormat {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
     let has_stray_password = args.password_file.is_some() && !args.file.is_dir();
     refuse_unused(&[("--password-file", has_stray_password)], "except with the directory of a Confluent dump")?;
+    cx.guard_change(args.prune.as_deref().unwrap_or_default())?;
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };

@@ -75,6 +75,7 @@ fn new_names(
     nodes: &str,
     expression: &Expression,
 ) -> Result<Vec<(NodeName, NodeName)>, Failure> {
+    cx.guard_change(nodes)?;
     let request = call::Expand { expression: nodes.to_owned(), stale: false };
     let found = cx.call(request, ANSWER_TIMEOUT)?;
     let nodes = found.nodes;

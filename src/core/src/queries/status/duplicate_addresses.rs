@@ -9,6 +9,7 @@ use collective_nodes::schema::bmc_password::{PENDING, PENDING_NODES};
 use collective_planner::lookups::some_of;
 use collective_planner::placement::eligibility::RosterPlacement;
 
+use crate::queries::status::dynamic_groups::unknown_exclusions;
 use crate::queries::status::health::{WARNING, finding};
 use crate::view::CoreView;
 
@@ -45,7 +46,7 @@ impl AddressScan {
         Some(finding("bmc-password-pending", WARNING, message, format!("collective log {PENDING_NODES}")))
     }
 
-    /// Returns one alert for each duplicate address.
+    /// Returns one alert for each duplicate address, and those about dynamic groups, which need the same snapshot.
     pub fn run(&self) -> Vec<Health> {
         let index = AddressIndex::new(&AddressReader::new(&self.values, &self.placement));
         let duplicates = index.duplicates();
@@ -60,6 +61,7 @@ impl AddressScan {
             let message = format!("{} addresses are duplicates; the first {LISTED_MAX} are listed", duplicates.len());
             health.push(finding(CODE, WARNING, message, ""));
         }
+        health.extend(unknown_exclusions(&self.values));
         health
     }
 }

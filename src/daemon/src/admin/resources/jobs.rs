@@ -14,7 +14,8 @@ use super::query::Parameters;
 use super::{Reply, json_response, refuse_body, with_header};
 use crate::admin::api::Api;
 use crate::admin::caller::Caller;
-use crate::admin::routes::{read_json, set_idempotency_key};
+use crate::admin::exclusions;
+use crate::admin::routes::{read_json, set_idempotency_key, with_warnings};
 
 const JOB_EXAMPLE: &str = r#"{"nodes": "n1", "run": {"action": "power", "arguments": ["on"]}}"#;
 const ORDER_EXAMPLE: &str = r#"{"order": "pause"}"#;
@@ -61,8 +62,10 @@ pub(in crate::admin) async fn submit(
 ) -> Reply {
     let mut request = Request::SubmitJob { job: read_json(body, JOB_EXAMPLE).await?, idempotency_key: None };
     set_idempotency_key(&mut request, &headers)?;
+    let warnings = exclusions::check(&api, &caller, &request).await?;
     let job = write(&api, &caller, request, &uri, &headers).await?;
-    Ok(with_header(json_response(StatusCode::CREATED, &job), header::LOCATION, &format!("/v1/jobs/{}", job.job.id)))
+    let response = with_warnings(json_response(StatusCode::CREATED, &job), warnings);
+    Ok(with_header(response, header::LOCATION, &format!("/v1/jobs/{}", job.job.id)))
 }
 
 pub(in crate::admin) async fn patch(

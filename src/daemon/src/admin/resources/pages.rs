@@ -11,16 +11,20 @@ use super::query::Parameters;
 use super::{Reply, json_response};
 use crate::admin::api::Api;
 use crate::admin::caller::Caller;
+use crate::admin::exclusions;
+use crate::admin::routes::with_warnings;
 
 pub(in crate::admin) async fn nodes(api: &Api, caller: &Caller, uri: &Uri) -> Reply {
     let parameters = Parameters::parse(uri, &["cursor", "effective", "limit", "nodes", "stale"])?;
     let range = parameters.text("nodes").map(str::to_owned);
+    let warnings = exclusions::check(api, caller, &Request::ListNodes { nodes: range.clone(), stale: true }).await?;
     let selection = ResourceSelection::Nodes { range, after: parameters.cursor()?, limit: parameters.limit()? };
     let found = api.read_resources(selection, parameters.flag("effective")?, parameters.flag("stale")?, caller).await?;
     let nodes: Vec<NodeName> = found.items.iter().filter_map(|node| node.name.parse().ok()).collect();
     let folded = noderange::fold(nodes.iter().map(NodeName::as_str));
     let names = Nodes { nodes, folded, stale: found.stale, ..Nodes::default() };
-    Ok(json_response(StatusCode::OK, &NodePage { names, next_cursor: next_cursor(&found), items: found.items }))
+    let page = NodePage { names, next_cursor: next_cursor(&found), items: found.items };
+    Ok(with_warnings(json_response(StatusCode::OK, &page), warnings))
 }
 
 pub(in crate::admin) async fn groups(api: &Api, caller: &Caller, uri: &Uri) -> Reply {

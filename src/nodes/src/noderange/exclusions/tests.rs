@@ -1,0 +1,128 @@
+//! Tests that a misspelled term never selects more nodes without a report.
+
+use proptest::prelude::*;
+use proptest::sample::{Index, select};
+use proptest::test_runner::{Config, RngSeed};
+
+use super::*;
+use crate::attributes::testing::{Memory, group, node};
+use crate::attributes::{Owner, parse_assignment, plan_define};
+use crate::noderange::expand;
+
+/// Valid terms. No single typing mistake turns one into another term that matches.
+const TERMS: [&str; 14] = [
+    "alpha",
+    "storage",
+    "@compute",
+    "groups=storage",
+    "groups!=compute",
+    "custom.Owner=physics",
+    "custom.Owner!=chemistry",
+    "custom.Owner=",
+    "custom.Owner!=",
+    "custom.Owner=~^physics$",
+    "custom.Owner!~^physics$",
+    "rack=north",
+    "net.*switch=leaf",
+    "~^delta$",
+];
+
+fn define(memory: &mut Memory, owner: Owner, line: &str) -> Option<()> {
+    let assignments: Vec<_> = line.split(' ').map(|text| parse_assignment(text).ok()).collect::<Option<_>>()?;
+    let changes = plan_define(&*memory, &[owner], &assignments).ok()?;
+    memory.apply(&changes);
+    Some(())
+}
+
+fn cluster() -> Memory {
+    let mut memory = Memory::default();
+    for (owner, line) in [
+        (group("storage"), "location.rack=north"),
+        (group("compute"), "location.rack=south"),
+        (node("alpha"), "groups=storage custom.Owner=physics"),
+        (node("bravo"), "groups=compute custom.Owner=physics net.a.switch=leaf"),
+        (node("charlie"), "groups=compute custom.Owner=chemistry"),
+        (node("delta"), "groups=storage net.b.switch=leaf"),
+    ] {
+        define(&mut memory, owner, line).expect(line);
+    }
+    memory
+}
+
+/// Omits, doubles, replaces or changes the case of one letter.
+fn misspell(term: &str, position: Index, kind: u8) -> String {
+    let mut bytes = term.as_bytes().to_vec();
+    let letters: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at].is_ascii_alphabetic()).collect();
+    let at = *position.get(&letters);
+    match kind {
+        0 => {
+            bytes.remove(at);
+        }
+        1 => bytes.insert(at, bytes[at]),
+        2 => bytes[at] = b'q',
+        _ => bytes[at] ^= b'a' ^ b'A',
+    }
+    String::from_utf8(bytes).expect("ASCII")
+}
+
+struct Outcome {
+    nodes: BTreeSet<String>,
+    is_reported: bool,
+}
+
+/// Evaluates a noderange whose last two terms are in parentheses or in a dynamic group; none if it is refused.
+fn evaluate(terms: &[String; 3], operators: [&str; 3], is_dynamic: bool) -> Option<Outcome> {
+    let mut memory = cluster();
+    let mut inner = format!("(({}){}({}))", terms[1], operators[2], terms[2]);
+    if is_dynamic {
+        define(&mut memory, group("dynamic"), &format!("noderange={inner}"))?;
+        inner = "dynamic".to_owned();
+    }
+    let text = format!("everything{}({}){}{inner}", operators[0], terms[0], operators[1]);
+    let nodes = expand(&parse(&text).ok()?, &Nodes::new(&memory)).ok()?.into_iter().collect();
+    Some(Outcome { nodes, is_reported: !unmatched(&memory, &text).is_empty() })
+}
+
+proptest! {
+    #![proptest_config(Config { cases: 1_000, rng_seed: RngSeed::Fixed(1), ..Config::default() })]
+
+    #[test]
+    fn a_misspelled_term_selects_no_further_node_or_is_reported(
+        terms in prop::array::uniform3(select(TERMS.to_vec())),
+        operators in prop::array::uniform3(select(vec![",", ",-", "@"])),
+        is_dynamic in any::<bool>(),
+        wrong in 0..3_usize,
+        position in any::<Index>(),
+        kind in 0..4_u8,
+    ) {
+        let mut terms = terms.map(str::to_owned);
+        let meant = evaluate(&terms, operators, is_dynamic).expect("a valid noderange");
+        prop_assert!(!meant.is_reported);
+        terms[wrong] = misspell(&terms[wrong], position, kind);
+        if let Some(typed) = evaluate(&terms, operators, is_dynamic) {
+            prop_assert!(typed.is_reported || typed.nodes.is_subset(&meant.nodes), "{terms:?}");
+        }
+    }
+}
+
+#[test]
+fn a_report_has_the_cause_and_a_near_match() {
+    let mut memory = cluster();
+    let near = |text: &str| Cause::NoMatch(Some(text.to_owned()));
+    let other = || "custom.Owner".to_owned();
+    for (text, cause) in [
+        ("everything,-custom.owner=physics", Cause::WrongCase(other())),
+        ("custom.own*!=physics", Cause::WrongCase(other())),
+        ("custom.owner=", Cause::MixedCase(other())),
+        ("everything, -custom.Onwer=physics", near("custom.Owner")),
+        ("everything,-rack=North", near("north")),
+        ("everything,-rack=r[1-2]", Cause::LiteralValue),
+        ("everything,-custom.broken=yes", Cause::NoMatch(None)),
+    ] {
+        assert_eq!(unmatched(&memory, text).pop().map(|found| found.cause), Some(cause), "{text}");
+    }
+    let long = format!("everything{},-custom.owner=physics", ",-~^x".repeat(2 * REPORTED_MAX));
+    assert_eq!(unmatched(&memory, &long)[REPORTED_MAX].cause, Cause::WrongCase(other()));
+    define(&mut memory, node("echo"), "custom.owner=physics").expect("valid");
+    assert_eq!(unmatched(&memory, "custom.owner!=physics")[0].cause, Cause::MixedCase(other()));
+}

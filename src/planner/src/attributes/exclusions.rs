@@ -1,0 +1,87 @@
+//! Decides what follows from an exclusion that matches no node: a warning, or the refusal of a change.
+
+use collective_api::{ErrorCode, Named, Refusal, Request, WARNING_PREFIX};
+use collective_db::{PRESENT, Put, Values};
+use collective_nodes::attributes::{Assignment, Changed, NODERANGE, NODES, Owner};
+use collective_nodes::noderange::exclusions::{Cause, Unmatched, has_dynamic_groups, unmatched, wrong_names_in_groups};
+
+use crate::lookups::owner_of;
+
+/// Maximum number of warnings about dynamic groups for one write.
+const GROUP_WARNINGS_MAX: usize = 10;
+
+/// Returns the warnings about a noderange. It is refused for a change if it excludes by an attribute that exists only
+/// in another letter case. Any other exclusion may be right, such as `custom.broken=yes` while nothing is broken.
+pub(crate) fn check_noderange(values: &Values, noderange: &str, for_change: bool) -> Result<Vec<String>, Refusal> {
+    let found = unmatched(values, noderange);
+    for term in &found {
+        // The user of a dynamic group may lack the right to correct it.
+        if let Cause::WrongCase(stored) = &term.cause
+            && for_change
+            && term.group.is_none()
+        {
+            return Err(refuse_case(term.to_string(), stored));
+        }
+    }
+    Ok(found.iter().map(warning).collect())
+}
+
+/// Returns the refusal for an attribute that is stored in another letter case.
+pub(crate) fn refuse_case(message: String, stored: &str) -> Refusal {
+    let hint = format!("nothing was changed; attribute names are case-sensitive, so write {stored}");
+    Refusal::new(ErrorCode::BadData, message, hint)
+}
+
+/// Checks the noderange of a write, and those that it assigns to a group.
+pub(crate) fn check_write(
+    values: &Values,
+    request: &Request,
+    assignments: &[Assignment],
+) -> Result<Vec<String>, Refusal> {
+    let mut warnings = Vec::new();
+    // The API server checks the noderanges of other requests, most of which have no notes in their responses.
+    if let (Named::Range(_), Some(noderange)) = (request.named(), request.noderange()) {
+        warnings = check_noderange(values, noderange, true)?;
+    }
+    for assignment in assignments {
+        match (assignment.attribute(), assignment) {
+            (NODES, Assignment::Set { value, .. }) => warnings.extend(check_noderange(values, value, true)?),
+            (NODES, Assignment::Add { items, .. } | Assignment::Remove { items, .. }) => {
+                warnings.extend(check_noderange(values, &items.join(","), true)?);
+            }
+            // `notes_on_dynamic_groups` has the warnings, with the name of the group.
+            (NODERANGE, Assignment::Set { value, .. }) => drop(check_noderange(values, value, true)?),
+            _ => {}
+        }
+    }
+    Ok(warnings)
+}
+
+/// Returns warnings about the dynamic groups that a write defines, or whose exclusions it removes or renames.
+pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Vec<String> {
+    let defined: Vec<_> = puts.iter().filter(|put| &*put.attribute == NODERANGE && put.value.is_some()).collect();
+    let removes =
+        puts.iter().any(|put| &*put.attribute == PRESENT && put.value.is_none()) && has_dynamic_groups(values);
+    if defined.is_empty() && !removes {
+        return Vec::new();
+    }
+    let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
+    let after = Changed::new(values, changes);
+    let groups: Vec<_> = defined
+        .iter()
+        .filter_map(|put| match owner_of(&put.entity)? {
+            Owner::Group(group) => Some(format!("@{group}")),
+            Owner::Node(_) => None,
+        })
+        .collect();
+    let mut found = unmatched(&after, &groups.join(","));
+    if removes {
+        let known = [wrong_names_in_groups(values), found.clone()].concat();
+        found.extend(wrong_names_in_groups(&after).into_iter().filter(|term| !known.contains(term)));
+    }
+    found.iter().take(GROUP_WARNINGS_MAX).map(warning).collect()
+}
+
+fn warning(term: &Unmatched) -> String {
+    format!("{WARNING_PREFIX}{term}")
+}

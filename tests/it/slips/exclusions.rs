@@ -1,0 +1,115 @@
+//! Tests exclusions that match nothing, on the command line and in the API.
+
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+
+use serde_json::{Value, json};
+
+use super::{reports, selected, start, succeeds_without_warning};
+use crate::actions::script;
+use crate::rights::{BMC, words};
+use crate::test_member::TestMember;
+
+const WRONG_CASE: &str = "everything,-custom.owner=physics";
+const UNMATCHED: &str = "n3,-custom.broken=yes";
+
+/// Starts a member whose mock `bmc` records its calls in the file `calls`.
+fn start_with_bmcs() -> TestMember {
+    let member = start();
+    std::fs::create_dir(member.home().join("bin")).expect("writable");
+    script(&member.home().join("bin/bmc"), BMC);
+    member.ok(&words("attrib --group everything bmc=127.0.9.{n1}"));
+    member.ok(&words("wait --managed"));
+    member
+}
+
+fn post(member: &TestMember, route: &str, body: &Value) -> Value {
+    let mut stream = UnixStream::connect(member.socket()).expect("the daemon listens");
+    let body = body.to_string();
+    write!(stream, "POST /v1/{route} HTTP/1.0\r\ncontent-length: {}\r\n\r\n{body}", body.len()).expect("sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    serde_json::from_str(response.split_once("\r\n\r\n").expect("a head").1).expect("JSON")
+}
+
+#[test]
+fn an_exclusion_in_the_wrong_case_stops_changes_but_not_queries() {
+    let member = start_with_bmcs();
+    let backup = member.home().join("backup.tar").display().to_string();
+    member.ok(&["backup", &backup]);
+    for line in [
+        "power NODES off",
+        "power NODES cycle --at-once 1",
+        "run NODES power off",
+        "shell NODES true",
+        "setboot NODES hd",
+        "attrib NODES info.note=x",
+        "node remove -y NODES",
+        "node rename NODES m{n1}",
+        "reserve NODES --for 1h why",
+        "move NODES --to mgt1",
+        "monitor NODES power",
+        "rebalance NODES",
+        "undo NODES",
+        "group define g nodes=NODES",
+        "group define g noderange=NODES",
+        "attrib --group rack2 nodes,=NODES",
+        "rights grant 61003 edit --nodes NODES",
+        "attrib n3 --if custom.owner= info.note=x",
+        &format!("restore {backup} NODES"),
+    ] {
+        reports(&member, &line.replace("NODES", WRONG_CASE), 65, "spelled custom.Owner");
+    }
+    assert!(!member.home().join("calls").exists());
+    assert_eq!(selected(&member, "info.note="), "n1 n2 n3");
+    for command in ["power", "node list", "attrib", "range count"] {
+        reports(&member, &format!("{command} {WRONG_CASE}"), 0, "spelled custom.Owner");
+    }
+    succeeds_without_warning(&member, "power everything,-custom.Owner=physics off");
+    succeeds_without_warning(&member, "attrib n3 --if custom.lock= custom.owner=me");
+    reports(&member, "attrib n1 --if custom.owner= info.note=x", 0, "ignores the value of custom.Owner");
+    for line in ["power NODES off", "-q power NODES off", "attrib NODES info.note=y", "-q attrib NODES info.note=z"] {
+        let notes = reports(&member, &line.replace("NODES", UNMATCHED), 0, "custom.broken=yes");
+        assert_eq!(notes.matches("excludes no node").count(), 1, "{notes}");
+    }
+}
+
+#[test]
+fn the_api_refuses_and_warns_like_the_command_line() {
+    let member = start_with_bmcs();
+    member.ok(&words("group define batch noderange=n3,-custom.broken=yes"));
+    for nodes in [WRONG_CASE, UNMATCHED, "batch"] {
+        let job = json!({ "nodes": nodes, "run": { "action": "power", "arguments": ["on"] }, "anyway": true });
+        for (route, body, key) in [
+            ("requests/run", json!({ "nodes": nodes, "action": "power", "arguments": ["off"] }), "warnings"),
+            (
+                "requests/set-attributes",
+                json!({ "target": { "nodes": nodes }, "assignments": ["info.note=x"] }),
+                "notes",
+            ),
+            ("requests/submit-job", json!({ "job": job }), "warnings"),
+            ("jobs", job.clone(), "warnings"),
+        ] {
+            let response = post(&member, route, &body);
+            let key = if nodes == WRONG_CASE { "error" } else { key };
+            assert!(response[key].to_string().contains("excludes no node"), "{route} {nodes}: {response}");
+        }
+    }
+}
+
+#[test]
+fn a_dynamic_group_is_reported_while_it_excludes_an_unknown_name() {
+    let member = start();
+    let has_alert = || member.json(&["status"])["health"].to_string().contains("unknown-exclusion");
+    reports(&member, "group define batch noderange=everything,-rakc1", 0, "did you mean rack1?");
+    assert!(has_alert());
+    succeeds_without_warning(&member, "attrib --group batch noderange=everything,-rack1,-n3");
+    assert!(!has_alert());
+    for line in ["group remove rack1", "node list batch", "attrib batch info.note=x"] {
+        reports(&member, line, 0, "dynamic group batch does not exclude rack1");
+    }
+    assert!(has_alert());
+    member.ok(&words("undo --group rack1"));
+    assert!(!has_alert());
+    reports(&member, "node rename n3 n4", 0, "does not exclude n3");
+}
