@@ -1,6 +1,7 @@
 //! Tests that a typing mistake or a misunderstanding never takes effect in silence.
 
 mod exclusions;
+mod undo;
 
 use std::fs;
 

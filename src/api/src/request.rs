@@ -401,7 +401,7 @@ pub enum Request {
     },
     /// Returns how to undo a change of a node or group, or of everything that it touched. Needs quorum.
     PlanUndo {
-        /// The node, by its name, or the group. With a change also a noderange, or a blank one for all that it touched.
+        /// A noderange or the group. With a change, a blank noderange stands for all that it touched.
         target: Target,
         /// The attributes, with `*` as wildcard; all if empty.
         #[serde(default)]

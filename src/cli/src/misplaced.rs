@@ -137,7 +137,7 @@ fn for_stray_word(command: &TypedCommand, is: Lookup<'_>) -> Option<String> {
 
 /// Explains a group in the place of the node whose history is read.
 fn for_history_of_group(command: &TypedCommand, is: Lookup<'_>) -> Option<String> {
-    if !command.is_in_path("undo") && !command.is_in_path("history") {
+    if !command.is_in_path("history") {
         return None;
     }
     let name = values_of(command, "words").into_iter().next()?;
@@ -292,7 +292,7 @@ mod tests {
             ("node define n2 rack", ErrorCode::BadData),
             ("group define rack n1", ErrorCode::BadData),
             ("group define new n1", ErrorCode::BadData),
-            ("undo rack", ErrorCode::NotFound),
+            ("attrib history rack", ErrorCode::NotFound),
             ("log --grep power off", ErrorCode::NotFound),
             ("attrib rack --group a=b", ErrorCode::BadData),
             ("node show n1,n2", ErrorCode::BadData),
@@ -329,7 +329,7 @@ node define n2 n3 => separate several nodes with commas: collective node define 
 node define n2 rack => to put the node into this group, write groups=rack
 group define rack n1 => to add nodes to rack: collective attrib n1 groups,=rack
 group define new n1 => to define it with nodes: collective group define new nodes=n1
-undo rack => rack is a group: collective undo --group rack
+attrib history rack => rack is a group: collective attrib history --group rack
 log --grep power off => if it belongs to --grep <TEXT>, quote both words; for the nodes: collective node list
 attrib rack --group a=b => put the group directly after --group
 node show n1,n2 => usage: collective node show <NODE>

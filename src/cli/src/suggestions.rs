@@ -198,7 +198,7 @@ const EXTRA_ARGUMENTS: &[(&str, &str)] = &[
 /// Commands whose usage does not explain a missing argument, and the hint.
 #[rustfmt::skip]
 const MISSING_ARGUMENTS: &[(&str, &str)] = &[
-    ("undo,attrib undo", "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log"),
+    ("undo,attrib undo", "name nodes, --group GROUP or --change ID; for recent changes and their IDs: collective log"),
     ("wait", "name a condition, as in: collective wait --quorum"),
     ("health", "name nodes, or everything for all of them; for the collective itself: collective check"),
     ("bmcpassword", "give the nodes, separated by commas, and then either nothing for random passwords, \

@@ -3,7 +3,7 @@
 //! A member keeps old changes on disk, not in memory. The caller supplies a reader for them
 //! (`ChangeHistory::remember`), and runs the query outside the core.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use automerge::ChangeHash;
@@ -165,6 +165,16 @@ impl ChangeHistory {
     /// Returns the history of each document. They are loaded lazily, so that only one needs to be in memory.
     pub fn shard_histories(&self) -> impl DoubleEndedIterator<Item = ShardHistory> {
         self.documents.iter().map(|shard| ShardHistory::new(shard, &self.now, self.read.as_ref(), self.expiry.clone()))
+    }
+
+    /// Returns the history of the documents that hold these IDs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_for<'a>(&self, ids: impl IntoIterator<Item = &'a Entity>) -> Self {
+        let shards: BTreeSet<_> = ids.into_iter().map(Entity::shard).collect();
+        let mut history = self.clone();
+        history.documents.retain(|shard| shards.contains(&shard.id()));
+        history
     }
 
     /// Returns whether none of these documents has a gap in its history that remains to be backfilled.

@@ -19,6 +19,7 @@ use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
 use super::key::{Actor, BUCKETS, ChangeId, Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::log::{PastChange, Replaced};
+use super::logical_time::LogicalTime;
 use super::read_map::Values;
 use super::record::TOMBSTONE;
 use super::requester::Requester;
@@ -200,6 +201,19 @@ impl ShardHistory {
         let mut writings = Vec::new();
         writings_in(self.id, &self.parsed_since(first), is_wanted, &mut writings);
         Some(writings)
+    }
+
+    /// Returns all writes to the wanted attributes with their logical times, which order them across documents.
+    #[doc(hidden)]
+    pub fn timed_writings(&self, is_wanted: impl Fn(&Entity, &str) -> bool) -> Vec<(LogicalTime, Writing)> {
+        let changes = self.parsed();
+        let times: BTreeMap<_, _> = changes
+            .iter()
+            .map(|change| (ChangeId::new(self.id, change.actor, change.seq), change.time.logical))
+            .collect();
+        let mut writings = Vec::new();
+        writings_in(self.id, &changes, is_wanted, &mut writings);
+        writings.into_iter().map(|writing| (times[&writing.change], writing)).collect()
     }
 
     /// Returns all original and synthetic changes in causal order.

@@ -446,7 +446,7 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(Strin
     let renamed = renamed.map(|put| as_typed(&put.entity));
     if touched.any(|other| other != first) {
         notes.push(match &renamed {
-            Some(name) => format!("to undo it: collective attrib undo {name}"),
+            Some(name) => format!("to undo it: collective attrib undo {name} --change {change}"),
             None => undo_note(change),
         });
     }

@@ -1,6 +1,7 @@
 //! Plans the undo of a change to one node or group. It restores the previous values, but keeps values written since.
 
 pub mod history;
+pub mod newest;
 pub mod renames;
 pub mod summary;
 #[cfg(test)]

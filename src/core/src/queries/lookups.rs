@@ -13,6 +13,7 @@ use collective_planner::lookups::snapshot::{ReadSnapshot, status_of};
 use collective_planner::lookups::unserved;
 use collective_planner::placement::election::{Candidates, Expressions};
 use collective_planner::undo::history::former_names;
+use collective_planner::undo::newest::is_noderange;
 use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::time::Now;
@@ -163,6 +164,9 @@ impl CoreView<'_> {
             Request::PlanUndo { target: Target::Nodes(name), change: Some(_), .. }
                 if !NodeName::new(name).is_ok_and(|node| documents.node_exists(&node)) =>
             {
+                return Some(documents.history(ShardId::all()));
+            }
+            Request::PlanUndo { target: Target::Nodes(name), .. } if is_noderange(documents.values(), name) => {
                 return Some(documents.history(ShardId::all()));
             }
             Request::History { target, .. } | Request::PlanUndo { target, .. } => (target, false),

@@ -34,6 +34,7 @@ use crate::refusals::{refuse_attribute, unknown_member};
 use crate::rights;
 use crate::sites::access::SiteAccess;
 use crate::undo::history::{EntityHistory, Entry, label_of};
+use crate::undo::newest::{is_former_node, is_noderange};
 use crate::undo::{Undo, renames};
 
 /// Up to this many names and patterns, reading the attributes of a node takes a negligible time.
@@ -341,6 +342,12 @@ impl ReadSnapshot {
         change: Option<&str>,
     ) -> Result<UndoPlan, Refusal> {
         let undo = Undo { now: &self.values, returning: BTreeSet::new() };
+        if let (Target::Nodes(range), None) = (target, change)
+            && is_noderange(&self.values, range)
+            && !is_former_node(&past, &self.values, range)
+        {
+            return undo.plan_newest(&past, range, &self.named_nodes(range)?.unwrap_or_default(), names);
+        }
         let (Target::Nodes(nodes), Some(change)) = (target, change) else {
             return undo.plan(past, target, names, change);
         };
@@ -363,8 +370,12 @@ impl ReadSnapshot {
             return Ok(None);
         }
         let found = nodes_of(&self.values, expression).or_else(|refusal| {
-            let names = noderange::parse(expression).and_then(|parsed| noderange::expand_names(&parsed));
-            let names = names.map_err(|_| refusal.clone())?;
+            let parsed = noderange::parse(expression).map_err(|_| refusal.clone())?;
+            let names = noderange::expand_names(&parsed).map_err(|_| refusal.clone())?;
+            // Among plain names, the exclusion of a group or of a mistyped name would have no effect.
+            if parsed.excludes_any(&words_used_once(&parsed)) {
+                return Err(refusal);
+            }
             names.iter().map(|name| NodeName::new(name).map_err(|_| refusal.clone())).collect::<Result<Vec<_>, _>>()
         });
         Ok(Some(found?.into_iter().collect()))
@@ -531,6 +542,12 @@ impl ReadSnapshot {
             },
         }
     }
+}
+
+fn words_used_once(expression: &noderange::Expression) -> Vec<String> {
+    let mut words = expression.words();
+    words.sort_unstable();
+    words.chunk_by(PartialEq::eq).filter(|equal| equal.len() == 1).flatten().cloned().collect()
 }
 
 fn unknown_because(cause: &str) -> String {

@@ -182,6 +182,10 @@ impl Held<'_> {
             {
                 on(Edit, "change", name)
             }
+            Request::PlanUndo { target: Target::Nodes(nodes), change: None, .. } if nodes_of(values, nodes).is_ok() => {
+                somewhere(Edit, "undo changes")?;
+                on(Edit, "change", nodes)
+            }
             Request::PlanUndo { .. } | Request::Undo { .. } => somewhere(Edit, "undo changes"),
             // The review decides by the settings that would change.
             Request::RestoreSettings { .. } => somewhere(Edit, "restore settings"),

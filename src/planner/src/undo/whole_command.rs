@@ -12,7 +12,8 @@ use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use crate::lookups::fold;
-use crate::undo::history::{CommandId, Entry, command_of, command_of_change, label_of_change, names_of};
+use crate::lookups::snapshot::Chosen;
+use crate::undo::history::{CommandId, Entry, command_of, command_of_change, label_of, label_of_change, names_of};
 use crate::undo::summary::UndoSummary;
 use crate::undo::{Restoration, Reverted, Undo, check_kept, is_by_member};
 
@@ -31,6 +32,8 @@ pub(crate) struct CommandUndo {
     /// Groups that nodes were in, and that no longer exist.
     gone_groups: BTreeSet<String>,
     undo_summary: UndoSummary,
+    /// Whether the change also wrote to nodes or groups that were not selected.
+    pub(super) is_partial: bool,
 }
 
 impl Undo<'_> {
@@ -93,6 +96,7 @@ impl Undo<'_> {
             }
             touched.retain(|_, entries| entries.iter().any(|entry| command_of(&entry.writing) == command));
             is_known |= !touched.is_empty();
+            takeback.is_partial |= !touched.keys().all(is_meant);
             touched.retain(|entity, _| is_meant(entity));
             for (entity, entries) in &touched {
                 let of_command = || entries.iter().map(|entry| &entry.writing).filter(|of| command_of(of) == command);
@@ -230,7 +234,7 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
         if is_copy || found.rename().is_some() {
             let message =
                 format!("this change renamed {}, so it must be undone by specifying that name", entity.name());
-            let hint = format!("collective attrib undo {}", crate::undo::as_typed(entity));
+            let hint = format!("collective attrib undo {} --change {}", crate::undo::as_typed(entity), label_of(found));
             return Err(Refusal::new(ErrorCode::BadData, message, hint));
         }
         Ok(())
@@ -238,6 +242,13 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
 }
 
 impl CommandUndo {
+    /// Returns whether it changes nothing but these attributes.
+    pub(super) fn is_limited_to(&self, chosen: &Chosen) -> bool {
+        let assigned = self.inventory.assignments.values().flatten().map(|(name, _)| name);
+        let mut names = assigned.chain(self.inventory.cleared.values().flatten());
+        self.defined.0.is_empty() && names.all(|name| chosen.choose(name.as_str()).is_some())
+    }
+
     /// Returns what the request `undo` writes, with a note on everything that it leaves as it is.
     pub(crate) fn into_inventory(self) -> Inventory {
         let Self { mut inventory, defined: (nodes, groups), notes, .. } = self;

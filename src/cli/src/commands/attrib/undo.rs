@@ -1,11 +1,13 @@
-//! `collective attrib undo`: reverts the last change of a node or group, or a change named in the history.
+//! `collective attrib undo`: reverts the last change of nodes or of a group, or a change named in the history.
 
 use clap::Args;
-use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, UndoPlan, Undone, call, owner_of};
+use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, Target, UndoPlan, Undone, call, owner_of};
+use collective_types::name::GroupName;
 
 use super::history::subject;
 use crate::context::clock::Clock;
 use crate::context::{Context, Failure, refuse};
+use crate::noderanges::is_noderange;
 use crate::prompts::is_interactive;
 use crate::text::{Text, shown};
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -17,15 +19,16 @@ const RETRIES_MAX: usize = 5;
 /// The arguments of `collective attrib undo`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-With --change and no node, the whole change is undone; with a noderange, only its effect on those
-nodes. Values that were written later are kept. On a terminal, undoing another user's change
-requires confirmation.")]
+A noderange selects the newest change of its nodes, and undoes it on them. As in `attrib`, the name
+of a group means its nodes. With --change and no noderange, the whole change is undone. Values that
+were written later are kept. On a terminal, undoing another user's change, or the newest change of
+several nodes, requires confirmation.")]
 pub(crate) struct UndoArgs {
-    /// Operate on this group instead of a node
+    /// Operate on this group's own attributes instead of nodes
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// The node, followed by attributes [default: all attributes]
-    #[arg(value_name = "NODE|ATTR", required_unless_present_any = ["group", "change"])]
+    /// The nodes, followed by attributes [default: all attributes]
+    #[arg(value_name = "NODERANGE|ATTR", required_unless_present_any = ["group", "change"])]
     words: Vec<String>,
     /// Undo this change (an ID from `attrib history`) instead of the last one
     #[arg(long, value_name = "CHANGE")]
@@ -74,6 +77,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         && is_interactive(cx)
     {
         reasons.push(format!("this change was made by another user: {undone}"));
+    }
+    // The user has not named the change, and may have another one in mind.
+    if let Some(undone) = &undone
+        && args.change.is_none()
+        && plan.nodes > 1
+        && reasons.is_empty()
+        && is_interactive(cx)
+    {
+        reasons.push(format!("this would undo {undone}"));
     }
     if plan.nodes > NODES_UNASKED_MAX {
         reasons.push(plan.message.clone());
@@ -129,7 +141,25 @@ fn without_notes_of(plan: &UndoPlan, mut response: Response) -> Response {
 
 fn fetch_plan(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<UndoPlan, Failure> {
     let (target, names) = subject(args.group.as_ref(), &args.words)?;
-    cx.call(call::PlanUndo { target, names, change: args.change.clone() }, HISTORY_TIMEOUT)
+    match cx.call(call::PlanUndo { target: target.clone(), names, change: args.change.clone() }, HISTORY_TIMEOUT) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound && args.change.is_none() => {
+            Err(explain_former_group(cx, &target).unwrap_or_else(|| refusal.into()))
+        }
+        answer => answer,
+    }
+}
+
+/// Returns the error for a noderange that is the name of a group which no longer exists.
+fn explain_former_group(cx: &mut Context<'_, '_>, target: &Target) -> Option<Failure> {
+    let Target::Nodes(name) = target else { return None };
+    let group = GroupName::new(name.trim_start_matches('@')).ok()?;
+    if is_noderange(cx, name) {
+        return None;
+    }
+    let request = call::PlanUndo { target: Target::Group(group.clone()), names: Vec::new(), change: None };
+    let plan = cx.call_optional(request, HISTORY_TIMEOUT)?;
+    let hint = format!("to bring it back: collective attrib undo --group {group} --change {}", plan.change);
+    Some(refuse(ErrorCode::NotFound, format!("{group} was a group, which has been removed or renamed"), hint))
 }
 
 /// Sends the first request of a plan. If other commands came in between, it is repeated only while the plan stays the
