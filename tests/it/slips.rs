@@ -4,9 +4,12 @@ mod exclusions;
 mod undo;
 
 use std::fs;
+use std::os::unix::process::CommandExt;
+
+use nix::unistd::Uid;
 
 use crate::rights::words;
-use crate::test_member::{Plan, TestMember, collective};
+use crate::test_member::{Plan, TestMember, clean, collective, run};
 
 /// Starts a member with n1 and n2 in rack1, which belong to physics, and n3 in rack2.
 fn start() -> TestMember {
@@ -88,4 +91,44 @@ fn an_ansible_import_names_the_variable_files_that_it_leaves_out() {
         succeeds_without_warning(&member, &format!("{import} --strict"));
         fs::remove_dir_all(directory).expect("writable");
     }
+}
+
+#[test]
+fn a_monitor_on_a_group_covers_its_present_and_later_nodes() {
+    let member = start();
+    member.ok(&words("monitor n1 power --off"));
+    member.ok(&words("monitor rack[1-2] power --every 1h"));
+    member.ok(&words("node define n4 groups=rack1"));
+    member.ok(&words("node define n5"));
+    assert_eq!(selected(&member, "collective.monitor.power=1h"), "n1 n2 n3 n4");
+    member.ok(&words("monitor all power --off"));
+    member.ok(&words("node define n6"));
+    assert_eq!(selected(&member, "collective.monitor.power=off"), "n1 n2 n3 n4 n5 n6");
+
+    member.ok(&words("group define second noderange=rack=r2"));
+    reports(&member, "monitor second health", 0, "only to its present nodes");
+    reports(&member, "monitor rack1,-n1 health", 0, "selects now");
+    assert_eq!(selected(&member, "collective.monitor.health=1m"), "n2 n3 n4");
+}
+
+#[test]
+fn a_user_of_one_rack_can_undo_and_monitor_only_that_rack() {
+    if !Uid::effective().is_root() {
+        return test_support::skip("only root can run commands as other users");
+    }
+    let member = start();
+    member.ok(&words("rights grant 61003 edit --nodes rack1"));
+    let program = member.open_up();
+    let as_user = |line: &str| {
+        let mut command = clean(&program.to_string_lossy());
+        run(command.uid(61_003).gid(61_003).arg("-s").arg(member.socket()).args(words(line)))
+    };
+    as_user("attrib rack1,-custom.owner=physics info.note=x").refused(65);
+    as_user("attrib rack1 info.note=x").good();
+    as_user("undo everything").refused(77);
+    as_user("undo rack1").good();
+    assert_eq!(selected(&member, "info.note=x"), "");
+    as_user("monitor everything power").refused(77);
+    as_user("monitor rack1 power").good();
+    assert_eq!(selected(&member, "collective.monitor.power=1m"), "n1 n2");
 }

@@ -66,6 +66,23 @@ impl Expression {
         words
     }
 
+    /// Returns its names, each with its `@`, if it is nothing but a union of names.
+    #[doc(hidden)]
+    pub fn united_words(&self) -> Option<Vec<String>> {
+        let Selection { steps, page: None } = &self.selection else { return None };
+        let mut words = Vec::new();
+        for step in steps {
+            let Step { operator: Operator::Union, atom: Atom::Names { is_group, pieces }, .. } = step else {
+                return None;
+            };
+            let _ = name_ranges::each::<()>(pieces, &mut String::new(), &mut |word| {
+                words.push(if *is_group { format!("@{word}") } else { word.to_owned() });
+                Ok(())
+            });
+        }
+        Some(words)
+    }
+
     /// Returns whether one of these names stands in a part that is excluded.
     pub fn excludes_any(&self, names: &[String]) -> bool {
         self.selection.excludes_any(names)

@@ -1,12 +1,15 @@
 //! `collective monitor`: enables and disables monitors, and shows the last monitored states without contacting the
 //! nodes. It also provides the states for `node list`.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
 use collective_api::{
-    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Response, STATE_UNKNOWN, Target, Wait, call,
+    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Response, STATE_UNKNOWN, Target, WARNING_PREFIX, Wait,
+    call,
 };
 use collective_nodes::noderange;
 use collective_nodes::schema::{MONITOR, MONITOR_OFF};
@@ -31,6 +34,8 @@ const EVERY: Duration = Duration::from_secs(60);
 collective monitor rack1 power health    enables monitoring for these nodes
 collective monitor                       shows the last known states of all nodes
 collective node list -l rack1            shows the states of each node
+
+For `everything` or a static group, the setting also applies to nodes that are added later.
 
 Any read-only action that needs no arguments can be a monitor. Each state change emits the event
 machine-changed, which hooks can handle.")]
@@ -78,7 +83,8 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
     }
     cx.guard_change(&nodes)?;
     // A monitor that was enabled on a virtual IP must be easy to disable.
-    let nodes = if off { nodes } else { machine_range(cx, &nodes)? };
+    let typed = nodes;
+    let nodes = if off { typed.clone() } else { machine_range(cx, &typed)? };
     let value = if off {
         check_watched(cx, &nodes, &monitors)?;
         MONITOR_OFF.to_owned()
@@ -86,17 +92,26 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
         check_actions(cx, &monitors)?;
         humantime::format_duration(every.unwrap_or(EVERY)).to_string().replace(' ', "")
     };
-    let assignments = monitors.iter().map(|monitor| format!("{MONITOR}{monitor}={value}")).collect();
-    let (target, clear) = (Target::Nodes(nodes.clone()), Vec::new());
-    let request = call::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true };
-    let done = cx.call(request, MANY_TIMEOUT)?;
+    let names: Vec<_> = monitors.iter().map(|monitor| format!("{MONITOR}{monitor}")).collect();
+    // The nodes get their own values, because an earlier one, or that of another group, would override the group's.
+    let mut done = set(cx, Target::Nodes(nodes.clone()), &names, &value)?;
+    done.notes.retain(|note| note.starts_with(WARNING_PREFIX));
+    groups::cover_later_nodes(cx, &typed, &names, &value, &mut done)?;
     let monitors = monitors.join(" and ");
     let message = if off {
         format!("{nodes}: monitoring of {monitors} is disabled")
     } else {
         format!("{nodes}: monitoring of {monitors} starts within 10s and polls every {value}")
     };
-    cx.print_change(&Response::Done(Done { message, notes: Vec::new(), ..done }))
+    cx.print_change(&Response::Done(Done { message, ..done }))
+}
+
+/// Sets the attributes of monitors to one value.
+fn set(cx: &mut Context<'_, '_>, target: Target, names: &[String], value: &str) -> Result<Done, Failure> {
+    let assignments = names.iter().map(|name| format!("{name}={value}")).collect();
+    let request =
+        call::SetAttributes { target, assignments, clear: Vec::new(), wait: Wait::Majority, dry_run: false, yes: true };
+    cx.call(request, MANY_TIMEOUT)
 }
 
 /// Checks that actions can be monitors.
