@@ -132,3 +132,16 @@ fn a_user_of_one_rack_can_undo_and_monitor_only_that_rack() {
     as_user("monitor rack1 power").good();
     assert_eq!(selected(&member, "collective.monitor.power=1m"), "n1 n2");
 }
+
+#[test]
+fn messages_about_common_slips_name_the_next_step() {
+    let member = start();
+    reports(&member, "attrib rack1 net.ib0.ipv4_address=10.9.0.[1-4]", 65, "{n1}");
+    member.ok(&words("attrib --group rack1 info.note=x"));
+    reports(&member, "attrib history n1 info.note", 0, "attrib history --group rack1 info.note");
+    assert_eq!(member.ok(&words("attrib n1 -c custom.none")), "1 node unchanged\n");
+    for (file, is_warned) in [("list", true), ("./show", false)] {
+        let output = run(member.client().current_dir(member.home()).args(["backup", file]));
+        assert_eq!(output.stderr.contains("no subcommands"), is_warned, "{output:?}");
+    }
+}

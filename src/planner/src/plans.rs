@@ -276,7 +276,8 @@ impl Planner {
         };
         let mut notes = notes_on_overrides(stored, &owners, &parsed, &changes);
         notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
-        let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
+        let outcome = if assignments.is_empty() && changes.is_empty() { "unchanged" } else { "set" };
+        let mut plan = self.plan_of(changes, ask.describe(&what, outcome))?;
         plan.notes.extend(notes);
         // The assignments of an undo were not typed, so they contain no mistakes to point out. `keep_credentials`
         // protects the authorities from it.

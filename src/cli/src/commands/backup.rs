@@ -46,6 +46,8 @@ const SAVED_WITHIN: Duration = Duration::from_secs(600);
 const SCHEMA: &str = "collective.backup/1";
 const ABOUT: &str = "backup.json";
 const KEYS: &str = "secrets.json";
+/// File names that were probably meant as subcommands.
+const SUBCOMMAND_WORDS: [&str; 9] = ["list", "ls", "show", "status", "create", "restore", "verify", "check", "help"];
 /// The notes on what a backup lacks.
 const NOT_IN_A_FILE: &str = "not included: the files of images, overlays and firmware, and the audit log; to \
      include them, back up with --complete";
@@ -117,6 +119,13 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
     let options = BackupOptions { keys: args.secrets, stale: args.stale };
     let saved =
         if args.complete { complete::write(cx, &args.file, options) } else { write_archive(cx, &args.file, options) }?;
+    if SUBCOMMAND_WORDS.iter().any(|word| args.file.as_os_str() == *word) {
+        let path = args.file.display();
+        cx.warn(&format!(
+            "! `backup` has no subcommands, so this wrote a backup named {path}; to see what a backup would restore: \
+             collective restore FILE --dry-run"
+        ))?;
+    }
     if saved.stale {
         cx.note_stale(saved.stale_for_ms, "the backup may lack recent writes of other members")?;
     }

@@ -124,6 +124,10 @@ pub(super) fn check(value: &str) -> Result<(), String> {
         return Err("contains a user name: set the user and the password in their own attributes".to_owned());
     }
     if Endpoint::parse(value).is_none() {
+        // Only an IPv6 address has brackets, and it also has colons.
+        if value.contains('[') && !value.contains(':') {
+            return Err(format!("{NO_HOST}; to number addresses by node, write an expression such as 10.0.0.{{n1}}"));
+        }
         return Err(NO_HOST.to_owned());
     }
     Ok(())

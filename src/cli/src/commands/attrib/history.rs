@@ -4,7 +4,7 @@ use clap::Args;
 use collective_api::{ErrorCode, Response, Target, call};
 use collective_types::name::GroupName;
 
-use crate::context::{Context, Failure, OWN_COPY, refuse};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
 
@@ -32,7 +32,11 @@ pub(crate) struct HistoryArgs {
 /// Prints what was written.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Failure> {
     let (target, names) = subject(args.of.group.as_ref(), &args.of.words)?;
-    let history = cx.call(call::History { target, names, stale: args.stale }, HISTORY_TIMEOUT)?;
+    let request = call::History { target: target.clone(), names: names.clone(), stale: args.stale };
+    let history = cx.call(request, HISTORY_TIMEOUT)?;
+    if !names.is_empty() {
+        note_inherited(cx, target, names)?;
+    }
     if history.stale {
         cx.note_stale(None, OWN_COPY)?;
     }
@@ -42,6 +46,20 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Fa
     }
     cx.print(&Response::History(history), Form::Plain)?;
     Ok(0)
+}
+
+/// Points to the groups from which a node inherits these attributes, because its own history lacks their changes.
+fn note_inherited(cx: &mut Context<'_, '_>, target: Target, names: Vec<String>) -> Result<(), Failure> {
+    let request = call::Attributes { target, names, blame: false, stale: true };
+    let found = cx.call_optional(request, ANSWER_TIMEOUT).unwrap_or_default();
+    for (name, value) in found.nodes.iter().flat_map(|node| &node.attributes) {
+        if let Some(group) = &value.inherited_from {
+            cx.note(&format!(
+                "{name} is inherited; for its changes: collective attrib history --group {group} {name}"
+            ))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the target node or group, and the attributes. Without a target, the whole change is selected.
