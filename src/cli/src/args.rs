@@ -10,6 +10,7 @@ use super::commands::{
     managers, may_deploy, member, members, monitor, r#move, node, os, range, rebalance, release, reserve, rights, run,
     site, status, token, wait, what_if,
 };
+use super::examples::WithExamples;
 use super::offline::DemoArgs;
 use super::options::Global;
 
@@ -20,6 +21,7 @@ use super::options::Global;
     version,
     disable_help_subcommand = true,
     max_term_width = 100,
+    with_examples(),
     after_help = "Help topics: collective help actions|attributes|exit-codes|noderange|expressions|environment|files"
 )]
 pub(super) struct Cli {

@@ -12,6 +12,7 @@ use collective_config::DaemonArgs;
 
 use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
+use crate::examples::ClosingSections;
 use crate::output_file::missing_folder;
 use crate::{aliases, completion, overview};
 
@@ -46,7 +47,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
         GenAction::Man { dir: Some(dir) } => {
             let failed = |error| cannot_write(&dir, &error);
             std::fs::create_dir_all(&dir).map_err(failed)?;
-            clap_mangen::generate_to((cx.command_tree)(), &dir).map_err(failed)?;
+            let mut commands = (cx.command_tree)();
+            commands.build();
+            write_subcommand_pages(&commands, &dir).map_err(failed)?;
             // Every command has a page, but the main page lists only those that the help lists.
             main_page((cx.command_tree)()).generate_to(&dir).map_err(failed)?;
             let daemon = clap_mangen::Man::new(daemon_command()).section("8");
@@ -71,6 +74,26 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
         }
     }
     Ok(0)
+}
+
+fn write_subcommand_pages(parent: &clap::Command, dir: &Path) -> io::Result<()> {
+    for command in parent.get_subcommands().filter(|command| !command.is_hide_set()) {
+        let ClosingSections { notes, examples } = ClosingSections::of(command);
+        let mut described = command.clone().after_help(None).after_long_help(None);
+        if !notes.is_empty() {
+            described = described.after_help(notes.join("\n\n"));
+        }
+        let man = clap_mangen::Man::new(described);
+        let mut page = Vec::new();
+        man.render(&mut page)?;
+        if !examples.is_empty() {
+            // Some formatters turn a plain apostrophe into a typographic one, which a shell does not accept.
+            page.extend(pages::verbatim("EXAMPLES", &examples.join("\n\n")).replace('\'', "\\(aq").bytes());
+        }
+        std::fs::write(dir.join(man.get_filename()), page)?;
+        write_subcommand_pages(command, dir)?;
+    }
+    Ok(())
 }
 
 fn main_page(commands: clap::Command) -> clap_mangen::Man {

@@ -52,7 +52,7 @@ pub(crate) struct MachineArgs {
 
 const HELP: &str = "\
 Each node needs the address and credentials of its baseboard management controller (BMC):
-collective attrib rack1 bmc=ADDRESS bmcuser=NAME, and collective attrib rack1 -p bmcpass
+collective attrib n1 bmc=ADDRESS bmcuser=NAME, and collective attrib n1 -p bmcpass
 
 This command is equivalent to `collective run NODERANGE ACTION` and has the same exit codes.
 A custom action with the same name overrides the built-in one.";

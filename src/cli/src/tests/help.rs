@@ -59,3 +59,32 @@ fn every_help_text_matches_its_snapshot() {
         assert!(texts.contains_key(&file), "delete the unused snapshot {file}");
     }
 }
+
+#[test]
+fn every_example_parses_and_is_in_the_help_of_its_commands() {
+    let mut parser = Cli::command();
+    for paragraph in include_str!("../examples.txt").trim_end().split("\n\n") {
+        let (names, lines) = paragraph.split_once('\n').expect("examples");
+        for name in names.split(',') {
+            let command = name.split(' ').try_fold(&parser, |command, word| command.find_subcommand(word)).expect(name);
+            assert!(command.get_after_long_help().expect(name).to_string().ends_with(lines), "{name}");
+        }
+        for line in lines.lines() {
+            let (typed, _) = line.trim().split_once("   ").expect("a description");
+            let words = typed.split(' ').filter(|word| !word.starts_with('@')).map(|word| word.trim_matches('\''));
+            parser.try_get_matches_from_mut(words).expect(line);
+        }
+    }
+}
+
+#[test]
+fn the_man_page_of_each_everyday_command_has_examples() {
+    let directory = tempfile::tempdir().expect("a directory");
+    assert_eq!(Call::new("collective gen man").with(&directory.path().to_string_lossy()).run().code, 0);
+    let entries = overview::FIRST_SCREEN.lines().filter_map(|line| line.strip_prefix("  ")?.split("  ").next());
+    let names = entries.flat_map(|entry| entry.split([',', ' '])).filter(|word| word.starts_with(char::is_lowercase));
+    for name in names.chain(["undo", "monitor", "restore", "node-define"]) {
+        let page = std::fs::read_to_string(directory.path().join(format!("collective-{name}.1"))).expect(name);
+        assert!(page.split_once(".SH EXAMPLES\n").expect(name).1.contains("\ncollective "), "{name}");
+    }
+}

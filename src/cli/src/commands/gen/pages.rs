@@ -55,7 +55,7 @@ fn title(name: &str, section: u8, about: &str) -> String {
 }
 
 /// Creates a section that keeps the lines of a text unchanged.
-fn verbatim(heading: &str, text: &str) -> String {
+pub(super) fn verbatim(heading: &str, text: &str) -> String {
     let lines: Vec<_> = text.trim_end().lines().map(plain).collect();
     format!(".SH {heading}\n.nf\n{}\n.fi\n", lines.join("\n"))
 }
