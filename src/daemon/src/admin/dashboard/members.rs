@@ -52,6 +52,8 @@ fn state<'a>(member: &'a MemberStatus, status: &Status) -> (Tone, &'a str) {
         "alive" => (Tone::Good, "online"),
         "left" => (Tone::Warning, "stopped"),
         "suspect" => (Tone::Warning, "suspect"),
+        // An isolated member cannot tell whether the others are running.
+        "down" if !status.quorum.quorate => (Tone::Critical, "unreachable"),
         other => (Tone::Critical, other),
     }
 }
