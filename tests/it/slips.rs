@@ -31,7 +31,8 @@ fn reports(member: &TestMember, line: &str, code: i32, expected: &str) -> String
 #[track_caller]
 fn succeeds_without_warning(member: &TestMember, line: &str) {
     let output = member.run(&words(line));
-    assert!(output.code == 0 && !output.stderr.contains("! "), "{line}: {output:?}");
+    let has_warning = output.stderr.contains("! ") || output.stderr.contains("warning: ");
+    assert!(output.code == 0 && !has_warning, "{line}: {output:?}");
 }
 
 /// Returns the nodes of a noderange, separated by spaces.

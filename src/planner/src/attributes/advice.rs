@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::Target;
+use collective_api::{Target, WARNING_PREFIX};
 use collective_nodes::attributes::{
     Assignment, Change, Changed, GROUPS, Origin, Owner, Source, all_of, effective, groups_of, listed,
 };
@@ -74,8 +74,8 @@ pub(crate) fn notes_on_plain_secrets(assignments: &[Assignment]) -> Vec<String> 
         if is_exposed {
             let own = name.strip_prefix("custom.").unwrap_or(name);
             notes.push(format!(
-                "! {name} seems to hold a secret, but every local user can read it, and it stays in the history; \
-                 to store a value encrypted, use {CUSTOM_SECRET}{own}"
+                "{WARNING_PREFIX}{name} seems to hold a secret, but every local user can read it, and it stays in the \
+                 history; to store a value encrypted, use {CUSTOM_SECRET}{own}"
             ));
         }
     }
