@@ -49,7 +49,7 @@ fn a_fault_without_effect_is_refused() {
         ["for = '0s', deaf = 'm1'$", ", number = 1", "", "no effect"],
         ["for = '1s', one-way = { from = 'm0', to = $ }", "'m1'", "'m0'", "no effect"],
         ["for = '1s', wall-clock = { member = 'm0', by = $ }", "'-1s'", "'0s'", "no effect"],
-        ["for = '1s', stall = [$]", "'m0', 'm1'", "'m0'", "whether m1 and m2 reach"],
+        ["for = '1s', stall = [$]", "'m0', 'm1', 'm2'", "'m0'", "whether m1 and m2 reach"],
         ["for = '1s', clone = { member = 'm0', on = $ }", "'m3'", "'m2'", "spare host"],
         ["for = '1s', delay = '1s', between = ['m0', $]", "'m1'", "[]", "two or more groups"],
         ["for = '1s', flap = { period = '1s'$ }, between = ['m0', 'm1']", "", ", member = 'm0'", "cannot have"],
