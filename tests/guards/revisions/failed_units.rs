@@ -66,7 +66,8 @@ fn a_unit_that_broke_after_the_first_boot_stops_every_rollout() {
     play_each_after(
         "boot n1 failing munge; boot n1 failing munge",
         &[
-            "roll-out n1 reboot; boot n1 failing munge; job => failed; roll-out n1 reboot; boot n1 failing munge; job => failed",
+            "roll-out n1 reboot; boot n1 failing munge; job => failed; \
+             roll-out n1 reboot; boot n1 failing munge; job => failed",
             "stage 21; roll-out n1 compute; boot n1 failing munge; job => failed",
         ],
     );

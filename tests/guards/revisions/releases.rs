@@ -58,7 +58,8 @@ fn the_released_versions_can_be_deployed_while_others_are_staged() {
 #[test]
 fn private_files_may_be_deployed_by_whoever_has_them_on_a_node() {
     play(&[
-        "set-group everything secret.overlaykey=00; import login 11; grant user:ann deploy rack1; grant user:bob deploy",
+        "set-group everything secret.overlaykey=00; import login 11",
+        "grant user:ann deploy rack1; grant user:bob deploy",
         "as ann deploy n1 login@released => Permission; as bob deploy n1 login => Permission",
         "as ann deploy n1 compute; as bob deploy n4 compute",
         r#"as bob release-profile {"profile":"compute"} => Permission"#,
@@ -91,7 +92,8 @@ fn a_prepared_node_gets_released_overlays_and_no_staged_ones_however_long_it_wai
     play_each(&[
         "stage 22; deploy n1 compute; import slurm 2; to-sync n1 => 112; clock 30 hours; to-sync n1 => 112",
         "import 22; deploy n1 compute; import slurm 2; to-sync n1 => 112",
-        "stage slurm 2; deploy n1 compute; roll-out n1 os-sync; roll-out n1 os-sync; to-sync n1 => 111; boot n1; to-sync n1 => 112",
+        "stage slurm 2; deploy n1 compute; roll-out n1 os-sync; roll-out n1 os-sync; to-sync n1 => 111; \
+         boot n1; to-sync n1 => 112",
         "stage slurm 2; deploy n[1-2] compute; roll-out n[1-3] os-sync; sync n3; default => 111",
     ]);
 }

@@ -1,8 +1,8 @@
 //! Plays the histories in `stories.txt`, in which several changes overlap, with real jobs.
 //!
 //! The nodes n1 to n3 begin with the image `compute` and the overlays `slurm` and `users`. A version is written as
-//! `SYSTEM.OVERLAY`, and inherits a half that is omitted. A half with `!` fails boots and checks. `gets` and `runs` list
-//! the assigned and the running version of each node. `work N` lets the last job finish N batches.
+//! `SYSTEM.OVERLAY`, and inherits a half that is omitted. A half with `!` fails boots and checks. `gets` and `runs`
+//! list the assigned and the running version of each node. `work N` lets the last job finish N batches.
 
 use std::collections::BTreeSet;
 

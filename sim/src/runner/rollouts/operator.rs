@@ -203,7 +203,8 @@ impl<P: Platform> Operator<P> {
     }
 
     /// Waits until all members have every acknowledged order. One that lags behind still serves its own copy, so that
-    /// diskless nodes boot without quorum. Its newest version proves nothing, because it may have missed several orders.
+    /// diskless nodes boot without quorum. Its newest version proves nothing, because it may have missed several
+    /// orders.
     async fn await_members(&self) -> Option<()> {
         let members = self.runner.lock().members();
         for member in 0..members {

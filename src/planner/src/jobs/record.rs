@@ -238,8 +238,8 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub is_retrying: bool,
-    /// The units that have newly failed on its nodes. A member of release 0.7 records them as accepted at the next boot,
-    /// which must not let a retry pass.
+    /// The units that have newly failed on its nodes. A member of release 0.7 records them as accepted at the next
+    /// boot, which must not let a retry pass.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[doc(hidden)]
     pub broken_units: BTreeSet<String>,
