@@ -28,6 +28,7 @@ pub(super) fn planner_of(bench: &Bench) -> Planner {
         may_delete_expired: true,
         incompatibility: None,
         down: Default::default(),
+        unfit: Default::default(),
         me: state.me,
         name: MemberName::new("mgt1").expect("a valid name"),
         sites: Default::default(),
