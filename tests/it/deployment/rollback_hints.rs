@@ -87,7 +87,8 @@ impl Site {
 }
 
 #[test]
-fn the_proposed_deployment_repairs_a_canary_and_returns_it_to_service() {
+#[ignore = "second tier"]
+fn heavy_the_proposed_deployment_repairs_a_canary_and_returns_it_to_service() {
     let Some(site) = Site::start() else { return };
     let member = &site.0.member;
     let working = site.revision("n1", "running");
@@ -110,7 +111,8 @@ fn the_proposed_deployment_repairs_a_canary_and_returns_it_to_service() {
 }
 
 #[test]
-fn the_proposed_commands_return_a_spared_overlay_without_another_reboot() {
+#[ignore = "second tier"]
+fn heavy_the_proposed_commands_return_a_spared_overlay_without_another_reboot() {
     let Some(site) = Site::start() else { return };
     let first = site.revision("n1", "running");
     site.import("2", "");
@@ -129,7 +131,8 @@ fn the_proposed_commands_return_a_spared_overlay_without_another_reboot() {
 }
 
 #[test]
-fn the_proposed_repairs_give_no_node_a_staged_image_that_it_did_not_have() {
+#[ignore = "second tier"]
+fn heavy_the_proposed_repairs_give_no_node_a_staged_image_that_it_did_not_have() {
     let Some(site) = Site::start() else { return };
     site.import("2", "--stage");
     site.run("deploy n1 compute --prepare");
@@ -155,7 +158,8 @@ fn the_proposed_repairs_give_no_node_a_staged_image_that_it_did_not_have() {
 }
 
 #[test]
-fn the_proposed_sync_rolls_out_an_overlay_that_has_stayed_staged() {
+#[ignore = "second tier"]
+fn heavy_the_proposed_sync_rolls_out_an_overlay_that_has_stayed_staged() {
     let Some(site) = Site::start() else { return };
     site.store_users("second", "--stage");
     assert!(site.run("deploy n1 compute --dry-run").contains("(staged)"));
@@ -170,7 +174,8 @@ fn the_proposed_sync_rolls_out_an_overlay_that_has_stayed_staged() {
 }
 
 #[test]
-fn a_reinstallation_is_proposed_only_for_a_disk_with_the_image_that_was_rolled_back() {
+#[ignore = "second tier"]
+fn heavy_a_reinstallation_is_proposed_only_for_a_disk_with_the_image_that_was_rolled_back() {
     let Some(site) = Site::start() else { return };
     let working = site.revision("n1", "running");
     site.import("2", "--stage");
