@@ -83,6 +83,11 @@ impl Expression {
         Some(words)
     }
 
+    /// Returns the attributes that its terms compare.
+    pub fn compared_attributes(&self) -> Vec<String> {
+        self.selection.compared_attributes()
+    }
+
     /// Returns whether one of these names stands in a part that is excluded.
     pub fn excludes_any(&self, names: &[String]) -> bool {
         self.selection.excludes_any(names)
@@ -97,6 +102,23 @@ struct Selection {
 }
 
 impl Selection {
+    /// Returns whether it can be empty although each of its terms matches nodes.
+    fn is_narrowed(&self) -> bool {
+        self.page.is_some() || self.steps.iter().any(|step| step.operator != Operator::Union)
+    }
+
+    fn compared_attributes(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        for step in &self.steps {
+            match &step.atom {
+                Atom::Comparison(comparison) => found.push(comparison.attribute().to_owned()),
+                Atom::Parentheses(inner) => found.extend(inner.compared_attributes()),
+                Atom::Names { .. } | Atom::All | Atom::Pattern(_) => {}
+            }
+        }
+        found
+    }
+
     fn excludes_any(&self, names: &[String]) -> bool {
         self.steps.iter().any(|step| match (&step.atom, step.operator) {
             (_, Operator::Exclude) => {

@@ -243,6 +243,15 @@ impl<'u> Terms<'u> {
         self.0.names.len()
     }
 
+    /// Returns whether the contents of parentheses select no node.
+    pub(super) fn is_empty(&mut self, selection: &Selection) -> bool {
+        let found = self.0.select(selection, false);
+        let has_unknown_names = !std::mem::take(&mut self.0.unknown).is_empty();
+        self.0.several.clear();
+        // Unknown names have their own report.
+        !has_unknown_names && found.is_ok_and(|found| found.is_empty())
+    }
+
     /// Returns what a term selects by itself.
     pub(super) fn evaluate(&mut self, atom: &Atom) -> Result<TermMatches, NoderangeProblem> {
         let found = self.0.find(atom, Operator::Union, &Set::default(), true);

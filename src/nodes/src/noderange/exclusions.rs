@@ -225,8 +225,11 @@ impl<'a, S: Source> Search<'a, S> {
             let has_room = self.found.len() < REPORTED_MAX;
             let cause = match &step.atom {
                 Atom::Parentheses(inner) => {
+                    let reported = self.found.len();
                     self.visit(expression, inner, group, is_excluded);
-                    None
+                    // Each term of `-(storage@rack=r3)` may match nodes, although their intersection is empty.
+                    let is_suspect = is_excluded && has_room && !self.only_wrong_names && self.found.len() == reported;
+                    (is_suspect && inner.is_narrowed() && self.terms.is_empty(inner)).then_some(Cause::NoMatch(None))
                 }
                 Atom::Comparison(comparison) => self.check_comparison(comparison, is_excluded),
                 atom if has_room => self.check_names(atom, is_excluded, group.is_some()),

@@ -97,7 +97,8 @@ proptest! {
     ) {
         let mut terms = terms.map(str::to_owned);
         let meant = evaluate(&terms, operators, is_dynamic).expect("a valid noderange");
-        prop_assert!(!meant.is_reported);
+        // Valid terms are reported only if they leave nothing of each other, which a union cannot do.
+        prop_assert!(!meant.is_reported || operators[2] != ",");
         terms[wrong] = misspell(&terms[wrong], position, kind);
         if let Some(typed) = evaluate(&terms, operators, is_dynamic) {
             prop_assert!(typed.is_reported || typed.nodes.is_subset(&meant.nodes), "{terms:?}");
@@ -118,9 +119,11 @@ fn a_report_has_the_cause_and_a_near_match() {
         ("everything,-rack=North", near("north")),
         ("everything,-rack=r[1-2]", Cause::LiteralValue),
         ("everything,-custom.broken=yes", Cause::NoMatch(None)),
+        ("everything,-(storage@rack=south)", Cause::NoMatch(None)),
     ] {
         assert_eq!(unmatched(&memory, text).pop().map(|found| found.cause), Some(cause), "{text}");
     }
+    assert_eq!(unmatched(&memory, "everything,-(storage@rack=north)"), []);
     let long = format!("everything{},-custom.owner=physics", ",-~^x".repeat(2 * REPORTED_MAX));
     assert_eq!(unmatched(&memory, &long)[REPORTED_MAX].cause, Cause::WrongCase(other()));
     define(&mut memory, node("echo"), "custom.owner=physics").expect("valid");
