@@ -74,6 +74,19 @@ fn the_hints_of_an_unclear_undo_revert_the_changes_that_they_name() {
 }
 
 #[test]
+fn an_undo_refuses_a_noderange_whose_nodes_the_last_change_has_deselected() {
+    let member = start();
+    member.ok(&words("attrib n[1-2] custom.pool=a"));
+    member.ok(&words("attrib n3 custom.pool=b"));
+    member.ok(&words("attrib custom.pool=a,n3 custom.pool=b"));
+    reports(&member, "undo custom.pool=a,n3", 105, "cannot tell");
+
+    member.ok(&words("attrib custom.pool=b custom.note=x"));
+    member.ok(&words("undo custom.pool=b"));
+    assert_eq!(selected(&member, "custom.note=x"), "");
+}
+
+#[test]
 fn the_hints_about_removals_and_renames_have_their_effect() {
     let member = start();
     member.ok(&words("group remove rack1"));

@@ -63,7 +63,8 @@ impl Undo<'_> {
             return Err(unknown);
         }
         let newest = last.into_iter().max_by_key(LastWrite::order);
-        let rivals = last_writes(past, &self.rivals(range, &ids), chosen.as_ref());
+        let mut rivals = last_writes(past, &self.rivals(range, &ids), chosen.as_ref());
+        rivals.extend(self.deselecting_writes(past, range, &ids));
         let rival = rivals.into_iter().filter(|it| it.writing.requester.is_some()).max_by_key(LastWrite::order);
         if let Some(rival) = rival
             && newest.as_ref().is_none_or(|newest| rival.order() > newest.order())
@@ -105,6 +106,18 @@ impl Undo<'_> {
             rivals.extend(self.now.nodes().cloned().map(Entity::Node));
         }
         rivals.iter().map(|rival| self.now.id(rival)).filter(|id| !selected.contains(id)).collect()
+    }
+
+    /// Returns the writes that may have taken nodes out of a noderange, as `attrib rack=r1 rack=r2` does.
+    fn deselecting_writes(&self, past: &ChangeHistory, range: &str, selected: &BTreeSet<Entity>) -> Vec<LastWrite> {
+        let compared = noderange::parse(range).map(|parsed| parsed.compared_attributes()).unwrap_or_default();
+        // An empty selection has its own refusal.
+        if compared.is_empty() || selected.is_empty() {
+            return Vec::new();
+        }
+        let Ok(compared) = Chosen::new(&compared, true) else { return Vec::new() };
+        let all = self.now.nodes().map(|node| self.now.id(&Entity::Node(node.clone())));
+        last_writes(past, &all.filter(|id| !selected.contains(id)).collect(), Some(&compared))
     }
 
     fn refuse_ambiguous(&self, range: &str, rival: &Writing, of_nodes: Option<&LastWrite>) -> Refusal {
