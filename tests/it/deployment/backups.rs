@@ -116,6 +116,15 @@ fn a_complete_backup_copies_only_new_files_and_survives_a_failed_run() {
     assert!(refuses(&member, &backup, 75).contains("linux of other"));
     member.kill();
     assert_eq!(ok(&member, &verify), "the backup is intact: 4 nodes, 1 boot file, the audit log\n");
+
+    let [new_server] = start_members(["mgt1"]);
+    ok(&new_server, "node define test1");
+    assert!(refuses(&new_server, &backup, 107).contains("another collective with 4 nodes"));
+    ok(&new_server, "node define test[2-4]");
+    ok(&new_server, &backup);
+    ok(&new_server, "node remove test[1-4] --yes");
+    flip_bit(&largest_file(&dir));
+    assert!(refuses(&new_server, &backup, 107).contains("damaged manifest"));
 }
 
 #[test]

@@ -47,6 +47,7 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
     let Database { saved, archive, versions } = read_database(cx, options)?;
     let manifest = Manifest {
         collective: status.collective.clone(),
+        nodes: saved.nodes,
         database: collective_boot::hash(&archive[..])?,
         boot_files: Vec::new(),
         audit_files: Vec::new(),
@@ -79,22 +80,24 @@ pub(super) fn note_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest) -> R
 /// Returns the audit files that can be reused. Fails if the previous backup must not be replaced.
 fn previous_audit_files(directory: &Directory, status: &Status) -> Result<Vec<AuditFile>, Failure> {
     let shown = directory.path.display();
-    match directory.manifest() {
-        Ok(previous) if previous.collective == status.collective => Ok(previous.audit_files),
-        // A timer may run on a new server before its backup is restored.
-        Ok(_) if status.data.nodes == 0 => {
-            let message = format!("{shown} has the backup of another collective, and this one has no nodes");
-            Err(refuse(
-                ErrorCode::NeedsForce,
-                message,
-                "nothing was written; restore it first, or name a new directory",
-            ))
+    let nodes = status.data.nodes;
+    // A timer may run on a new server before its backup is restored.
+    let danger = match directory.manifest() {
+        Ok(previous) if previous.collective == status.collective => return Ok(previous.audit_files),
+        Ok(previous) if nodes == 0 || nodes < previous.nodes => {
+            format!("the backup of another collective with {}", count(previous.nodes, "node"))
         }
         Err(error) if error.kind() == ErrorKind::Unsupported => {
-            Err(refuse(ErrorCode::BadData, format!("{shown}: {error}"), "nothing was written; name a new directory"))
+            let hint = "nothing was written; name a new directory";
+            return Err(refuse(ErrorCode::BadData, format!("{shown}: {error}"), hint));
         }
-        Ok(_) | Err(_) => Ok(Vec::new()),
-    }
+        Err(error) if nodes == 0 && error.kind() != ErrorKind::NotFound => {
+            "a backup with a damaged manifest".to_owned()
+        }
+        Ok(_) | Err(_) => return Ok(Vec::new()),
+    };
+    let message = format!("{shown} has {danger}, and this collective has {}", count(nodes, "node"));
+    Err(refuse(ErrorCode::NeedsForce, message, "nothing was written; restore it first, or name a new directory"))
 }
 
 fn read_database(cx: &mut Context<'_, '_>, options: BackupOptions) -> Result<Database, Failure> {
@@ -142,7 +145,7 @@ impl Writer {
                     Err(error) if is_disk_full(&error) => return Err(self.directory.write_failure(&error)),
                     // A former version that is lost must not prevent all further backups.
                     Err(error) if !is_in_use => {
-                        self.manifest.omissions.push(format!("{label}, a former version: {error}"))
+                        self.manifest.omissions.push(format!("{label}, a former version: {error}"));
                     }
                     Err(error) => {
                         let message = format!("cannot copy {label} from any boot service: {error}");

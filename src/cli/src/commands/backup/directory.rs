@@ -66,6 +66,8 @@ impl Kind {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
     pub(super) collective: String,
+    /// The number of nodes in the database.
+    pub(super) nodes: usize,
     pub(super) database: ProfileFile,
     pub(super) boot_files: Vec<BootFile>,
     pub(super) audit_files: Vec<AuditFile>,
