@@ -35,8 +35,8 @@ fn a_virtual_ip_is_skipped_unless_it_is_named() {
     assert_eq!((&results[0]["sensors"][0]["value"], &results[1]), (&json!(21.5), &json!(null)));
 
     member.ok(&words("monitor everything probe"));
-    assert_eq!(member.attribute("front", "collective.monitor.probe"), None);
-    member.ok(&words("attrib --group everything collective.monitor.probe=1m"));
+    // The virtual IP inherits the monitor from the group, but is not polled.
+    assert_eq!(member.attribute("front", "collective.monitor.probe").as_deref(), Some("1m"));
     let states = |node| member.json(&["node", "list", "-l", node])["nodes"][0]["states"].clone();
     wait_until("the definition's monitor has polled", PATIENCE, || states("n1")["sensors"].is_object());
     assert!(states("n1")["probe"].is_object());

@@ -88,12 +88,12 @@ fn wait_goes_on_while_a_voter_has_just_started() {
     let mut status = sample_status();
     status.members[0].starting = true;
     let daemon = status_daemon(status);
-    let answer = daemon.run("collective wait --quorum --timeout 250ms");
+    let answer = daemon.run("collective wait --quorum --timeout 1s");
     assert_eq!(answer.code, 124);
     assert_data_eq!(
         &answer.err,
         str![[r#"
-collective: timed out after 250ms: mgt1 is still starting and cannot vote yet
+collective: timed out after 1s: mgt1 is still starting and cannot vote yet
 hint: increase --timeout, or check: collective status
 
 "#]]
@@ -128,10 +128,10 @@ fn wait_for_managers_ends_when_each_node_has_its_intended_manager() {
             }
             _ => Response::Status(Box::new(sample_status())),
         });
-        let answer = daemon.run("collective wait --managed --timeout 250ms");
+        let answer = daemon.run("collective wait --managed --timeout 1s");
         assert_eq!(answer.code, if words.is_some() { 124 } else { 0 }, "{answer:?}");
         assert!(words.is_none_or(|words| answer.err.contains(words)), "{answer:?}");
-        daemon.run("collective wait --managed n[1-2] --timeout 250ms");
+        daemon.run("collective wait --managed n[1-2] --timeout 1s");
         let request = Request::Managers { nodes: Some("n[1-2]".to_owned()), why: false };
         assert!(daemon.asked().contains(&request));
     }

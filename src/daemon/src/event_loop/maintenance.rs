@@ -76,7 +76,7 @@ impl EventLoop {
                 let _ = reply.send(self.member_state());
             }
             MaintenanceQuery::Documents(reply) => {
-                drop(reply.send(self.core.view().documents().history(ShardId::all())))
+                drop(reply.send(self.core.view().documents().history(ShardId::all())));
             }
         }
     }

@@ -168,8 +168,8 @@ impl Mesh {
             let mut effects = Vec::new();
             for (number, member) in &mut self.running {
                 let stalls = self.stalls_new_rosters && *number == 1;
-                while !self.hung_disks.contains(number)
-                    && !(stalls && member.core.membership.is_adopting(&member.core.cx))
+                while !(self.hung_disks.contains(number)
+                    || (stalls && member.core.membership.is_adopting(&member.core.cx)))
                     && member.finish_save()
                 {}
                 effects.extend(member.sent.drain(..).map(|effect| (*number, effect)));

@@ -40,7 +40,9 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
         },
     };
     // A sync has no firmware state, and may change the overlay of an image and 32 named ones.
-    let of_sync = NodeFacts { received: (100..133).collect(), convergence: Convergence::default(), ..facts.clone() };
+    let mut of_sync = facts.clone();
+    of_sync.received = (100..133).collect();
+    of_sync.convergence = Convergence::default();
     for facts in [facts, of_sync] {
         let states =
             NodeStates { progress: vec![Progress::Running(step.clone()); PAGE_NODES], facts: vec![facts; PAGE_NODES] };
