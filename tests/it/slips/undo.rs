@@ -81,7 +81,9 @@ fn an_undo_refuses_a_noderange_whose_nodes_the_last_change_has_deselected() {
     member.ok(&words("attrib custom.pool=a,n3 custom.pool=b"));
     reports(&member, "undo custom.pool=a,n3", 105, "cannot tell");
 
-    member.ok(&words("attrib custom.pool=b custom.note=x"));
+    // A write to one node takes no lock, so its logical time is later than that of the next command.
+    member.ok(&words("attrib n3 custom.single=x"));
+    member.ok(&words("attrib n[1-2] custom.note=x"));
     member.ok(&words("undo custom.pool=b"));
     assert_eq!(selected(&member, "custom.note=x"), "");
 }

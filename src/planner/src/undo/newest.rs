@@ -1,6 +1,8 @@
 //! Plans the undo of the newest change to the nodes of a noderange. If the user may mean another change, it refuses.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use collective_api::text::shell_word;
 use collective_api::{ErrorCode, Refusal, Target, UndoPlan};
@@ -8,13 +10,14 @@ use collective_db::{ChangeHistory, Entity, LogicalTime, NAME, PRESENT, Values, W
 use collective_nodes::attributes::{self, Nodes, Source};
 use collective_nodes::{noderange, schema};
 use collective_types::name::{GroupName, NodeName};
-use collective_types::time::WallTime;
 
 use crate::lookups::snapshot::Chosen;
 use crate::lookups::{fold, nodes_of};
 use crate::undo::history::{EntityHistory, Entry, label_of};
 use crate::undo::{Reverted, Undo, as_typed, check_kept, is_by_member};
 
+/// More than any timing profile backdates the logical time of a command that holds a lock.
+const BACKDATING_MAX: Duration = Duration::from_secs(60);
 const LOG_HINT: &str = "for recent changes and the commands that undo them: collective log";
 
 /// Returns whether the target of an undo can select other nodes than one of that name.
@@ -38,9 +41,21 @@ struct LastWrite {
 }
 
 impl LastWrite {
-    /// Returns its place among all writes. Those in document format 1 have only a wall-clock time.
-    fn order(&self) -> (LogicalTime, WallTime, Option<u64>) {
-        (self.time, self.writing.time, self.writing.requester.as_ref().and_then(|by| by.request))
+    fn request(&self) -> Option<u64> {
+        self.writing.requester.as_ref()?.request
+    }
+
+    /// Returns the order in which users saw two writes happen.
+    fn compare(&self, other: &Self) -> Ordering {
+        if let (Some(own), Some(others)) = (self.request(), other.request())
+            && self.writing.actor == other.writing.actor
+        {
+            return own.cmp(&others);
+        }
+        let logical = self.time.cmp(&other.time);
+        // Backdating can reverse close logical times, and writes in document format 1 have none.
+        let are_close = self.time.max(other.time) < self.time.min(other.time).plus(BACKDATING_MAX);
+        if are_close { self.writing.time.cmp(&other.writing.time).then(logical) } else { logical }
     }
 }
 
@@ -62,12 +77,12 @@ impl Undo<'_> {
             // A name without any history is mistyped, not removed.
             return Err(unknown);
         }
-        let newest = last.into_iter().max_by_key(LastWrite::order);
+        let newest = last.into_iter().max_by(LastWrite::compare);
         let mut rivals = last_writes(past, &self.rivals(range, &ids), chosen.as_ref());
         rivals.extend(self.deselecting_writes(past, range, &ids));
-        let rival = rivals.into_iter().filter(|it| it.writing.requester.is_some()).max_by_key(LastWrite::order);
+        let rival = rivals.into_iter().filter(|it| it.writing.requester.is_some()).max_by(LastWrite::compare);
         if let Some(rival) = rival
-            && newest.as_ref().is_none_or(|newest| rival.order() > newest.order())
+            && newest.as_ref().is_none_or(|newest| rival.compare(newest).is_gt())
         {
             return Err(self.refuse_ambiguous(range, &rival.writing, newest.as_ref()));
         }
