@@ -9,6 +9,7 @@ use collective_db::{Documents, Entity};
 use collective_planner::placement::candidates::{DRAIN_NOW, ElectionSnapshot, verdict};
 use collective_planner::placement::election::{self, Candidate, Candidates, ElectionResult, Expressions};
 use collective_planner::placement::manager_records::lease_id;
+use collective_protocols::fitness::Fitness;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -44,6 +45,8 @@ impl Ownership {
             if let Some(member) = cx.roster.member(id) {
                 add_all(&mut self.dirty, self.fail_backs.affected_by(&member.name, until.is_some()));
             }
+            // It may relieve an unfit member that has kept its nodes for lack of another candidate.
+            self.all_dirty |= until.is_some() && self.impairments.members.values().any(|it| *it == Fitness::Unfit);
             if let Some(electorate) = &mut self.electorate {
                 electorate.set_available(id, until.is_some());
             }
