@@ -368,6 +368,8 @@ fn every_refusal_is_an_http_error() {
 #[test]
 fn the_response_of_the_daemon_at_the_deadline_reaches_the_client() {
     let server = Server::start();
+    // The first request of a process is slow.
+    assert!(server.still_answers());
     let socket = server.dir.path().join(ADMIN_SOCKET);
     let answer = server.runtime.block_on(async {
         let mut client = Client::connect(&socket).await.expect("a server");
