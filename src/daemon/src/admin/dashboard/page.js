@@ -1,4 +1,5 @@
 // Keeps the dashboard current without reloading it, and marks it as stale if that fails.
+// The modules in scripts/ extend it through the object `dashboard` and the event "refreshed".
 "use strict";
 
 const REFRESH_MS = 5000;
@@ -14,10 +15,35 @@ const TABLE = ["filter", "status", "page"];
 
 const root = document.documentElement;
 let updatedAt = Date.now();
-let hasFailed = false;
+// Why the last refresh has failed; empty if it has succeeded.
+let failure = "";
+let isStarted = false;
 let request;
 let timer;
 let typing;
+// The selector of the element that gets the focus back when the details panel closes.
+let detailsOpener;
+
+const dashboard = { start, refresh, navigate, parsePage, fetchPage, describeFailure: () => "This member is not responding." };
+
+async function fetchPage(url, signal) {
+  const request = new AbortController();
+  signal.addEventListener("abort", () => request.abort());
+  setTimeout(() => request.abort(), TIMEOUT_MS);
+  const response = await fetch(url, { signal: request.signal });
+  return parsePage(await response.text());
+}
+
+function parsePage(text) {
+  const page = new DOMParser().parseFromString(text, "text/html");
+  if (!page.getElementById("headline")) throw new Error("the response is not the dashboard");
+  return page;
+}
+
+// Returns a selector that finds a link or a control again after it has been replaced.
+function selectorOf(element) {
+  return element.id ? `#${CSS.escape(element.id)}` : `a[href="${CSS.escape(element.getAttribute("href"))}"]`;
+}
 
 // Storage throws if the browser blocks cookies; the theme then lasts until the page is reloaded.
 function storedTheme(theme) {
@@ -39,23 +65,24 @@ function apply(page) {
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = page.getElementById(part.id);
     if (!next || part.isEqualNode(next)) continue;
-    const focused = part.contains(document.activeElement) && document.activeElement.getAttribute("href");
+    const focused = part.contains(document.activeElement) && selectorOf(document.activeElement);
     const top = part.scrollTop;
     part.className = next.className;
     part.replaceChildren(...next.childNodes);
     part.scrollTop = top;
-    if (focused) part.querySelector(`a[href="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
+    if (focused) part.querySelector(focused)?.focus({ preventScroll: true });
   }
   document.title = page.title;
+  dispatchEvent(new Event("refreshed"));
 }
 
 function showAge() {
   const age = Date.now() - updatedAt;
-  const isStale = hasFailed || age > STALE_MS;
+  const isStale = failure !== "" || age > STALE_MS;
   const banner = document.getElementById("stale");
   const seconds = Math.round(age / 1000);
   const ago = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
-  const cause = hasFailed ? "This member is not responding." : "Updates are paused.";
+  const cause = failure || "Updates are paused.";
   banner.hidden = !isStale;
   banner.lastElementChild.textContent = `${cause} Last update ${ago} ago.`;
   root.classList.toggle("stale", isStale);
@@ -66,18 +93,13 @@ async function refresh() {
   clearTimeout(timer);
   request?.abort();
   const own = (request = new AbortController());
-  const timeout = setTimeout(() => own.abort(), TIMEOUT_MS);
   try {
-    const response = await fetch(location.href, { signal: own.signal });
-    const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    if (!response.ok || !page.getElementById("headline")) throw new Error("not the dashboard");
-    apply(page);
+    apply(await dashboard.fetchPage(location.href, own.signal));
     updatedAt = Date.now();
-    hasFailed = false;
-  } catch {
-    if (own === request) hasFailed = true;
+    failure = "";
+  } catch (error) {
+    if (own === request) failure = dashboard.describeFailure(error);
   }
-  clearTimeout(timeout);
   if (own !== request) return;
   showAge();
   schedule();
@@ -100,9 +122,21 @@ async function navigate(address) {
     if (TABLE.includes(name)) url.searchParams.set(name, value);
   }
   history.pushState(null, "", url);
-  if (!opens) document.getElementById("details").replaceChildren();
+  if (!opens) closeDetails();
+  else if (!document.activeElement.closest("#details")) detailsOpener = locate(document.activeElement);
   await refresh();
   if (opens) document.getElementById("details").focus({ preventScroll: true });
+}
+
+function locate(element) {
+  const part = element.closest("[data-live]");
+  return part ? `#${part.id} ${selectorOf(element)}` : selectorOf(element);
+}
+
+function closeDetails() {
+  document.querySelector("#details .close")?.parentElement.replaceChildren();
+  if (detailsOpener) document.querySelector(detailsOpener)?.focus({ preventScroll: true });
+  dispatchEvent(new Event("refreshed"));
 }
 
 // Follows a link to the node table.
@@ -111,7 +145,9 @@ async function showTable(url) {
     history.pushState(null, "", url);
     await restore();
   }
-  document.getElementById("nodes").scrollIntoView();
+  const table = document.getElementById("nodes");
+  if (!table.contains(document.activeElement)) table.focus({ preventScroll: true });
+  table.scrollIntoView();
 }
 
 // Shows what the address selects.
@@ -128,11 +164,28 @@ function applyFilter() {
   refresh();
 }
 
-// `?theme=dark` is for screens without a keyboard or mouse.
-const preferred = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
-root.dataset.theme = new URLSearchParams(location.search).get("theme") ?? storedTheme() ?? preferred;
+function onClick(event) {
+  const link = event.target.closest("a[href]");
+  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  if (link.hash !== "#nodes") navigate(link.href);
+  else showTable(link.matches(".jump") ? null : link.href);
+}
 
-addEventListener("DOMContentLoaded", () => {
+function onSubmit(event) {
+  event.preventDefault();
+  if (event.target === document.forms.filter) applyFilter();
+  else if (event.target.matches("[role=search]")) navigate(`?${new URLSearchParams(new FormData(event.target))}`);
+}
+
+function onKey(event) {
+  if (event.key !== "Escape" || document.querySelector("dialog[open]")) return;
+  if (document.querySelector("#details .close")) navigate("./");
+}
+
+function start() {
+  if (isStarted) return;
+  isStarted = true;
   const button = document.getElementById("theme");
   button.hidden = false;
   button.addEventListener("click", toggleTheme);
@@ -140,23 +193,19 @@ addEventListener("DOMContentLoaded", () => {
     clearTimeout(typing);
     typing = setTimeout(applyFilter, TYPING_MS);
   });
+  addEventListener("click", onClick);
+  addEventListener("submit", onSubmit);
+  addEventListener("keydown", onKey);
+  addEventListener("popstate", restore);
+  document.addEventListener("visibilitychange", () => document.hidden || refresh());
+  updatedAt = Date.now();
   setInterval(showAge, 1000);
   schedule();
-});
-addEventListener("click", (event) => {
-  const link = event.target.closest("a[href]");
-  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
-  event.preventDefault();
-  if (link.hash !== "#nodes") navigate(link.href);
-  else showTable(link.matches(".jump") ? null : link.href);
-});
-addEventListener("submit", (event) => {
-  event.preventDefault();
-  if (event.target === document.forms.filter) applyFilter();
-  else navigate(`?${new URLSearchParams(new FormData(event.target))}`);
-});
-addEventListener("keydown", (event) => {
-  if (event.key === "Escape" && document.querySelector("#details .close")) navigate("./");
-});
-addEventListener("popstate", restore);
-document.addEventListener("visibilitychange", () => document.hidden || refresh());
+}
+
+// `?theme=dark` is for screens without a keyboard or mouse.
+const preferred = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+root.dataset.theme = new URLSearchParams(location.search).get("theme") ?? storedTheme() ?? preferred;
+
+// The sign-in form starts the page itself, once it has loaded it.
+addEventListener("DOMContentLoaded", () => document.forms["sign-in"] || start());
