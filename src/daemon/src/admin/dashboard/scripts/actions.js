@@ -1,0 +1,167 @@
+// The actions of the dashboard, as requests of the public API. The member enforces every rule.
+//
+// An action has a `label`, perhaps the `fields` of its form, and `plan(subject, values)`. That changes nothing, and
+// returns the `request` to send, the `preview` to show, and the `label` of the button that confirms it. Its
+// `namedAt` changes when one of the names passes to another node.
+
+import { ApiError, BMC_DEADLINE_MS, send, sendChange } from "./api.js";
+import { element, note, time, warning } from "./dom.js";
+import { drawJob, drawResults, readJob } from "./jobs.js";
+
+const HOUR_MS = 3_600_000;
+const DURATIONS = { "1 hour": 1, "4 hours": 4, "1 day": 24, "1 week": 168 };
+const POWER_COMMANDS = { "Power on": "on", "Shut down": "shutdown", "Power off": "off", Reset: "reset", "Power cycle": "cycle" };
+// The time that an action gets for each node, beyond that for the first.
+const NODE_DEADLINE_MS = 300;
+
+// Resolves the names of nodes. The name of a removed node could now mean a group or a range.
+async function expand(subject) {
+  const found = await send({ request: "expand", expression: subject });
+  const existing = new Set(found.nodes);
+  const missing = subject.split(",").filter((node) => !existing.has(node));
+  if (missing.length > 0) throw new ApiError({ message: `No longer a node: ${missing.join(", ")}` });
+  return found;
+}
+
+function drawDone(done) {
+  const lines = new Set([done.message, ...(done.changes ?? [])]);
+  const notes = new Set([...(done.notes ?? []), ...(done.warnings ?? [])]);
+  return [[...lines].map((line) => element("p", line)), [...notes].map(warning)];
+}
+
+async function preview(question) {
+  return drawDone(await send({ request: "preview", question }));
+}
+
+async function reservationsOf(nodes) {
+  const { summary } = await send({ request: "machines", nodes });
+  return summary.reserved.map(({ folded, reservation: { by, until, reason } }) =>
+    warning(`${folded}: reserved by ${by}${until ? ` until ${time(until)} UTC` : ""}: ${reason}`),
+  );
+}
+
+function skipped({ not_machines: nodes = [] }) {
+  return nodes.length > 0 && warning(`Skipped, because they only carry a service: ${nodes.join(", ")}`);
+}
+
+// As on the command line, only a power cycle is a job, so that no failure leaves its node off. Other commands are not,
+// because a job repeats some steps with an unknown outcome, and cannot power off a node that another job holds.
+async function planPower(subject, { command, anyway }) {
+  const found = await expand(subject);
+  const run = { action: "power", arguments: [POWER_COMMANDS[command]] };
+  const target = { nodes: found.folded, anyway: Boolean(anyway) };
+  const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run } };
+  // The API previews only jobs. Their steps and warnings apply to a direct call too, but their summary does not.
+  const { message, changes, ...remarks } = await send({ request: "preview", question: asJob });
+  const steps = drawDone({ ...remarks, changes: changes.filter((line) => line !== message) });
+  return {
+    request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...run },
+    namedAt: found.named_at,
+    label: command,
+    preview: [steps, skipped(found), await reservationsOf(found.folded)],
+  };
+}
+
+async function planIdentify(subject, { led }) {
+  const found = await expand(subject);
+  const request = { request: "run", nodes: found.folded, action: "identify", arguments: [led.toLowerCase()] };
+  await send({ request: "may", question: request });
+  return { request, namedAt: found.named_at, preview: [skipped(found)] };
+}
+
+async function planReserve(subject, { duration, reason }) {
+  const found = await expand(subject);
+  const request = { request: "reserve", nodes: found.folded, for_ms: DURATIONS[duration] * HOUR_MS, reason };
+  return { request, namedAt: found.named_at, preview: [await preview(request), await reservationsOf(found.folded)] };
+}
+
+async function planRelease(subject, { anyway }) {
+  const found = await expand(subject);
+  const request = { request: "release", nodes: found.folded, anyway: Boolean(anyway) };
+  return { request, namedAt: found.named_at, preview: [await preview(request), await reservationsOf(found.folded)] };
+}
+
+function jobAction(label, order, effect) {
+  async function plan(job) {
+    const request = { request: "control-job", job, order };
+    await send({ request: "may", question: request });
+    return { request, preview: [drawJob(await readJob(job)), note(effect)] };
+  }
+  return { label, plan };
+}
+
+function memberAction(label, drain) {
+  async function plan(member) {
+    const request = { request: "drain", member, drain };
+    const planned = await preview(request);
+    if (!drain) return { request, preview: planned };
+    const managers = await send({ request: "managers" });
+    const nodes = managers.nodes.filter((node) => node.manager === member).map((node) => node.node);
+    const names = nodes.length > 0 ? [note("It manages these nodes:"), element("div.names", nodes.join(", "))] : note("It manages no nodes.");
+    return { request, preview: [planned, names] };
+  }
+  return { label, plan };
+}
+
+export const ACTIONS = {
+  power: {
+    label: "Power",
+    fields: [
+      { name: "command", type: "radio", label: "Command", choices: Object.keys(POWER_COMMANDS) },
+      { name: "anyway", type: "checkbox", label: "Override reservations and running actions" },
+    ],
+    plan: planPower,
+  },
+  identify: {
+    label: "Identify",
+    fields: [{ name: "led", type: "radio", label: "Identify LED", choices: ["On", "Blink", "Off"], initial: "On" }],
+    plan: planIdentify,
+  },
+  reserve: {
+    label: "Reserve",
+    fields: [
+      { name: "reason", type: "text", label: "Reason" },
+      { name: "duration", type: "radio", label: "Duration", choices: Object.keys(DURATIONS), initial: "4 hours" },
+    ],
+    plan: planReserve,
+  },
+  release: {
+    label: "Release",
+    fields: [{ name: "anyway", type: "checkbox", label: "Also end the reservations of other users" }],
+    plan: planRelease,
+  },
+  pause: jobAction("Pause job", "pause", "No further node begins until the job is resumed."),
+  resume: jobAction("Resume job", "resume", "The job continues with the waiting nodes."),
+  retry: jobAction("Retry job", "retry", "The job repeats the failed nodes, but not the unknown ones, and continues with the waiting nodes."),
+  cancel: jobAction("Cancel job", "cancel", "The waiting nodes will never begin. Nodes in progress finish."),
+  drain: memberAction("Drain", true),
+  undrain: memberAction("Undrain", false),
+};
+
+function resultOf({ node, status, output, error, token }) {
+  // With a fencing token, the action had started when its manager lost quorum.
+  const mayHaveRun = ["indeterminate", "timed_out"].includes(error?.code) || (error?.code === "no_quorum" && token);
+  if (error) return { node, state: mayHaveRun ? "unknown" : "failed", message: error.message };
+  return { node, state: status === 0 ? "done" : "failed", message: output.join("\n") };
+}
+
+// Sends a planned request. Returns the `content` to show, and the ID of a `job` to follow.
+export async function execute(request, { key, subject }) {
+  switch (request.request) {
+    case "submit-job": {
+      const { jobs, warnings = [] } = await sendChange({ ...request, idempotency_key: key }, key);
+      return { job: jobs[0].id, content: warnings.map(warning) };
+    }
+    case "control-job": {
+      const { notes = [], warnings = [] } = await sendChange(request, key);
+      return { job: request.job, content: [...notes, ...warnings].map(warning) };
+    }
+    case "run": {
+      const deadlineMs = BMC_DEADLINE_MS + subject.split(",").length * NODE_DEADLINE_MS;
+      const { results, warnings = [] } = await sendChange(request, key, deadlineMs);
+      return { content: [warnings.map(warning), drawResults(results.map(resultOf))] };
+    }
+    default:
+      return { content: element("div.message.good", drawDone(await sendChange(request, key))) };
+  }
+}

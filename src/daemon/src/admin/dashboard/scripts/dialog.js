@@ -1,0 +1,226 @@
+// The dialog that previews an action, asks for confirmation, sends it once, and reports the results.
+//
+// Its state is stored before the request is sent, so that not even a reload offers the same confirmation twice.
+
+import { ACTIONS, execute } from "./actions.js";
+import { sleep } from "./api.js";
+import { button, element, fill, nodeCount, note, problem, warning } from "./dom.js";
+import { UNKNOWN, drawJob, isAtRest, listJobs, readJob } from "./jobs.js";
+import { load, store } from "./session.js";
+
+const POLL_MS = 1000;
+const TYPING_MS = 250;
+
+let dialog;
+// The ID of the control that opened the dialog. A refresh may replace the element.
+let openerId;
+
+// Replaces the content of the dialog. Work for the earlier content ends when it finds its elements disconnected.
+function open(title, content, ...buttons) {
+  const heading = element("h2", title);
+  heading.id = "dialog-title";
+  const close = button("Close", () => dialog.close());
+  fill(dialog, heading, element("div.body", content), element("footer.buttons", close, buttons));
+  if (!dialog.open) {
+    openerId = document.activeElement.id;
+    dialog.showModal();
+  }
+  const field = dialog.querySelector("input[type=text]") ?? dialog.querySelector("input:checked") ?? dialog.querySelector("input");
+  (field ?? close).focus();
+}
+
+function liveRegion(...content) {
+  const region = element("div.outcome", content);
+  region.setAttribute("role", "status");
+  return region;
+}
+
+function input(properties) {
+  return Object.assign(element("input"), { autocomplete: "off" }, properties);
+}
+
+function drawField({ name, type, label, choices, initial }, values) {
+  const value = values[name] ?? initial;
+  if (type === "checkbox") return element("label.check", input({ name, type, checked: Boolean(value) }), label);
+  if (type === "text") return element("label.text", label, input({ name, type, required: true, value: value ?? "" }));
+  const options = choices.map((choice) =>
+    element("label", input({ name, type, required: true, value: choice, checked: choice === value }), choice),
+  );
+  return element("fieldset.choices", element("legend", label), options);
+}
+
+function titleOf(label, subject) {
+  const names = subject.split(",");
+  return `${label} ${names.length === 1 ? subject : nodeCount(names.length)}`;
+}
+
+function namesOf(subject) {
+  return subject.includes(",") && element("div.names", subject.replaceAll(",", ", "));
+}
+
+function unknownOutcome(cause) {
+  return element("div.message.warning", element("strong", "Outcome unknown"), element("p", cause), element("p", UNKNOWN));
+}
+
+// Returns what the user agrees to. Counts and times may change without another question, but a new warning may not.
+function termsOf(plan) {
+  const warnings = plan.preview.flat(Infinity).filter((part) => part && part.matches(".warning"));
+  return JSON.stringify([plan.request, plan.namedAt, warnings.map((part) => part.textContent)]);
+}
+
+// The form of one action, up to its confirmation.
+class Confirmation {
+  constructor(state) {
+    this.state = state;
+    this.action = ACTIONS[state.action];
+    const title = titleOf(this.action.label, state.subject);
+    this.fields = element("fieldset", this.action.fields?.map((field) => drawField(field, state.values)));
+    this.form = element("form", this.fields);
+    this.preview = liveRegion();
+    this.confirmButton = button(title, () => this.confirm());
+    Object.assign(this.confirmButton, { id: "confirm", className: "primary" });
+    this.form.addEventListener("input", (event) => this.update(event.target.type === "text" ? TYPING_MS : 0));
+    this.form.addEventListener("submit", () => this.confirmButton.focus());
+    open(title, [namesOf(state.subject), this.form, this.preview], this.confirmButton);
+    this.update(0);
+  }
+
+  isCurrent(values) {
+    return dialog.open && this.form.isConnected && values === this.state.values;
+  }
+
+  async update(delayMs) {
+    const values = Object.fromEntries(new FormData(this.form));
+    this.state.values = values;
+    store("dialog", this.state);
+    this.confirmButton.disabled = true;
+    if (!this.form.checkValidity()) return fill(this.preview);
+    fill(this.preview, note("Checking…"));
+    await sleep(delayMs);
+    const plan = this.isCurrent(values) && (await this.tryToPlan());
+    if (plan) this.offer(plan);
+  }
+
+  // Returns nothing if the member refuses, or if the form has changed meanwhile.
+  async tryToPlan() {
+    const { subject, values } = this.state;
+    try {
+      const plan = await this.action.plan(subject, values);
+      return this.isCurrent(values) ? plan : null;
+    } catch (error) {
+      if (this.isCurrent(values)) {
+        fill(this.preview, problem(error), note("Nothing was changed."), button("Check again", () => this.update(0)));
+      }
+      return null;
+    }
+  }
+
+  offer(plan, notice) {
+    this.terms = termsOf(plan);
+    const hasPreview = plan.preview.some(Boolean);
+    fill(this.preview, notice, hasPreview && element("div.preview", element("h3", "Preview: not sent yet"), plan.preview));
+    fill(this.confirmButton, titleOf(plan.label ?? this.action.label, this.state.subject));
+    this.confirmButton.disabled = false;
+  }
+
+  async confirm() {
+    this.confirmButton.disabled = true;
+    this.fields.disabled = true;
+    fill(this.preview, note("Checking again before sending…"));
+    // The dialog may have been open for hours.
+    const plan = await this.tryToPlan();
+    this.fields.disabled = false;
+    if (!plan) return;
+    if (termsOf(plan) === this.terms) return sendOnce(this.confirmButton.textContent, plan.request, this.state);
+    this.offer(plan, warning("Nothing was sent, because a node was renamed or the warnings have changed. Review and confirm again."));
+  }
+}
+
+async function sendOnce(title, request, state) {
+  const { subject } = state;
+  store("dialog", { title, subject, isPending: true });
+  const region = liveRegion(note("Waiting for the result… Keep this tab open."));
+  open(title, region);
+  let result;
+  try {
+    result = await execute(request, state);
+  } catch (error) {
+    const isUnknown = !error.isRefusal;
+    result = { content: [namesOf(subject), isUnknown ? unknownOutcome(error.message) : problem(error)], isUnknown };
+  }
+  // A dialog that was closed comes back with its result, but does not replace another one.
+  while (dialog.open && !region.isConnected) await sleep(POLL_MS);
+  if (result.job) return followJob(title, result.job, result.content);
+  if (!result.isUnknown) store("dialog", undefined);
+  if (!dialog.open) open(title, region);
+  fill(region, result.content);
+  dashboard.refresh();
+}
+
+async function followJob(title, id, notes) {
+  store("dialog", { title, job: id });
+  const region = liveRegion(note("Waiting for the result…"));
+  const contact = liveRegion();
+  open(title, [notes, contact, region]);
+  while (region.isConnected) {
+    try {
+      const job = await readJob(id);
+      const next = liveRegion(drawJob(job), !isAtRest(job) && note("The job continues if you close this dialog."));
+      if (!next.isEqualNode(region)) fill(region, [...next.childNodes]);
+      fill(contact);
+      if (isAtRest(job)) return dashboard.refresh();
+      // A large job is expensive to read, so each node adds a millisecond.
+      await sleep(POLL_MS + job.nodes.length);
+    } catch (error) {
+      fill(contact, warning(`The state of job ${id} is unknown, and the action is not repeated. ${error.message}`));
+      await sleep(POLL_MS);
+    }
+  }
+}
+
+// `subject` is a job, a member, or the names of nodes with commas between them.
+export function openAction(action, subject) {
+  const key = `dashboard-${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
+  new Confirmation({ action, subject, values: {}, key });
+}
+
+export async function openJobList() {
+  store("dialog", { isJobList: true });
+  const list = element("div", note("Loading…"));
+  open("Jobs", list);
+  fill(list, await listJobs((id) => followJob(`Job ${id}`, id)).catch(problem));
+}
+
+export function openMessage(title, message) {
+  open(title, problem({ message }));
+}
+
+function onClose() {
+  // The event is queued, so the next dialog may be open already.
+  if (dialog.open) return;
+  fill(dialog);
+  store("dialog", undefined);
+  document.getElementById(openerId)?.focus({ preventScroll: true });
+}
+
+// The second half of a double click, or a key that is held, would hit whatever has appeared in that place.
+function ignoreRepetition(event) {
+  if (event.detail > 1 || (event.repeat && event.key === "Enter")) {
+    event.preventDefault();
+    event.stopPropagation();
+  }
+}
+
+// Connects the dialog, and restores the one that was open before a reload.
+export function startDialog() {
+  dialog = document.getElementById("dialog");
+  dialog.addEventListener("close", onClose);
+  dialog.addEventListener("click", ignoreRepetition, { capture: true });
+  dialog.addEventListener("keydown", ignoreRepetition, { capture: true });
+  const state = load("dialog");
+  if (!state) return;
+  if (state.job) followJob(state.title, state.job);
+  else if (state.isPending) open(state.title, [namesOf(state.subject), unknownOutcome("The page was reloaded without a result.")]);
+  else if (state.isJobList) openJobList();
+  else new Confirmation(state);
+}

@@ -1,0 +1,55 @@
+// Builds elements. Strings only ever become text nodes, so no response can inject markup.
+
+// Characters that are invisible, or that reverse the text around them.
+const CONTROLS = /[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
+
+function escapeControls(text) {
+  return text.replace(CONTROLS, (letter) => `\\u{${letter.codePointAt(0).toString(16)}}`);
+}
+
+// Replaces the children of an element. Lists are flattened, and empty values are left out.
+export function fill(parent, ...children) {
+  const present = children.flat(Infinity).filter(Boolean);
+  parent.replaceChildren(...present.map((child) => (typeof child === "string" ? escapeControls(child) : child)));
+  return parent;
+}
+
+// Creates an element from a name such as "p.note".
+export function element(name, ...children) {
+  const [tag, ...classes] = name.split(".");
+  const created = document.createElement(tag);
+  created.classList.add(...classes);
+  return fill(created, children);
+}
+
+export function button(label, onClick) {
+  const created = element("button", label);
+  created.type = "button";
+  created.addEventListener("click", onClick);
+  return created;
+}
+
+export function table(headings, rows) {
+  const head = element("tr", headings.map((heading) => element("th", heading)));
+  return element("table", head, rows.map((cells) => element("tr", cells.map((cell) => element("td", cell)))));
+}
+
+export function note(text) {
+  return element("p.note", text);
+}
+
+export function warning(text) {
+  return element("p.message.warning", text);
+}
+
+export function problem(error) {
+  return element("p.message.critical", error.message, error.hint && element("small", error.hint));
+}
+
+export function nodeCount(count) {
+  return `${count.toLocaleString("en")} ${count === 1 ? "node" : "nodes"}`;
+}
+
+export function time(rfc3339) {
+  return rfc3339.slice(0, 19).replace("T", " ");
+}
