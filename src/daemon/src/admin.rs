@@ -18,6 +18,7 @@ mod json_stream;
 mod limits;
 mod metrics;
 mod offload;
+mod resends;
 mod resources;
 mod routes;
 mod scrape_targets;

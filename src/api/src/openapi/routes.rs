@@ -200,19 +200,27 @@ impl Routes<'_> {
             .returns(200, json_of(json!({ "type": "array", "items": target })));
 
         self.tag = "dashboard";
-        self.add("GET /", "get_dashboard", "Returns the dashboard. It is not served over HTTPS.")
-            .public()
-            .query("node", "string", "A node to search for.")
-            .query("rack", "string", "A rack to show.")
-            .query("room", "string", "The room of that rack.")
-            .query("row", "string", "The row of that rack.")
-            .returns(200, text("text/html"));
+        self.add(
+            "GET /",
+            "get_dashboard",
+            "Returns the dashboard. Over HTTPS without a token, it is the sign-in form.",
+        )
+        .public()
+        .query("node", "string", "A node to search for.")
+        .query("rack", "string", "A rack to show.")
+        .query("room", "string", "The room of that rack.")
+        .query("row", "string", "The row of that rack.")
+        .returns(200, text("text/html"));
         self.add("OPTIONS /", "options_root", "The same as `/livez`.").public().returns(200, text("text/plain"));
         self.add("GET /page.css", "get_style", "Returns the dashboard's styles.")
             .public()
             .returns(200, text("text/css"));
         self.add("GET /page.js", "get_script", "Returns the dashboard's script.")
             .public()
+            .returns(200, text("text/javascript"));
+        self.add("GET /scripts/{name}", "get_module", "Returns a JavaScript module of the signed-in dashboard.")
+            .public()
+            .path("name", "The name of its file.")
             .returns(200, text("text/javascript"));
     }
 

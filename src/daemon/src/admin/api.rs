@@ -81,6 +81,18 @@ impl Api {
         timeout(within + GRACE, answer).await.ok().map(Answer::whole)
     }
 
+    /// Answers a query of the dashboard with the rights of its viewer. It is not logged, because each refresh sends it.
+    pub(super) async fn ask_on_behalf_of(
+        &self,
+        caller: &Caller,
+        request: Request,
+        within: Duration,
+    ) -> Option<Response> {
+        let limited = self.limits_of(caller).await.ok()?;
+        let by = caller.asker(&request, limited).await.ok()?;
+        timeout(within + GRACE, self.handler.request(request, by, within)).await.ok().map(Answer::whole)
+    }
+
     /// Answers a request in a task of its own, so that a client that disconnects does not interrupt a change halfway.
     pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
         let ends_with_client =

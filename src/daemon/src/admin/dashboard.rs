@@ -1,11 +1,16 @@
-//! The web dashboard (`GET /`): a single read-only page for a wall screen or a phone. It works without JavaScript.
+//! The web dashboard (`GET /`): a single page for a wall screen, a desk or a phone.
 //!
-//! Anyone who can reach the address may read it, so it contains no user names, and no attributes except the locations
-//! of nodes and the notes of those that a search finds.
+//! The open page is read-only, and works without JavaScript. Anyone who can reach the address may read it, so it
+//! contains no user names, and no attributes except the locations of nodes and the notes of those that a search finds.
+//!
+//! Over HTTPS, the page needs an API token, and has controls. The modules in `scripts/` implement them as an ordinary
+//! client of the API, so no route here changes anything.
 
 mod activity;
 mod alerts;
+pub(super) mod assets;
 mod cache;
+mod controls;
 mod deployments;
 mod details;
 mod discovered;
@@ -16,6 +21,7 @@ mod members;
 mod monitors;
 mod node_status;
 mod racks;
+mod redaction;
 mod search;
 mod sites;
 mod table;
@@ -23,37 +29,29 @@ mod table;
 mod tests;
 mod text;
 mod tiles;
+mod viewer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use axum::response::{Html, IntoResponse, Response as HttpResponse};
-use collective_api::{Overview, Request, Response, Status, View};
+use axum::extract::{Query, Request as HttpRequest, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response as HttpResponse};
+use collective_api::{ApiToken, Overview, Request, Response, Status, View};
 use maud::Markup;
 use serde::Deserialize;
 
-use self::cache::Cache;
 use self::node_status::Tally;
+pub(super) use self::viewer::Caches;
+use self::viewer::Viewer;
 use super::api::Api;
 use super::caller::Caller;
 use super::routes::answer;
+use super::tokens;
 
-/// The Content Security Policy, which lets the dashboard load only its own files.
-const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; \
-    base-uri 'none'; frame-ancestors 'none'";
 /// How long the page waits for the nodes if it has no recent copy. The script gives up after four seconds.
 const NODES_WITHIN: Duration = Duration::from_secs(3);
-
-/// The caches that all visitors of one socket share.
-#[derive(Debug, Default)]
-pub(super) struct Caches {
-    nodes: Cache<Nodes>,
-    activity: Cache<Markup>,
-    discovered: Cache<Markup>,
-}
 
 /// All nodes, and their drawing.
 #[derive(Debug)]
@@ -87,11 +85,15 @@ pub(super) struct Selection {
     status: String,
     /// The page of the table, from 1. It is text, so that a mistake in it does not discard the whole query.
     page: String,
+    /// If present, the table also names the matching nodes of all its pages, so that they can be selected.
+    names: Option<String>,
 }
 
 /// The content of the dashboard.
 #[derive(Debug, Default)]
 struct Content {
+    /// The token of the viewer; none on the open page.
+    token: Option<ApiToken>,
     /// The status, including the states of the nodes.
     status: Status,
     view: View,
@@ -103,6 +105,15 @@ struct Content {
     selection: Selection,
     table: Option<Markup>,
     details: Option<Markup>,
+}
+
+/// Answers a request without a token with the sign-in form, and checks the token of any other.
+pub(super) async fn require_sign_in(api: State<Api>, request: HttpRequest, next: Next) -> HttpResponse {
+    if tokens::bearer_token(request.headers()).is_some() {
+        return tokens::require_token(api, request, next).await;
+    }
+    // A page that has opened this one must not be able to replace it with a false form.
+    ([("cross-origin-opener-policy", "same-origin")], assets::respond(assets::HTML, html::sign_in())).into_response()
 }
 
 /// `GET /`.
@@ -120,45 +131,47 @@ pub(super) async fn page(
         Response::View(view) => view,
         _ => View::default(),
     };
+    let viewer = Viewer::new(&api, &caller);
+    let is_signed_in = viewer.is_signed_in();
+    if !is_signed_in {
+        redaction::redact_checks(&mut status);
+    }
     let (nodes, activity, discovered) = tokio::join!(
-        api.dashboard.nodes.get(Duration::ZERO, NODES_WITHIN, read_nodes(api.clone())),
-        activity::get(&api),
-        discovered::get(&api)
+        viewer.parts.nodes.get(Duration::ZERO, NODES_WITHIN, read_nodes(viewer.clone())),
+        activity::get(&viewer),
+        discovered::get(&viewer)
     );
     let search_text = selection.node.trim();
     let mut table = None;
     let mut details = None;
     if let Some(nodes) = &nodes {
         status.machines = nodes.overview.summary.clone();
-        table = draw_table(nodes.clone(), selection.clone()).await;
+        table = draw_table(nodes.clone(), selection.clone(), is_signed_in).await;
         if !search_text.is_empty() {
-            details = Some(details::found(&search::find(&api, &caller, search_text, &nodes.overview).await));
+            let mut found = search::find(&api, &caller, search_text, &nodes.overview).await;
+            if !is_signed_in && let Ok(found) = &mut found {
+                redaction::redact_found(&viewer, found).await;
+            }
+            details = Some(details::found(&found, is_signed_in));
         } else if let Some(rack) = &selection.rack {
-            details = Some(racks::details(&nodes.overview, [&selection.room, &selection.row, rack]));
+            details = Some(racks::details(&nodes.overview, [&selection.room, &selection.row, rack], is_signed_in));
         }
     }
-    let page = html::page(&Content { status, view, nodes, activity, discovered, selection, table, details });
-    let headers = [(CACHE_CONTROL, "no-store"), (CONTENT_SECURITY_POLICY, POLICY), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    (headers, Html(page)).into_response()
+    let token = caller.bearer.as_ref().map(|bearer| bearer.token.clone());
+    let content = Content { token, status, view, nodes, activity, discovered, selection, table, details };
+    assets::respond(assets::HTML, html::page(&content))
 }
 
 /// Reads and draws all nodes, outside the event loop and the thread of the API server.
-async fn read_nodes(api: Api) -> Option<Nodes> {
-    let Response::Overview(overview) = api.ask_as_daemon(Request::Overview, cache::MAX_AGE).await? else { return None };
+async fn read_nodes(viewer: Viewer) -> Option<Nodes> {
+    let mut overview = viewer.overview().await?;
+    if !viewer.is_signed_in() {
+        redaction::redact_summary(&viewer, &mut overview.summary).await;
+    }
     tokio::task::spawn_blocking(move || Nodes::draw(overview)).await.ok()
 }
 
 /// Filters all nodes, outside the thread of the API server.
-async fn draw_table(nodes: Arc<Nodes>, selection: Selection) -> Option<Markup> {
-    tokio::task::spawn_blocking(move || table::page(&nodes.overview, &selection)).await.ok()
-}
-
-/// `GET /page.css`.
-pub(super) async fn style() -> HttpResponse {
-    ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("dashboard/page.css")).into_response()
-}
-
-/// `GET /page.js`.
-pub(super) async fn script() -> HttpResponse {
-    ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("dashboard/page.js")).into_response()
+async fn draw_table(nodes: Arc<Nodes>, selection: Selection, is_signed_in: bool) -> Option<Markup> {
+    tokio::task::spawn_blocking(move || table::page(&nodes.overview, &selection, is_signed_in)).await.ok()
 }

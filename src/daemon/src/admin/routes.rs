@@ -32,8 +32,8 @@ use super::json_stream::{Pieces, json};
 use super::limits::{Connection, Kind};
 use super::resources::{entities, jobs, pages};
 use super::{
-    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, exclusions, metrics, offload, scrape_targets,
-    status_of, tokens,
+    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, exclusions, metrics, offload, resends,
+    scrape_targets, status_of, tokens,
 };
 use crate::memory;
 
@@ -66,11 +66,18 @@ pub(super) fn watching() -> Router<Api> {
     // Load balancers such as HAProxy send OPTIONS by default, and to `/` unless a path is configured.
     Router::new()
         .route("/", get(dashboard::page).options(livez))
-        .route("/page.css", get(dashboard::style))
-        .route("/page.js", get(dashboard::script))
         .route("/metrics", get(metrics))
         .route_layer(middleware::from_fn(offload::handler))
+        .merge(assets())
         .merge(probes())
+}
+
+/// Creates the routes of the dashboard's static files.
+fn assets() -> Router<Api> {
+    Router::new()
+        .route("/page.css", get(dashboard::assets::style))
+        .route("/page.js", get(dashboard::assets::script))
+        .route("/scripts/{name}", get(dashboard::assets::module))
 }
 
 /// Creates the routes for load balancers.
@@ -101,13 +108,16 @@ pub(super) fn routes(api: Api) -> Router {
     complete(watching().merge(api_routes()), api)
 }
 
-/// Creates the routes of the HTTPS API. Only the probes and the description need no token.
+/// Creates the routes of the HTTPS API. Only the probes, the description and the sign-in form need no token.
 pub(super) fn remote_routes(api: Api) -> Router {
     let protected = api_routes().route("/metrics", get(metrics).route_layer(middleware::from_fn(offload::handler)));
-    complete(
-        protected.route_layer(middleware::from_fn_with_state(api.clone(), tokens::require_token)).merge(probes()),
-        api,
-    )
+    let protected = protected
+        .route_layer(middleware::from_fn_with_state(Arc::<resends::Received>::default(), resends::refuse))
+        .route_layer(middleware::from_fn_with_state(api.clone(), tokens::require_token));
+    let page = get(dashboard::page)
+        .route_layer(middleware::from_fn(offload::handler))
+        .route_layer(middleware::from_fn_with_state(api.clone(), dashboard::require_sign_in));
+    complete(protected.route("/", page.options(livez)).merge(assets()).merge(probes()), api)
 }
 
 fn complete(router: Router<Api>, api: Api) -> Router {

@@ -120,7 +120,7 @@ impl Api {
     }
 }
 
-fn bearer_token(headers: &HeaderMap) -> Option<TokenText> {
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<TokenText> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| TokenText(token.trim().to_owned()))
 }

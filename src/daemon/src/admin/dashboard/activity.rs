@@ -2,7 +2,7 @@
 //!
 //! Everyone may read the dashboard, but not the audit log. So it shows only the time, the kind of change, the nodes and
 //! the outcome. It omits users, attributes, errors, requests for secrets, and all arguments except those for power
-//! control.
+//! control. A signed-in viewer also sees the users, and only the entries that the token may read.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -13,7 +13,7 @@ use collective_types::time::millis;
 use maud::{Markup, html};
 
 use super::text::{self, Tone, node_count};
-use crate::admin::api::Api;
+use super::viewer::{Scope, Viewer};
 
 /// How far the page looks back.
 const SINCE: Duration = Duration::from_secs(24 * 3_600);
@@ -29,21 +29,34 @@ const REUSE_FOR: Duration = Duration::from_secs(4);
 const SHOWN_ARGUMENTS: [&str; 2] = ["blink", "clear"];
 
 /// Returns the content of the panel; none if it is not ready in time.
-pub(super) async fn get(api: &Api) -> Option<Arc<Markup>> {
-    api.dashboard.activity.get(REUSE_FOR, PATIENCE, read(api.clone())).await
+pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Markup>> {
+    viewer.parts.activity.get(REUSE_FOR, PATIENCE, read(viewer.clone())).await
 }
 
-async fn read(api: Api) -> Option<Markup> {
+async fn read(viewer: Viewer) -> Option<Markup> {
+    let nodes = match &viewer.scope {
+        Scope::Public | Scope::AllNodes => None,
+        Scope::Noderanges(ranges) if ranges.is_empty() => {
+            return Some(html! { p .note { "This token has no right to read the audit log." } });
+        }
+        // The parentheses keep the exclusions of one noderange from applying to the others.
+        Scope::Noderanges(ranges) => {
+            Some(ranges.iter().map(|range| format!("({range})")).collect::<Vec<_>>().join(","))
+        }
+    };
     let since_ms = millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(SINCE));
     let filter = LogFilter { lines_only: true, ..LogFilter::default() };
-    let request = Request::Log { nodes: None, since_ms, last: Some(LINES_READ), filter };
-    Some(match api.ask_as_daemon(request, READ_WITHIN).await {
-        Some(Response::Log(log)) => list(&log),
+    let request = Request::Log { nodes, since_ms, last: Some(LINES_READ), filter };
+    Some(match viewer.query(request, READ_WITHIN).await {
+        Some(Response::Log(log)) => list(&log, viewer.is_signed_in()),
+        Some(Response::Error(refused)) if viewer.is_signed_in() => {
+            html! { p .note { "The audit log could not be read: " (refused.error.message) } }
+        }
         _ => html! { p .note { "The audit log could not be read in time. To read it: " code { "collective log" } } },
     })
 }
 
-fn list(log: &Log) -> Markup {
+fn list(log: &Log, shows_users: bool) -> Markup {
     let lines = log.lines.iter().flatten().rev().filter(|line| line.kind != LineKind::Secret);
     let lines: Vec<_> = lines.take(LINES_SHOWN).collect();
     html! {
@@ -54,7 +67,10 @@ fn list(log: &Log) -> Markup {
                     time datetime=(line.time) title=(text::date_time(&line.time)) {
                         (line.time.get(11..16).unwrap_or_default())
                     }
-                    span { (entry(line)) }
+                    span {
+                        (entry(line))
+                        @if shows_users { @if let Some(user) = &line.user { " " small { "by " (user) } } }
+                    }
                 }
             }
         }
@@ -201,8 +217,8 @@ mod tests {
     #[test]
     fn a_log_that_was_not_read_completely_is_not_called_empty() {
         let mut log = Log::default();
-        assert!(list(&log).0.contains("No activity"));
+        assert!(list(&log, false).0.contains("No activity"));
         log.cut.unread_until = Some("2001-02-03T04:05:06Z".to_owned());
-        assert!(!list(&log).0.contains("No activity"));
+        assert!(!list(&log, false).0.contains("No activity"));
     }
 }

@@ -3,12 +3,12 @@
 use collective_api::{MachineStatus, SERVICE_STATE, severity_of_state};
 use maud::{Markup, html};
 
-use super::deployments;
 use super::monitors::reservation;
 use super::search::{Found, FoundNode};
 use super::text::{self, Tone, node_count};
+use super::{controls, deployments};
 
-pub(super) fn found(found: &Result<Found, String>) -> Markup {
+pub(super) fn found(found: &Result<Found, String>, is_signed_in: bool) -> Markup {
     let found = match found {
         Ok(found) => found,
         Err(failure) => return html! { h2 { "Search failed" } p { (failure) } },
@@ -20,7 +20,11 @@ pub(super) fn found(found: &Result<Found, String>) -> Markup {
                 p { "No node has " strong { (found.text) } " as its name, group, rack, IP address, MAC address or \
                     serial number." }
             }
-            [node] => { h2 { (node.status.node) } (one(node, found.stale)) }
+            [node] => {
+                h2 { (node.status.node) }
+                @if is_signed_in { (controls::node(node.status.node.as_str())) }
+                (one(node, found.stale, is_signed_in))
+            }
             _ => { h2 { (node_count(found.count)) } (several(found)) }
         }
         @if !found.by.is_empty() && !found.nodes.is_empty() { p .note { "Found by " (found.by) "." } }
@@ -29,7 +33,7 @@ pub(super) fn found(found: &Result<Found, String>) -> Markup {
     }
 }
 
-fn one(found: &FoundNode, stale: bool) -> Markup {
+fn one(found: &FoundNode, stale: bool, is_signed_in: bool) -> Markup {
     let node = &found.status;
     let states = || found.machine.iter().flat_map(|machine| &machine.states);
     html! {
@@ -63,11 +67,10 @@ fn one(found: &FoundNode, stale: bool) -> Markup {
                 }
             }
             @for one in found.machine.iter().flat_map(|machine| &machine.reserved) {
-                dt { "Reserved" } dd { (reservation(one)) }
+                dt { "Reserved" } dd { (reservation(one)) @if is_signed_in { small { "by " (one.by) } } }
             }
             @if let Some(note) = &found.note { dt { "Note" } dd { (note) } }
-            dt { "Audit log" }
-            dd { code { "collective log " (node.node) } }
+            @if !is_signed_in { dt { "Audit log" } dd { code { "collective log " (node.node) } } }
         }
     }
 }

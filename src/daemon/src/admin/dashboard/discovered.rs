@@ -8,21 +8,21 @@ use collective_api::{DiscoveredMachine, Request, Response};
 use collective_nodes::noderange;
 use maud::{Markup, html};
 
-use super::super::api::Api;
 use super::text::{self, number};
+use super::viewer::Viewer;
 
 /// How long one list is shown, because each takes a query to all members.
 const REUSE_FOR: Duration = Duration::from_secs(5);
 /// How long the page waits for the first list.
 const LIST_WITHIN: Duration = Duration::from_millis(100);
 
-pub(super) async fn get(api: &Api) -> Option<Arc<Markup>> {
-    let own = api.clone();
+pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Markup>> {
+    let own = viewer.clone();
     let load = async move {
-        let Response::Discovered(found) = own.ask_as_daemon(Request::Discover, REUSE_FOR).await? else { return None };
+        let Response::Discovered(found) = own.query(Request::Discover, REUSE_FOR).await? else { return None };
         Some(summary(&found.machines))
     };
-    api.dashboard.discovered.get(REUSE_FOR, LIST_WITHIN, load).await
+    viewer.parts.discovered.get(REUSE_FOR, LIST_WITHIN, load).await
 }
 
 /// Returns a row for each kind of machine, with the nodes that they match; nothing without such machines.

@@ -2,9 +2,10 @@
 //!
 //! The script replaces each element that has `data-live` with the one of the same ID in a newer page.
 
+use collective_api::{ApiToken, Right};
 use maud::{DOCTYPE, Markup, html};
 
-use super::{Content, alerts, deployments, headline, members, monitors, table, text, tiles};
+use super::{Content, alerts, controls, deployments, headline, members, monitors, table, text, tiles};
 
 /// Returns the whole page.
 pub(super) fn page(content: &Content) -> String {
@@ -12,16 +13,14 @@ pub(super) fn page(content: &Content) -> String {
     let nodes = content.nodes.as_deref();
     let alerts = alerts::of(status, nodes.map_or(&[], |nodes| &nodes.deployments));
     let headline = headline::of(status, &alerts, nodes.is_some());
+    let is_signed_in = content.token.is_some();
+    let may_drain = content.token.as_ref().is_some_and(administers_members);
     let page = html! {
         (DOCTYPE)
         html lang="en" {
             head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (headline.title) " – Collective" }
-                link rel="stylesheet" href="page.css";
+                (head(headline.title))
                 noscript { meta http-equiv="refresh" content="10"; }
-                script src="page.js" {}
             }
             body {
                 div #stale role="alert" hidden { strong { "Stale data" } span {} }
@@ -30,9 +29,9 @@ pub(super) fn page(content: &Content) -> String {
                     section #headline data-live { (headline::banner(&headline, nodes.map(|nodes| &nodes.tally))) }
                     section #tiles data-live aria-label="Summary" { (tiles::all(status, nodes)) }
                     div .column {
-                        section #members.panel data-live { (members::panel(status, &content.view)) }
+                        section #members.panel data-live { (members::panel(status, &content.view, may_drain)) }
                         section #monitors.panel data-live {
-                            (super::jobs::progress(status))
+                            (super::jobs::progress(status, is_signed_in))
                             @if let Some(nodes) = nodes { (deployments::progress(&nodes.deployments)) }
                             @if let Some(discovered) = &content.discovered { (discovered.as_ref()) }
                             (monitors::panel(&status.machines))
@@ -55,8 +54,9 @@ pub(super) fn page(content: &Content) -> String {
                         }
                     }
                 }
-                section #nodes.panel {
+                section #nodes.panel tabindex="-1" {
                     div .top { h2 { "Nodes" } (table::form(&content.selection)) }
+                    @if is_signed_in { (controls::selection_bar()) }
                     div #rows data-live {
                         @match &content.table {
                             Some(table) => (table),
@@ -64,8 +64,15 @@ pub(super) fn page(content: &Content) -> String {
                         }
                     }
                 }
-                aside #details data-live tabindex="-1" aria-label="Details" {
-                    @if let Some(details) = &content.details { a .close href="./" aria-label="Close" { "×" } (details) }
+                @if is_signed_in {
+                    // The script fills the inspector and the dialog, so a refresh must leave them alone.
+                    aside #details tabindex="-1" aria-label="Details" {
+                        div #summary data-live { (details(content)) }
+                        div #inspector {}
+                    }
+                    dialog #dialog aria-labelledby="dialog-title" {}
+                } @else {
+                    aside #details data-live tabindex="-1" aria-label="Details" { (details(content)) }
                 }
             }
         }
@@ -73,18 +80,68 @@ pub(super) fn page(content: &Content) -> String {
     text::escape_controls(page.into_string())
 }
 
+/// Returns the sign-in form, which says nothing about the collective. The script replaces it with the page.
+pub(super) fn sign_in() -> String {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head { (head("Sign in")) script type="module" src="scripts/main.js" {} }
+            body {
+                form #sign-in.panel {
+                    h1 .brand { (brand()) }
+                    fieldset disabled {
+                        label for="token" { "API token" }
+                        // The field has no name, so that no submission can put the token into a URL.
+                        input #token type="password" required autocomplete="off";
+                        button .primary { "Sign in" }
+                        p .note {
+                            "The token is kept for this tab only. To create one, run on a member: "
+                            code .whole { "collective token create NAME switch" }
+                        }
+                    }
+                    p #notice role="alert" {}
+                    button #sign-out type="button" hidden { "Sign out" }
+                    noscript { "Signing in needs JavaScript." }
+                }
+            }
+        }
+    };
+    page.into_string()
+}
+
+fn administers_members(token: &ApiToken) -> bool {
+    token.administrator || token.rights.iter().any(|held| held.right.includes(&Right::Members))
+}
+
+fn head(title: &str) -> Markup {
+    html! {
+        meta charset="utf-8";
+        meta name="viewport" content="width=device-width, initial-scale=1";
+        title { (title) " – Collective" }
+        link rel="stylesheet" href="page.css";
+        script src="page.js" {}
+    }
+}
+
+fn brand() -> Markup {
+    html! {
+        svg viewBox="0 0 24 24" aria-hidden="true" {
+            path d="M12 5 4.5 18h15z" {}
+            circle cx="12" cy="5" r="3.2" {} circle cx="4.5" cy="18" r="3.2" {} circle cx="19.5" cy="18" r="3.2" {}
+        }
+        "Collective"
+    }
+}
+
+fn details(content: &Content) -> Markup {
+    html! { @if let Some(details) = &content.details { a .close href="./" aria-label="Close" { "×" } (details) } }
+}
+
 fn top_bar(content: &Content) -> Markup {
     let status = &content.status;
     html! {
         header {
-            a .brand href="./" {
-                svg viewBox="0 0 24 24" aria-hidden="true" {
-                    path d="M12 5 4.5 18h15z" {}
-                    circle cx="12" cy="5" r="3.2" {} circle cx="4.5" cy="18" r="3.2" {}
-                    circle cx="19.5" cy="18" r="3.2" {}
-                }
-                "Collective"
-            }
+            a .brand href="./" { (brand()) }
             p #updated data-live {
                 "Reported by " strong { (status.me.as_ref().map_or("a removed member", |me| me.as_str())) } " at "
                 time datetime=(status.time) { (status.time.get(11..19).unwrap_or_default()) " UTC" }
@@ -96,6 +153,13 @@ fn top_bar(content: &Content) -> Markup {
                     spellcheck="false";
             }
             button #theme type="button" aria-label="Switch between the light and the dark theme" hidden { "◐" }
+            @if let Some(token) = &content.token {
+                div #account {
+                    button #list-jobs type="button" { "Jobs" }
+                    span { "Token " strong { (token.name) } }
+                    button #sign-out type="button" { "Sign out" }
+                }
+            }
         }
     }
 }

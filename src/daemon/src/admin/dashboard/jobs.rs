@@ -4,13 +4,13 @@ use collective_api::{JOB_STATE, JobNodeState, JobProgress, JobState, NodesInStat
 use collective_nodes::noderange::with_dashes;
 use maud::{Markup, html};
 
-use super::text;
+use super::{controls, text};
 
 /// How many jobs are shown.
 const SHOWN_MAX: usize = 10;
 
 /// Returns a line and a bar for each of the latest jobs; nothing without jobs.
-pub(super) fn progress(status: &Status) -> Markup {
+pub(super) fn progress(status: &Status, is_signed_in: bool) -> Markup {
     let jobs = &status.machines.jobs;
     html! {
         @if !jobs.is_empty() {
@@ -35,6 +35,7 @@ pub(super) fn progress(status: &Status) -> Markup {
                     }
                 }
                 (text::bar(&JobNodeState::ALL.map(|state| (class(state), job.counts.of(state)))))
+                @if is_signed_in { (controls::job(job)) }
             }
         }
     }

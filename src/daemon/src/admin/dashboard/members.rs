@@ -5,26 +5,27 @@ use std::f64::consts::{PI, TAU};
 use collective_api::{MemberStatus, Status, View};
 use maud::{Markup, html};
 
-use super::sites;
 use super::text::{self, Tone, number};
+use super::{controls, sites};
 
 /// Up to this many members are drawn with their links. More are drawn as a grid.
 const DIAGRAM_MAX: usize = 9;
-/// How many members the table lists. Those with a problem come first.
+/// How many members the table lists. Those with a problem come first. A viewer who may drain them gets all.
 const TABLE_MAX: usize = 12;
 /// The centre and the radii of the ellipse on which the members are placed.
 const CENTRE: (f64, f64) = (160.0, 112.0);
 const RADII: (f64, f64) = (112.0, 72.0);
 
-pub(super) fn panel(status: &Status, view: &View) -> Markup {
+pub(super) fn panel(status: &Status, view: &View, may_drain: bool) -> Markup {
+    let listed = if may_drain { status.members.len() } else { TABLE_MAX };
     let mut members: Vec<_> = status.members.iter().map(|member| (member, problems(member, status, view))).collect();
     members.sort_by_key(|(member, problems)| (state(member, status).0, problems.is_empty()));
     html! {
         h2 { "Members" @if let Some(leader) = &status.leader { small { "Leader: " (leader) } } }
         @if status.members.len() <= DIAGRAM_MAX { (diagram(status, view)) } @else { (grid(status)) }
         table {
-            tr { th { "Member" } th { "State" } th { "Vote" } th .number { "Nodes" } }
-            @for (member, problems) in members.iter().take(TABLE_MAX) {
+            tr { th { "Member" } th { "State" } th { "Vote" } th .number { "Nodes" } @if may_drain { th {} } }
+            @for (member, problems) in members.iter().take(listed) {
                 @let (tone, word) = state(member, status);
                 tr {
                     th .name title=(member.name) { (member.name) }
@@ -34,12 +35,13 @@ pub(super) fn panel(status: &Status, view: &View) -> Markup {
                     // over.
                     @let is_unknown = tone == Tone::Unknown || (tone == Tone::Critical && !status.quorum.quorate);
                     td .number { @if is_unknown { "?" } @else { (number(member.manages)) } }
+                    @if may_drain { td .number.compact { (controls::member(member)) } }
                 }
                 @for problem in problems { tr .problem { td colspan="4" { (Tone::Warning.icon()) (problem) } } }
             }
         }
-        @if members.len() > TABLE_MAX {
-            p .note { (members.len() - TABLE_MAX) " more members: " code { "collective members" } }
+        @if members.len() > listed {
+            p .note { (members.len() - listed) " more members: " code { "collective members" } }
         }
         @if !status.sites.is_empty() { (sites::table(&status.sites)) }
     }

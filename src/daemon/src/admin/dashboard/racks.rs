@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use collective_api::{Overview, Rack, RackedNode};
 use maud::{Markup, html};
 
+use super::controls;
 use super::node_status::{NodeStatus, Tally};
 use super::text::{self, node_count, number, query_value};
 
@@ -68,7 +69,7 @@ pub(super) fn all(overview: &Overview) -> Markup {
 }
 
 /// Returns the details panel for the rack with this room, row and name.
-pub(super) fn details(overview: &Overview, wanted: [&String; 3]) -> Markup {
+pub(super) fn details(overview: &Overview, wanted: [&String; 3], is_signed_in: bool) -> Markup {
     let Some(rack) = overview.racks.iter().find(|rack| [&rack.room, &rack.row, &rack.name] == wanted) else {
         return html! { h2 { "Not found" } p { "There is no such rack." } };
     };
@@ -76,6 +77,13 @@ pub(super) fn details(overview: &Overview, wanted: [&String; 3]) -> Markup {
     html! {
         h2 { @if !rack.name.is_empty() { "Rack " } (label(rack)) }
         p .note { (place(rack)) }
+        @if is_signed_in {
+            div .buttons {
+                button #select-rack type="button" data-nodes=(controls::names(&rack.nodes)) {
+                    "Select " (node_count(rack.nodes.len()))
+                }
+            }
+        }
         ul .legend { (legend(&tally)) }
         (elevation(rack, &tally, top_unit(&rack.nodes)))
     }

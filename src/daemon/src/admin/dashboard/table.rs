@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use super::node_status::{NodeStatus, Tally};
 use super::racks::LABEL_MAX;
 use super::text::{self, node_count, number, query_value};
-use super::{Selection, deployments};
+use super::{Selection, controls, deployments};
 
 const ROWS_PER_PAGE: usize = 50;
 /// The longest filter, in characters.
@@ -30,7 +30,7 @@ pub(super) fn form(selection: &Selection) -> Markup {
 }
 
 /// Returns one page of the selected nodes: the most urgent status first, and then in the order of the racks.
-pub(super) fn page(overview: &Overview, selection: &Selection) -> Markup {
+pub(super) fn page(overview: &Overview, selection: &Selection, is_signed_in: bool) -> Markup {
     if selection.filter.chars().count() > FILTER_CHARS_MAX {
         return html! { p .empty { "The filter is longer than " (FILTER_CHARS_MAX) " characters." } };
     }
@@ -60,16 +60,23 @@ pub(super) fn page(overview: &Overview, selection: &Selection) -> Markup {
                     i .node.(status.class()) {} (status.label()) " " b { (number(*nodes)) }
                 }
             }
+            @if is_signed_in && !rows.is_empty() {
+                @let names = selection.names.is_some().then(|| controls::names(rows.iter().map(|(_, node)| *node)));
+                button #select-matching type="button" data-nodes=[names] { "Select " (node_count(rows.len())) }
+            }
         }
         @if shown.is_empty() {
             p .empty { "No node matches." }
         } @else {
             table {
                 tr {
+                    @if is_signed_in {
+                        th .select { input #select-page type="checkbox" aria-label="Select this page"; }
+                    }
                     th { "Node" } th { "Status" } th { "Power" } th .extra { "Monitors" } th .extra { "Deployment" }
                     th .extra { "Manager" } th .extra { "Site" } th { "Location" }
                 }
-                @for (rack, node) in shown { (row(rack, node)) }
+                @for (rack, node) in shown { (row(rack, node, is_signed_in)) }
             }
             nav .pager aria-label="Pages" {
                 span { (number(skipped + 1)) "–" (number(skipped + shown.len())) " of " (node_count(rows.len())) }
@@ -102,11 +109,12 @@ fn matches(word: &str, rack: &Rack, node: &RackedNode) -> bool {
     values.flat_map(str::split_whitespace).any(|value| value.eq_ignore_ascii_case(word))
 }
 
-fn row(rack: &Rack, node: &RackedNode) -> Markup {
+fn row(rack: &Rack, node: &RackedNode, is_signed_in: bool) -> Markup {
     let status = NodeStatus::of(node);
     let is_unknown = node.condition == Condition::Unknown;
     html! {
         tr {
+            @if is_signed_in { td .select { (controls::checkbox(node.name.as_str())) } }
             th .name { a href={ "?node=" (node.name) } title=(node.name) { (node.name) } }
             td .state.(status.class()) { (status.label()) @if node.is_reserved { " " small { "reserved" } } }
             td {

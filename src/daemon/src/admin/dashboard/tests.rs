@@ -76,6 +76,20 @@ fn assert_shows(page: &str, shown: &[&str], absent: &[&str]) {
 }
 
 #[test]
+fn only_a_signed_in_page_has_controls_and_draining_needs_its_right() {
+    let status = Status { members: vec![member("mgt1", "alive")], ..seated() };
+    assert_shows(&render(status.clone(), Vec::new()), &[], &["data-action", "Sign out"]);
+    for (right, may_drain) in [("switch", false), ("members", true), ("all", true)] {
+        let token = json!({"name": "ops", "owner": "ann", "expires_ms": 1, "expired": false, "administrator": false,
+            "rights": [{"right": right}]});
+        let token = Some(serde_json::from_value(token).expect("a token"));
+        let page = html::page(&Content { token, status: status.clone(), ..Content::default() });
+        assert_shows(&page, &["data-action=\"power\"", "Sign out"], &[]);
+        assert_eq!(page.contains("Drain mgt1"), may_drain, "{right}");
+    }
+}
+
+#[test]
 fn a_critical_node_leaves_the_collective_healthy_but_a_failed_service_does_not() {
     let racks = || vec![rack("R1", vec![node("n1", None, 1, Condition::Critical), node("n2", None, 1, Condition::Ok)])];
     let mut status = seated();
@@ -146,7 +160,7 @@ fn the_table_filters_and_pages_ten_thousand_nodes() {
     ] {
         let selection =
             Selection { filter: filter.into(), status: status.into(), page: page.into(), ..Selection::default() };
-        let table = table::page(&overview, &selection).into_string();
+        let table = table::page(&overview, &selection, false).into_string();
         let listed = table.split("?node=").nth(1).and_then(|rest| rest.split('"').next());
         assert_eq!(listed.unwrap_or_default(), first, "{selection:?}");
         assert!(table.contains(total) && table.len() < 25_000, "{selection:?}: {table}");
@@ -160,10 +174,10 @@ fn the_node_table_escapes_html() {
     let nodes = vec![RackedNode { states, ..node("n1", None, 1, Condition::Ok) }];
     let overview = Overview { racks: vec![rack(awkward, nodes)], ..Overview::default() };
     let selection = Selection { filter: "\"><img".to_owned(), status: awkward.to_owned(), ..Selection::default() };
-    let table = Some(table::page(&overview, &Selection::default()));
+    let table = Some(table::page(&overview, &Selection::default(), true));
     let page = html::page(&Content { table, selection: selection.clone(), ..Content::default() });
     assert_eq!(page.matches("&lt;img").count(), 4, "{page}");
-    assert_shows(&(page + &table::page(&overview, &selection).into_string()), &[], &["<img"]);
+    assert_shows(&(page + &table::page(&overview, &selection, true).into_string()), &[], &["<img"]);
 }
 
 #[test]

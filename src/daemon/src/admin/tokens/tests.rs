@@ -156,13 +156,52 @@ async fn every_route_but_the_probes_and_the_description_needs_a_token() {
         assert_eq!(server.send(1, "", line).await.status(), 401, "{line}");
     }
     assert_eq!(server.member.served.lock().expect("no panic").len(), 0);
-    for (line, status) in [("GET /livez", 200), ("GET /v1/openapi.json", 200), ("GET /", 404)] {
+    for (line, status) in [("GET /livez", 200), ("GET /v1/openapi.json", 200), ("OPTIONS /", 200)] {
         assert_eq!(server.send(1, "", line).await.status(), status, "{line}");
     }
     for (scheme, status) in [("Basic ", 401), ("", 401), ("bearer ", 200)] {
         assert_eq!(server.send(1, &format!("{scheme}{TOKEN}"), "GET /v1/show").await.status(), status, "{scheme}");
     }
     assert_eq!(server.status(TOKEN, "PUT /v1/boot-services/127.0.0.1:0/files/00").await, 403, "it lacks the right");
+}
+
+#[tokio::test]
+async fn the_dashboard_reads_nothing_without_a_valid_token() {
+    let server = Server::new(Member::default());
+    // A reverse proxy may pass its own login on.
+    for authorization in ["", "Basic YTpi"] {
+        let response = server.send(1, authorization, &format!("GET /?node=n1&token={TOKEN}")).await;
+        let page = response.into_body().collect().await.expect("a body").to_bytes();
+        assert!(String::from_utf8_lossy(&page).contains("id=\"sign-in\""));
+    }
+    assert_eq!(server.status("clt.ci.other", "GET /").await, 401);
+    server.member.is_partitioned.store(true, SeqCst);
+    assert_eq!(server.status(TOKEN, "GET /").await, 503);
+    assert!(server.member.served.lock().expect("no panic").is_empty());
+
+    server.member.is_partitioned.store(false, SeqCst);
+    assert_eq!(server.status(TOKEN, "GET /").await, 200);
+    assert!(!server.member.served.lock().expect("no panic").is_empty());
+    server.revoke().await;
+    assert_eq!(server.status(TOKEN, "GET /").await, 401);
+}
+
+#[tokio::test]
+async fn the_dashboard_has_a_strict_policy_and_admits_no_other_origin() {
+    let server = Server::new(Member::default());
+    for line in ["GET /", "GET /page.css", "GET /page.js", "GET /scripts/main.js"] {
+        let response = server.send(1, "", line).await;
+        assert_eq!(response.status(), 200, "{line}");
+        let headers = response.headers();
+        let policy = headers["content-security-policy"].to_str().expect("ASCII");
+        assert!(policy.starts_with("default-src 'none'") && policy.contains("frame-ancestors 'none'"), "{policy}");
+        assert!(!policy.contains("unsafe") && !headers.contains_key("set-cookie"), "{headers:?}");
+        assert_eq!(headers["cache-control"], "no-store");
+    }
+    assert_eq!(server.send(1, "", "GET /scripts/other.js").await.status(), 404);
+    for line in ["OPTIONS /", "OPTIONS /v1/requests"] {
+        assert!(!server.send(1, "", line).await.headers().contains_key("access-control-allow-origin"), "{line}");
+    }
 }
 
 #[tokio::test]

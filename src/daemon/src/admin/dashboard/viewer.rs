@@ -1,0 +1,108 @@
+//! The viewer of the dashboard, whose rights decide what it shows. Viewers with the same scope share their caches.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use collective_api::{ApiToken, Overview, Request, Response};
+use collective_nodes::noderange;
+use maud::Markup;
+use tokio::time::Instant;
+
+use super::Nodes;
+use super::cache::{Cache, MAX_AGE};
+use crate::admin::api::Api;
+use crate::admin::caller::Caller;
+
+/// What a viewer may read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scope {
+    /// Nobody is signed in.
+    Public,
+    /// A token with `look` on all nodes.
+    AllNodes,
+    /// A token with `look` on these noderanges. There are none if its owner has lost all rights.
+    Noderanges(BTreeSet<String>),
+}
+
+impl Scope {
+    fn of(token: &ApiToken) -> Self {
+        // Every right includes `look`.
+        if token.administrator || token.rights.iter().any(|right| right.noderange.is_none()) {
+            return Self::AllNodes;
+        }
+        Self::Noderanges(token.rights.iter().filter_map(|right| right.noderange.clone()).collect())
+    }
+}
+
+/// The expensive parts of the page for one scope.
+#[derive(Debug, Default)]
+pub(super) struct Parts {
+    pub(super) nodes: Cache<Nodes>,
+    pub(super) activity: Cache<Markup>,
+    pub(super) discovered: Cache<Markup>,
+}
+
+/// The caches of one socket, each with the time of its last use.
+#[derive(Debug, Default)]
+pub(in crate::admin) struct Caches(Mutex<BTreeMap<Scope, (Arc<Parts>, Instant)>>);
+
+impl Caches {
+    fn of(&self, scope: &Scope) -> Arc<Parts> {
+        let mut scopes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let parts = scopes.remove(scope).map(|(parts, _)| parts).unwrap_or_default();
+        scopes.retain(|_, (_, used_at)| used_at.elapsed() < MAX_AGE);
+        scopes.insert(scope.clone(), (Arc::clone(&parts), Instant::now()));
+        parts
+    }
+}
+
+/// The sender of a request for the page.
+#[derive(Clone)]
+pub(super) struct Viewer {
+    api: Api,
+    caller: Caller,
+    pub(super) scope: Scope,
+    pub(super) parts: Arc<Parts>,
+}
+
+impl Viewer {
+    pub(super) fn new(api: &Api, caller: &Caller) -> Self {
+        let scope = caller.bearer.as_ref().map_or(Scope::Public, |bearer| Scope::of(&bearer.token));
+        Self { api: api.clone(), caller: caller.clone(), parts: api.dashboard.of(&scope), scope }
+    }
+
+    pub(super) fn is_signed_in(&self) -> bool {
+        self.scope != Scope::Public
+    }
+
+    /// Sends a query. A tenant gets the same filtered response as from the API.
+    pub(super) async fn query(&self, request: Request, within: Duration) -> Option<Response> {
+        match self.scope {
+            Scope::Public | Scope::AllNodes => self.api.ask_as_daemon(request, within).await,
+            Scope::Noderanges(_) => self.api.ask_on_behalf_of(&self.caller, request, within).await,
+        }
+    }
+
+    /// Reads all nodes. Every token may read their states, but a tenant only the reservations of its own nodes.
+    pub(super) async fn overview(&self) -> Option<Overview> {
+        let Response::Overview(mut overview) = self.api.ask_as_daemon(Request::Overview, MAX_AGE).await? else {
+            return None;
+        };
+        if !matches!(self.scope, Scope::Noderanges(_)) || overview.summary.reserved.is_empty() {
+            return Some(overview);
+        }
+        let reserved: Vec<_> = overview.summary.reserved.iter().map(|nodes| nodes.folded.as_str()).collect();
+        let request = Request::Machines { nodes: Some(reserved.join(",")), each: false };
+        let Response::Machines(visible) = self.query(request, MAX_AGE).await? else { return None };
+        let mut names = BTreeSet::new();
+        for nodes in &visible.summary.reserved {
+            names.extend(noderange::expand_names(&noderange::parse(&nodes.folded).ok()?).ok()?);
+        }
+        for node in overview.racks.iter_mut().flat_map(|rack| &mut rack.nodes) {
+            node.is_reserved = names.contains(node.name.as_str());
+        }
+        overview.summary.reserved = visible.summary.reserved;
+        Some(overview)
+    }
+}
