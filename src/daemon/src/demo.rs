@@ -9,6 +9,7 @@ mod branch;
 mod hardware;
 mod racks;
 mod rollout;
+mod sign_in;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,8 +45,8 @@ type Outcome = Result<String, Failure>;
 
 /// Runs the demo and returns the exit code: 0 only if every check held.
 ///
-/// With `http`, the first member serves its dashboard there, sample racks are added, and the members keep running as
-/// with `stay`.
+/// With `http`, the first member serves its dashboard there and over HTTPS, sample racks are added, and the members
+/// keep running as with `stay`.
 pub fn demo(stay: bool, http: Option<SocketAddr>) -> u8 {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let result = match runtime {
@@ -65,21 +66,23 @@ async fn play(stay: bool, http: Option<SocketAddr>) -> Result<(), Failure> {
     // Watched from the start, because the members watch the same signals and do not end the process themselves.
     let mut ending = Ending::watch().map_err(words)?;
     let mut stage = DemoCluster::start(http).await?;
-    let played = tokio::select! {
+    let mut played = tokio::select! {
         biased;
         signal = ending.signal() => Err(format!("interrupted by {signal}")),
         played = stage.run(stay, http.is_some()) => played,
     };
     if stay && played.is_ok() {
-        print_next_steps(&stage.members, http);
-        ending.signal().await;
+        played = print_next_steps(&stage.members, http).await;
+        if played.is_ok() {
+            ending.signal().await;
+        }
     }
     stage.stop().await;
     played
 }
 
 /// Prints commands that the user can paste into another terminal.
-fn print_next_steps(members: &[DemoMember], dashboard: Option<SocketAddr>) {
+async fn print_next_steps(members: &[DemoMember], dashboard: Option<SocketAddr>) -> Result<(), Failure> {
     println!("\nThe members keep running until you press Ctrl-C. To connect to them:");
     for member in members {
         println!("    {} status", member.client_command());
@@ -90,6 +93,10 @@ fn print_next_steps(members: &[DemoMember], dashboard: Option<SocketAddr>) {
     if let Some(address) = dashboard {
         println!("The dashboard of {} is at http://{address}/", NAMES[0]);
     }
+    if let Some(https) = members[0].https {
+        sign_in::print_instructions(&members[0], https).await?;
+    }
+    Ok(())
 }
 
 /// The signals that end the demo.
@@ -124,6 +131,7 @@ struct DemoMember {
     name: MemberName,
     dir: PathBuf,
     address: SocketAddr,
+    https: Option<SocketAddr>,
     switch: Switch,
     stop: oneshot::Sender<()>,
     task: JoinHandle<anyhow::Result<()>>,
@@ -132,6 +140,7 @@ struct DemoMember {
 impl DemoMember {
     async fn start(dir: PathBuf, name: &str, http: Option<SocketAddr>) -> Result<Self, Failure> {
         let name = MemberName::new(name).map_err(words)?;
+        let https = http.map(sign_in::https_address).transpose()?;
         let config = Config::from(Layer {
             name: Some(name.clone()),
             listen: Some(SocketAddr::from(([127, 0, 0, 1], 0))),
@@ -140,6 +149,7 @@ impl DemoMember {
             hooks_dir: Some(dir.join("hooks.d")),
             actions_dir: Some(dir.join("actions.d")),
             http,
+            https,
             ..Layer::default()
         });
         let switch = Switch::default();
@@ -149,7 +159,7 @@ impl DemoMember {
             Options { ready: Some(ready), stop: Some(stopped), switch: Some(switch.clone()), ..Options::default() };
         let task = tokio::spawn(run(config, options));
         match serves.await {
-            Ok(address) => Ok(Self { name, dir, address, switch, stop, task }),
+            Ok(address) => Ok(Self { name, dir, address, https, switch, stop, task }),
             Err(_) => Err(match task.await {
                 Ok(Err(error)) => format!("{error:#}"),
                 _ => format!("{name} did not start"),

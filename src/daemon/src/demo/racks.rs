@@ -60,6 +60,7 @@ fn inventory() -> String {
     }
     for (node, warning) in WARNINGS {
         hosts[node]["custom.demo.health"] = warning.into();
+        hosts[node]["console.logging"] = "full".into();
     }
     let shared = json!({
         "location.room": "Hall A",
