@@ -1,0 +1,98 @@
+#!/usr/bin/env python3
+"""Measures a refresh of the open and the signed-in dashboard with 10,000 nodes, and then acts on all of them.
+
+    BIN=target/release tests/system/dashboard_scale.py        as root, with the Python package playwright
+
+The cost is the processor time of all three members during the page's interval of 5 s, less that of an idle interval.
+It includes the check of the token, and the work that continues after the response.
+"""
+
+import http.client
+import ssl
+import time
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+from dashboard_lab import Lab, launch, wait_until
+from playwright.sync_api import expect, sync_playwright
+from sandbox import enter
+
+ROUNDS = 7
+INTERVAL_SECONDS = 5
+RATIO_MAX = 2
+
+
+def processor_ms(lab: Lab) -> float:
+    # Linux derives the ID of a process's processor clock from its PID; see clock_getcpuclockid(3).
+    return sum(time.clock_gettime(~member.process.pid << 3 | 2) for member in lab.members) * 1000
+
+
+def fetch(token: str) -> bytes:
+    """Reads the page on a new connection, so the signed-in page also pays for a TLS handshake."""
+    if token:
+        trust = ssl.create_default_context(cafile=Path("mgt1/state/https.pem"))
+        connection = http.client.HTTPSConnection("127.0.9.1", 7464, context=trust)
+    else:
+        connection = http.client.HTTPConnection("127.0.9.1", 7462)
+    connection.request("GET", "/", headers={"Authorization": f"Bearer {token}"} if token else {})
+    return connection.getresponse().read()
+
+
+def is_complete(page: bytes, token: str) -> bool:
+    return b"of 10,000 nodes" in page and b"still loading" not in page and (b"data-action" in page) == bool(token)
+
+
+def sample(lab: Lab, token: str | None) -> dict[str, float]:
+    used = processor_ms(lab)
+    began = time.monotonic()
+    page = b"" if token is None else fetch(token)
+    took = time.monotonic() - began
+    time.sleep(max(0, INTERVAL_SECONDS - took))
+    if token is not None and not is_complete(page, token):
+        print(f"repeating a sample that was incomplete after {took:.1f} s")
+        return {}
+    return {"processor ms": processor_ms(lab) - used, "response ms": took * 1000, "kB": len(page) / 1000}
+
+
+def measure(lab: Lab) -> None:
+    tokens = {"idle": None, "open": "", "all nodes": lab.token("all switch"), "one rack": lab.token("rack switch --nodes rack1")}
+    rounds = [{name: wait_until(name, partial(sample, lab, token)) for name, token in tokens.items()} for _ in range(ROUNDS)]
+    ratios = []
+    for unit in "processor ms", "response ms", "kB":
+        medians = {name: median(one[name][unit] for one in rounds) for name in tokens}
+        idle = medians.pop("idle")
+        print(f"{unit}: " + ", ".join(f"{name} {value - idle:.0f}" for name, value in medians.items()))
+        ratios.append((max(medians.values()) - idle) / (medians["open"] - idle))
+    assert max(ratios) <= RATIO_MAX, ratios
+
+
+def act_on_all_nodes(lab: Lab) -> None:
+    tab = lab.sign_in("operator switch")
+    tab.click("Select 10,000 nodes")
+    tab.choose_power("Reset")
+    expect(tab.confirm).to_be_enabled()
+    tab.shows("dialog .preview", "10000")
+    tab.click("Close")
+    tab.click("Reserve")
+    tab.page.get_by_label("Reason").fill("site maintenance")
+    tab.finish("reserved")
+    assert "site maintenance" in lab.repeat("reserve n10000")
+    print("a selection of 10,000 nodes: ok")
+
+
+def main() -> None:
+    enter("chromium")
+    with sync_playwright() as playwright:
+        lab = Lab(launch(playwright))
+        # With shorter leases, a busy host would cost these members their quorum.
+        lab.repeat("member timing wan")
+        lab.define("n[1-10000]", "location.rack={(n1-1)/40+1} location.u={(n1-1)%40+1}")
+        lab.repeat("group define rack1 nodes=n[1-40]")
+        lab.repeat("reserve n[31-130] --for 1h burn-in")
+        measure(lab)
+        act_on_all_nodes(lab)
+
+
+if __name__ == "__main__":
+    main()
