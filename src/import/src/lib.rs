@@ -5,6 +5,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod changes;
 mod compare;
 mod dump_key;
 mod error;
@@ -16,6 +17,7 @@ mod renames;
 mod request;
 mod roles;
 
+pub use self::changes::{NODES_MAX, changes, reading_notes, shared_name_note};
 pub use self::compare::kept_as;
 pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::error::{InventoryError, InventoryProblem};

@@ -51,19 +51,18 @@ mod workbook;
 mod xcat;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::fmt::Display;
 
+#[doc(hidden)]
+pub use collective_import::reading_notes;
 pub use collective_import::{
     ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, ImportFormat, Inventory, InventoryError,
-    InventoryProblem, NODE, Reading, Rename, Replace, SKIPPED_PREFIX, Scope, UserRole,
+    InventoryProblem, NODE, NODES_MAX, Reading, Rename, Replace, SKIPPED_PREFIX, Scope, UserRole, changes,
+    shared_name_note,
 };
-use collective_nodes::attributes::plan::Draft;
-use collective_nodes::attributes::{
-    Assignment, AttributeError, Change, EVERYTHING, GROUPS, Owner, Source, leave_repeated,
-};
+use collective_nodes::attributes::EVERYTHING;
 use collective_types::memory::Allowance;
-use collective_types::name::{AttributeName, GroupName};
+use collective_types::name::GroupName;
 
 pub use self::ansible_reimport::ansible_host;
 use self::builder::{InventoryBuilder, Severity};
@@ -78,9 +77,6 @@ pub const READ_AS_ANSIBLE: &str = "an Ansible inventory";
 /// The value of [`Inventory::read_as`] for a file with one name per line.
 #[doc(hidden)]
 pub const READ_AS_NAMES: &str = "a list of names";
-
-/// Maximum number of nodes in an inventory.
-pub const NODES_MAX: usize = 100_000;
 
 /// The name of the section for Collective in exports for Ansible and Confluent, which ignore it.
 pub const OUR_SECTION: &str = "collective";
@@ -145,21 +141,6 @@ pub fn read_classified(import: &Import, memory: &Allowance) -> Result<(Inventory
     Ok((inventory, kinds))
 }
 
-/// Returns the notes in the response to an import that name the format and the guesses.
-#[doc(hidden)]
-pub fn reading_notes(inventory: &Inventory) -> Vec<String> {
-    let mut notes = Vec::new();
-    // A restore and an undo have no file whose format was detected.
-    if inventory.replace == Replace::Nothing && !inventory.read_as.is_empty() {
-        notes.push(format!("read as {}", inventory.read_as));
-    }
-    notes.extend(inventory.guesses.iter().map(|guess| format!("guessed: {guess}")));
-    for column in inventory.columns.iter().filter(|column| column.is_guess) {
-        notes.push(format!("guessed: {} -> {}: {}", column.name, column.to, column.why));
-    }
-    notes
-}
-
 /// Returns the text of a file that is not an inventory, whichever editor saved it.
 ///
 /// # Errors
@@ -170,11 +151,6 @@ pub fn text_of(bytes: &[u8]) -> Result<String, InventoryProblem> {
         None => Ok(read.text.into_owned()),
         Some(_) => Err(InventoryProblem::Format("it is not valid UTF-8".to_owned())),
     }
-}
-
-/// Returns the note that a node and a group have the same name.
-pub fn shared_name_note(name: &str) -> String {
-    format!("a node and a group are both named {name}; in a noderange, write @{name} to select the group")
 }
 
 #[cfg(test)]
@@ -207,64 +183,6 @@ fn read_bytes_within(
         (problem, _) => InventoryError { problem, ..error },
     })?;
     builder.finish()
-}
-
-/// Returns the changes that an inventory makes: new nodes and groups are defined, and different values are set. Values
-/// are removed only if the inventory [replaces](Replace) them.
-///
-/// The inventory's groups are placed before those that an existing node already has, or replace them. `known` are
-/// groups that another part of the same inventory defines. `open` returns a stored secret in clear, given its
-/// attribute.
-///
-/// # Errors
-/// [`AttributeError`] names the node or group and the attribute that cannot be changed in this way.
-pub fn changes(
-    source: &impl Source,
-    plan: &Inventory,
-    known: &BTreeSet<GroupName>,
-    open: &dyn Fn(&str, &str) -> Option<String>,
-) -> Result<Vec<Change>, AttributeError> {
-    let mut draft = Draft::new(source).knowing(known);
-    let kept = |owner: &Owner| plan.assignments.get(owner).map_or(&[][..], Vec::as_slice);
-    for group in plan.groups.iter().cloned().map(Owner::Group) {
-        draft.define(&group);
-        if plan.replace == Replace::All {
-            draft.clear_all_but(&group, kept(&group));
-        }
-    }
-    for (node, groups) in &plan.nodes {
-        let entity = Owner::Node(node.clone());
-        draft.define(&entity);
-        let Ok(attribute) = AttributeName::new(GROUPS) else { continue };
-        let items: Vec<String> = groups.iter().map(ToString::to_string).collect();
-        if let Some(left) = plan.left_groups.get(node) {
-            draft.assign(&entity, &Assignment::Remove { attribute: attribute.clone(), items: left.clone() })?;
-        }
-        if plan.replace != Replace::Nothing {
-            draft.clear_all_but(&entity, kept(&entity));
-            draft.assign(&entity, &Assignment::Set { attribute, value: items.join(",") })?;
-        } else if !items.is_empty() {
-            draft.assign(&entity, &Assignment::Add { attribute, items })?;
-        }
-    }
-    for (entity, attributes) in &plan.assignments {
-        let mut attributes = Cow::Borrowed(attributes);
-        if let (true, Owner::Node(node)) = (plan.is_flat, entity) {
-            let groups = draft.own(entity, GROUPS).unwrap_or_default().split(',');
-            let groups: Vec<GroupName> = groups.filter_map(|name| GroupName::new(name.trim()).ok()).collect();
-            leave_repeated(source, node, &groups, attributes.to_mut(), open);
-        }
-        for (attribute, value) in &*attributes {
-            let assignment = Assignment::Set { attribute: attribute.clone(), value: value.clone() };
-            draft.assign(entity, &assignment)?;
-        }
-    }
-    for (entity, attributes) in &plan.cleared {
-        for attribute in attributes {
-            draft.assign(entity, &Assignment::Clear { pattern: attribute.to_string() })?;
-        }
-    }
-    Ok(draft.changes())
 }
 
 /// Helpers for the tests of all readers.

@@ -13,7 +13,7 @@ use collective_api::{
     DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy,
 };
 use collective_db::{Actor, Entity, LogicalTime, PRESENT, Put, RENAMED_FROM, Requester, Values, WriteOptions};
-use collective_inventory::Replace;
+use collective_import::Replace;
 use collective_nodes::attributes::{GROUPS, sets_secret};
 use collective_nodes::schema;
 use collective_nodes::secrets::MemberKey;

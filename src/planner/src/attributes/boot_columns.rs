@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_inventory::Inventory;
+use collective_import::Inventory;
 
 /// Words in the name of a column, and the attribute that such a column usually holds. The first match counts.
 const LOOKALIKES: [(&[&str], &str); 6] = [

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Refusal, Right};
 use collective_db::{Entity, PRESENT, Put};
-use collective_inventory::{Inventory, Replace};
+use collective_import::{Inventory, Replace};
 use collective_nodes::attributes::{EVERYTHING, Source, effective};
 use collective_nodes::schema::{self, MANAGER};
 use collective_nodes::secrets;
@@ -183,7 +183,7 @@ impl Planner {
         let mut plan = PlannedWrite {
             message,
             is_undo,
-            notes: collective_inventory::reading_notes(&inventory)
+            notes: collective_import::reading_notes(&inventory)
                 .into_iter()
                 .chain(if is_import { notes_on_boot_columns(&inventory) } else { Vec::new() })
                 .chain(inventory.skipped_note())
@@ -252,7 +252,7 @@ impl Planner {
         skipped.kept_groups.extend(part.leave_existing_groups(stored));
         let keys = sealer.keyring();
         let changes =
-            collective_inventory::changes(stored, &part, groups, &|attribute, sealed| keys.read(attribute, sealed));
+            collective_import::changes(stored, &part, groups, &|attribute, sealed| keys.read(attribute, sealed));
         let (mut puts, notes) = self.puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
         if part.replace != Replace::Nothing {
             puts.extend(self.records_of_restored(&puts));
@@ -301,6 +301,6 @@ impl Planner {
                 .is_ok_and(|name| !inventory.nodes.contains_key(&name) && self.values.node_exists(&name))
         });
         let names = nodes.map(NodeName::as_str).chain(groups.map(GroupName::as_str));
-        names.map(collective_inventory::shared_name_note).collect()
+        names.map(collective_import::shared_name_note).collect()
     }
 }

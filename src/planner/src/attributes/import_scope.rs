@@ -4,7 +4,7 @@
 use collective_api::Right;
 use collective_db::internal_keys::IMPORT_PREFIX;
 use collective_db::{Entity, Put};
-use collective_inventory::{Inventory, Scope};
+use collective_import::{Inventory, Scope};
 use collective_nodes::schema::VALUE_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};

@@ -13,7 +13,7 @@ use collective_api::{
     RuledOut, SavedDocuments, Standing, Target, UndoPlan,
 };
 use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
-use collective_inventory::Inventory;
+use collective_import::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
 use collective_nodes::noderange::exclusions::cannot_exclude;
 use collective_nodes::secrets::{self, Keyring};

@@ -2,7 +2,7 @@
 
 use collective_api::{ErrorCode, Refusal};
 use collective_db::{DOCUMENT_BYTES_MAX, Put, ShardId, Size, Values};
-use collective_inventory::NODES_MAX;
+use collective_import::NODES_MAX;
 
 /// The size to which a write may grow a document. The rest is for what members write by themselves, and for writes that
 /// free space.

@@ -1,7 +1,7 @@
 //! Estimates how many bytes the steps of planning a write allocate. `tests/limits.py` checks that they are high enough.
 
 use collective_db::Put;
-use collective_inventory::Inventory;
+use collective_import::Inventory;
 use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{Assignment, Owner, Source};
 

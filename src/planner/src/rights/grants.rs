@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, Grantee, Refusal, Right};
 use collective_db::{Entity, PRESENT, Put};
-use collective_inventory::UserRole;
+use collective_import::UserRole;
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange;
 use collective_types::count::count;

@@ -5,7 +5,7 @@ use collective_api::{
     BOOT_USER, CONSOLE_ACTION, JobOrder, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target,
 };
 use collective_db::Values;
-use collective_inventory::{Inventory, Replace};
+use collective_import::{Inventory, Replace};
 use collective_nodes::attributes::{self, Owner, Source};
 use collective_nodes::schema;
 use collective_types::name::NodeName;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Refusal, Request, UndoPlan};
 use collective_db::{ChangeHistory, Entity, NAME, PRESENT, RENAMED_FROM, RENAMED_TO, Summary, Writing};
-use collective_inventory::Inventory;
+use collective_import::Inventory;
 use collective_nodes::attributes::{self, Assignment, EVERYTHING, Owner};
 use collective_nodes::schema;
 use collective_types::count::count;
