@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, LOGIN_PAUSED, STATE_NO_PING, STATE_UNKNOWN, StateChange, Wait};
+use collective_api::{ActionResult, ErrorCode, STATE_NO_PING, STATE_UNKNOWN, StateChange, Wait};
 use collective_db::Entity;
 use collective_nodes::attributes::Source;
-use collective_planner::attributes::state_records::StateRecord;
+use collective_planner::attributes::state_records::{Polling, StateRecord};
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
@@ -34,12 +34,13 @@ const VERDICTS: [&str; 3] = ["ok", "warning", "critical"];
 pub(crate) struct Found {
     state: String,
     detail: String,
+    polling: Polling,
 }
 
 impl Found {
     pub(crate) fn new(state: &str, detail: &str) -> Self {
         let short = |text: &str| text.chars().take(CHARS_MAX).collect();
-        Self { state: short(state), detail: short(detail) }
+        Self { state: short(state), detail: short(detail), polling: Polling::Active }
     }
 
     /// Returns the node state in a monitor's result; `None` if this member could not run the poll.
@@ -51,7 +52,9 @@ impl Found {
         if let Some(error) = &result.error {
             let is_about_member =
                 [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Indeterminate].contains(&error.code);
-            return (!is_about_member).then(|| Self::new(STATE_UNKNOWN, &error.message));
+            // The daemon refuses a poll with this code only while the BMC account is paused.
+            let polling = if error.code == ErrorCode::ProofFailed { Polling::LoginPaused } else { Polling::Active };
+            return (!is_about_member).then(|| Self { polling, ..Self::new(STATE_UNKNOWN, &error.message) });
         }
         let verdict =
             if collective_api::gives_verdict(monitor) { status.and_then(|status| VERDICTS.get(status)) } else { None };
@@ -80,18 +83,13 @@ impl Found {
             detail.split(' ').filter(|word| !is_reading(word)).map(str::to_owned).collect::<Vec<_>>()
         };
         self.state != known.state
-            || self.is_paused() != known.detail.starts_with(LOGIN_PAUSED)
+            || self.polling != known.polling()
             || (self.state != STATE_UNKNOWN && words(&self.detail) != words(&known.detail))
-    }
-
-    /// Returns whether polling is paused after a rejected BMC login.
-    fn is_paused(&self) -> bool {
-        self.detail.starts_with(LOGIN_PAUSED)
     }
 
     /// Returns whether the poll got no answer, which may be a single lost packet.
     fn is_missed(&self) -> bool {
-        [STATE_UNKNOWN, STATE_NO_PING].contains(&self.state.as_str()) && !self.is_paused()
+        [STATE_UNKNOWN, STATE_NO_PING].contains(&self.state.as_str()) && self.polling == Polling::Active
     }
 }
 
@@ -148,15 +146,17 @@ impl States {
                     self.missed_once.insert(key);
                 }
                 (Some(found), known) if known.as_ref().is_none_or(|known| found.differs_from(known)) => {
-                    let Found { state, detail } = found;
+                    let Found { state, detail, polling } = found;
                     let same = known.as_ref().filter(|known| known.state == state);
                     let since_ms = same.map_or(cx.now.wall.0, |known| known.since_ms);
-                    let record = StateRecord {
+                    let mut record = StateRecord {
                         token: token.to_string(),
                         since_ms,
                         state: state.clone(),
                         detail: detail.clone(),
+                        polling: None,
                     };
+                    record.set_polling(polling);
                     let change = StateChange { monitor, state, before: known.map(|known| known.state), detail };
                     announcements.push(News { node, record, change });
                 }
@@ -211,7 +211,7 @@ fn stored(data: &Data, node: &NodeName, monitor: &str) -> Option<StateRecord> {
 
 #[cfg(test)]
 mod tests {
-    use collective_api::Refusal;
+    use collective_api::{LOGIN_PAUSED, Refusal};
 
     use super::*;
 
@@ -251,15 +251,33 @@ mod tests {
     #[test]
     fn a_paused_monitor_is_a_change_even_if_the_state_was_unknown() {
         let (state, detail) = ("unknown".to_owned(), "no answer".to_owned());
-        let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
-        let is_change = |detail| Found::new("unknown", detail).differs_from(&known);
-        assert_eq!([is_change("timed out"), is_change(LOGIN_PAUSED)], [false, true]);
+        let known = StateRecord { token: String::new(), since_ms: 0, state, detail, polling: None };
+        for (code, is_paused) in [(ErrorCode::TimedOut, false), (ErrorCode::ProofFailed, true)] {
+            let result = ActionResult::not_run("n1".parse().expect("a name"), None, Refusal::new(code, "any text", ""));
+            let found = Found::of("power", &result).expect("a state");
+            assert_eq!(found.differs_from(&known), is_paused);
+            assert_eq!(found.is_missed(), !is_paused);
+        }
+    }
+
+    #[test]
+    fn the_text_of_a_state_marks_a_pause_only_in_a_record_of_release_0_7() {
+        for (detail, implied) in [(LOGIN_PAUSED, Polling::LoginPaused), ("no answer", Polling::Active)] {
+            let old = format!(r#"{{"token":"0.1.1","since_ms":0,"state":"unknown","detail":"{detail}"}}"#);
+            let mut record = StateRecord::latest(&[old]).expect("a record");
+            assert_eq!(record.polling(), implied);
+            for polling in [Polling::Active, Polling::LoginPaused] {
+                record.set_polling(polling);
+                let stored = serde_json::to_string(&record).expect("JSON");
+                assert_eq!(StateRecord::latest(&[stored]).expect("a record").polling(), polling);
+            }
+        }
     }
 
     #[test]
     fn another_failed_component_is_a_change_but_another_reading_is_not() {
         let (state, detail) = ("critical".to_owned(), "Fan 1: 200 RPM".to_owned());
-        let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
+        let known = StateRecord { token: String::new(), since_ms: 0, state, detail, polling: None };
         let is_change = |detail| Found::new("critical", detail).differs_from(&known);
         assert_eq!([is_change("Fan 1: 180.5 RPM"), is_change("Fan 2: 200 RPM")], [false, true]);
     }

@@ -6,8 +6,8 @@ use std::num::NonZeroUsize;
 
 use collective_api::revision::STATE_INCOMPLETE;
 use collective_api::{
-    ArmedNodes, BOOT_MONITOR, KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal,
-    Reservation, ReservedNodes, SERVICE_STATE, STATE_AWAITED, STATE_UNTRUSTED, severity_of_state,
+    ArmedNodes, BOOT_MONITOR, KnownState, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
+    ReservedNodes, SERVICE_STATE, STATE_AWAITED, STATE_UNTRUSTED, severity_of_state,
 };
 use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT, RESERVATION_PREFIX, STATE_PREFIX};
 use collective_db::{Entity, ReservationRecord};
@@ -19,7 +19,7 @@ use collective_protocols::fitness::Fitness;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
-use crate::attributes::state_records::{StateRecord, reservation_of};
+use crate::attributes::state_records::{Polling, StateRecord, reservation_of};
 use crate::lookups::snapshot::ReadSnapshot;
 
 /// The maximum number of nodes in one state for which the summary includes details.
@@ -162,7 +162,7 @@ impl<'a> StateReader<'a> {
             && let Some(boot) = self.snapshot.boot_data().last_boot(node).filter(|boot| boot.is_untrusted)
         {
             let (state, since_ms) = (STATE_UNTRUSTED.to_owned(), boot.since_ms);
-            let record = StateRecord { token: String::new(), since_ms, state, detail: String::new() };
+            let record = StateRecord { token: String::new(), since_ms, state, detail: String::new(), polling: None };
             known.states.push((BOOT_MONITOR.into(), Some(record)));
         } else if let Some(since_ms) = self.omitted.remove(node) {
             let record = StateRecord {
@@ -170,6 +170,7 @@ impl<'a> StateReader<'a> {
                 since_ms,
                 state: STATE_INCOMPLETE.to_owned(),
                 detail: String::new(),
+                polling: None,
             };
             known.states.push((BOOT_MONITOR.into(), Some(record)));
         }
@@ -226,6 +227,7 @@ impl<'a> Summary<'a> {
             if known.monitors.contains(&(&monitor, 0)) {
                 continue;
             }
+            let is_paused = record.as_ref().is_some_and(|record| record.polling() == Polling::LoginPaused);
             let (state, since_ms, detail) = match record {
                 Some(StateRecord { since_ms, state, detail, .. }) => (state.into(), Some(since_ms), detail),
                 None => (STATE_AWAITED.into(), None, String::new()),
@@ -233,7 +235,7 @@ impl<'a> Summary<'a> {
             let same = self.states.entry((monitor, !is_managed, state)).or_default();
             same.since_ms = same.since_ms.max(since_ms);
             same.nodes.push(node.as_str());
-            same.paused += usize::from(detail.starts_with(LOGIN_PAUSED));
+            same.paused += usize::from(is_paused);
             if !detail.is_empty() && same.details.len() < DETAILS_MAX {
                 same.details.push(format!("{node}: {detail}"));
             }

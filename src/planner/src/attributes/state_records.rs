@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::Reservation;
+use collective_api::{LOGIN_PAUSED, Reservation};
 use collective_db::internal_keys::STATE_PREFIX;
 use collective_db::{Entity, Put, ReservationRecord, Values};
 use collective_nodes::attributes::{EVERYTHING, Lineage, Source};
@@ -22,9 +22,38 @@ pub struct StateRecord {
     pub state: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
+    /// Absent in most records of active monitors, and in all that release 0.7 wrote. Read it with [`Self::polling`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub polling: Option<Polling>,
+}
+
+/// Whether a monitor polls its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Polling {
+    Active,
+    /// The BMC has rejected a login, and further attempts could lock the account.
+    LoginPaused,
 }
 
 impl StateRecord {
+    /// Returns whether the monitor polls the node.
+    pub fn polling(&self) -> Polling {
+        match self.polling {
+            Some(polling) => polling,
+            // Release 0.7 stored a pause only as this prefix.
+            None if self.detail.starts_with(LOGIN_PAUSED) => Polling::LoginPaused,
+            None => Polling::Active,
+        }
+    }
+
+    /// Sets whether the monitor polls the node. The usual case is not stored, because each node has several records.
+    pub fn set_polling(&mut self, polling: Polling) {
+        if polling != Polling::Active || self.polling() != Polling::Active {
+            self.polling = Some(polling);
+        }
+    }
+
     /// Returns the record with the highest fencing token, which decides between concurrent writes of several managers.
     pub fn latest(texts: &[String]) -> Option<Self> {
         let records = texts.iter().filter_map(|text| serde_json::from_str::<Self>(text).ok());

@@ -74,7 +74,7 @@ impl ReadSnapshot {
                     let step = if is_operation { Some(job.public_operation()) } else { node.step };
                     let detail = [step, reason].into_iter().flatten().collect::<Vec<_>>().join(": ");
                     let (state, since_ms) = (node.state.word().to_owned(), job.status.updated_ms);
-                    let record = StateRecord { token: String::new(), since_ms, state, detail };
+                    let record = StateRecord { token: String::new(), since_ms, state, detail, polling: None };
                     states.entry(node.node).or_default().push((format!("{JOB_STATE}{}", job.name.id()), record));
                 }
             }
