@@ -1,5 +1,7 @@
 //! Lets tests start a member, and put it into states that only other members or older releases produce.
 
+mod driver;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -11,6 +13,8 @@ use collective_types::invite_token::Seed;
 use collective_types::name::MemberName;
 use collective_types::roster::{Member, Role, Roster, Timing};
 
+#[doc(hidden)]
+pub use self::driver::Driver;
 use super::Core;
 use crate::event::InitialState;
 

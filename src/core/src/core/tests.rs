@@ -1,4 +1,4 @@
-//! Test harness for a single member with a manually driven disk, and tests of chunked writes, imports and reads.
+//! Shorthands for requests to a single member, and tests of chunked writes, imports and reads.
 
 mod advice;
 mod assignments;
@@ -38,51 +38,12 @@ use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::{Instant, Now, WallTime};
 
 use crate::core::Core;
-use crate::core::testing::{initial_state, roster_of_one};
+use crate::core::testing::{Driver, initial_state, roster_of_one};
 use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
 use crate::event::{Effect, Event, InitialState, InvocationId, RequestId, Ticket, Work};
 
-/// A single member.
-struct Lone {
-    core: Core,
-    now: Instant,
-    wall: WallTime,
-    /// Saves that are not finished yet.
-    saves: VecDeque<(Ticket, Vec<Record>)>,
-    /// How many requests were sent.
-    requests: u64,
-    replies: Vec<Response>,
-    /// Nodes for which an action was started.
-    ran: Vec<NodeName>,
-    /// The invocation IDs of these actions.
-    jobs: Vec<InvocationId>,
-    /// Whether the last of these may interrupt a firmware update.
-    may_fence: bool,
-    /// Invocations that were terminated early.
-    ended: Vec<InvocationId>,
-    /// Invocations that must not start any more.
-    withdrawn: Vec<InvocationId>,
-    /// How many services were started.
-    services: usize,
-    /// The invocation of the last one.
-    last_service: InvocationId,
-    /// The exit status of its BMC pings.
-    ping_status: i32,
-    /// Additional classes that the daemon reports for actions, such as [`Work::LIGHT`].
-    class: Vec<String>,
-    /// The work that the member has run for itself rather than for a node.
-    duties: Vec<Work>,
-    /// Whether its actions change machines.
-    needs_audit_records: bool,
-    /// Keys that the member asked to switch to.
-    switched_to: Vec<Fingerprint>,
-    join_answers: Vec<JoinAnswer>,
-    /// Its messages and gossip.
-    sent: Vec<Effect>,
-    /// Whether commands are left unplanned, and the tasks of those.
-    is_planner_stalled: bool,
-    unplanned: Vec<PlanTask>,
-}
+/// A single member whose saves wait until the test finishes them.
+type Lone = Driver;
 
 /// Returns the bytes of changes in a save.
 fn bytes_of(records: &[Record]) -> usize {
@@ -121,99 +82,8 @@ impl Lone {
 
     /// Starts a member when some time of the test has already passed.
     fn start_from(initial: InitialState, elapsed: Duration) -> Self {
-        let now = Instant::ZERO + Duration::from_secs(100) + elapsed;
-        let (core, effects) = Core::start(initial, Now { boot: now, wall: WallTime(1_000_000) });
-        let mut lone = Self {
-            core,
-            now,
-            wall: WallTime(1_000_000),
-            saves: VecDeque::new(),
-            requests: 0,
-            replies: Vec::new(),
-            ran: Vec::new(),
-            jobs: Vec::new(),
-            may_fence: false,
-            ended: Vec::new(),
-            withdrawn: Vec::new(),
-            services: 0,
-            last_service: InvocationId::default(),
-            ping_status: 0,
-            class: Vec::new(),
-            duties: Vec::new(),
-            needs_audit_records: false,
-            switched_to: Vec::new(),
-            join_answers: Vec::new(),
-            sent: Vec::new(),
-            is_planner_stalled: false,
-            unplanned: Vec::new(),
-        };
-        lone.perform(effects);
-        lone.finish_saves();
-        lone
-    }
-
-    fn handle(&mut self, event: Event) {
-        let effects = self.core.handle(event, Now { boot: self.now, wall: self.wall });
-        self.perform(effects);
-    }
-
-    fn perform(&mut self, effects: Vec<Effect>) {
-        let mut done = Vec::new();
-        for effect in effects {
-            match effect {
-                Effect::Save { ticket, records } => self.saves.push_back((ticket, records)),
-                Effect::Run { id, job, .. } if !job.work.is_for_node() => {
-                    let status = Some(match job.work {
-                        Work::Classify { .. } => i32::from(self.needs_audit_records),
-                        Work::PingBmc { .. } => self.ping_status,
-                        _ => 0,
-                    });
-                    self.duties.push(job.work);
-                    let (output, stderr) = (self.class.clone(), Vec::new());
-                    let result = ActionResult {
-                        node: job.node,
-                        manager: None,
-                        token: None,
-                        status,
-                        output,
-                        stderr,
-                        error: None,
-                    };
-                    done.push(Event::JobDone { id, result });
-                }
-                Effect::Run { id, job, .. } => {
-                    self.may_fence = job.may_fence();
-                    self.ran.push(job.node);
-                    self.jobs.push(id);
-                }
-                Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
-                Effect::Serve { id, .. } => {
-                    self.services += 1;
-                    self.last_service = id;
-                }
-                Effect::Withdraw { id } => self.withdrawn.push(id),
-                Effect::Send { .. } | Effect::Publish(_) => self.sent.push(effect),
-                Effect::Plan { job, .. } if self.is_planner_stalled => self.unplanned.push(job),
-                Effect::Plan { id, job } => done.extend(job.run().map(|plan| Event::Planned { id, plan })),
-                Effect::EncodeSnapshot(draft) => done.push(Event::SnapshotEncoded(Box::new(draft.encode()))),
-                Effect::SwitchIdentity { fingerprint } => self.switched_to.push(fingerprint),
-                Effect::AnswerJoin { answer, .. } => self.join_answers.push(*answer),
-                Effect::Reply { response, .. } => self.replies.push(response),
-                _ => {}
-            }
-        }
-        done.into_iter().for_each(|event| self.handle(event));
-    }
-
-    /// Finishes the oldest save.
-    fn finish_save(&mut self) -> bool {
-        let Some((ticket, _)) = self.saves.pop_front() else { return false };
-        self.handle(Event::Saved { tickets: vec![ticket] });
-        true
-    }
-
-    fn finish_saves(&mut self) {
-        while self.finish_save() {}
+        let now = Now { boot: Instant::ZERO + Duration::from_secs(100) + elapsed, wall: WallTime(1_000_000) };
+        Self { has_manual_disk: true, answers_internal_work: true, ..Self::new(initial, now) }
     }
 
     /// Lets a save fail, and never repeats it.
@@ -222,11 +92,6 @@ impl Lone {
         self.handle(Event::Wake);
         let (ticket, _) = self.saves.pop_front().expect("a save");
         self.handle(Event::NotSaved { ticket, reason: "no space left on device".to_owned() });
-    }
-
-    fn wake_after(&mut self, wait: Duration) {
-        self.now = self.now + wait;
-        self.handle(Event::Wake);
     }
 
     fn request(&mut self, request: Request) {
@@ -644,7 +509,7 @@ fn a_streamed_response_equals_the_whole_one() {
     lone.define("n[1-250]");
     lone.finish_saves();
     let everything = || Target::Nodes("everything".into());
-    let now = Now { boot: lone.now, wall: WallTime(1_000_000) };
+    let now = Now { boot: lone.now.boot, wall: WallTime(1_000_000) };
     let json = |response: &Response| serde_json::to_string(response).expect("plain data");
     for (request, count) in [
         (Request::Attributes { target: everything(), names: Vec::new(), blame: true, stale: false }, 3),

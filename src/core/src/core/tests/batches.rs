@@ -28,7 +28,7 @@ fn after_turn(assignments: &[String]) -> (Lone, Vec<Effect>) {
     lone.define("n[1-3]");
     lone.finish_saves();
     lone.replies.clear();
-    let now = Now { boot: lone.now, wall: WallTime(1_000_000) };
+    let now = Now { boot: lone.now.boot, wall: WallTime(1_000_000) };
     for (number, assignment) in (0..).zip(assignments) {
         let event = set(number, assignment);
         assert!(lone.core.view().may_share_batch(&event));
@@ -45,7 +45,7 @@ fn batched_writes_share_a_save_and_an_event_and_are_answered_afterwards() {
     assert_eq!((lone.saves.len(), lone.replies.len()), (1, 0));
 
     let tickets = lone.saves.drain(..).map(|(ticket, _)| ticket).collect();
-    let effects = lone.core.handle(Event::Saved { tickets }, Now { boot: lone.now, wall: WallTime(1_000_000) });
+    let effects = lone.core.handle(Event::Saved { tickets }, Now { boot: lone.now.boot, wall: WallTime(1_000_000) });
 
     let messages = effects.iter().filter_map(|effect| match effect {
         Effect::Happened { event, .. } if event.kind == EventKind::AttributeChanged => Some(event.message.clone()),

@@ -62,11 +62,11 @@ fn only_the_first_large_write_to_a_document_postpones_its_snapshot() {
         [("n1", 200, false), ("n2", 600, true), ("n2", 600, true), ("n2", 600, false), ("n3", 600, true)]
     {
         let entity = Entity::Node(node.parse().expect("a name"));
-        let put = |number| Put::new(entity.clone(), format!("custom.a{number}"), Some(format!("{:?}", lone.now)));
+        let put = |number| Put::new(entity.clone(), format!("custom.a{number}"), Some(format!("{:?}", lone.now.boot)));
         let puts = (0..values).map(put).collect();
         lone.store_unchecked(puts);
         assert_eq!(lone.core.view().documents().is_snapshot_due(entity.shard()), is_postponed, "{node}");
         // No event comes between the writes, which could begin the snapshot.
-        lone.now = lone.now + Timing::LAN.lease() / 2;
+        lone.now.boot = lone.now.boot + Timing::LAN.lease() / 2;
     }
 }

@@ -29,8 +29,7 @@ impl Lone {
 
     fn listed_jobs(&self) -> Vec<JobState> {
         let request = Request::Jobs { job: None, nodes: false, stale: true };
-        let snapshot =
-            self.core.view().snapshot_for(&request, Now { boot: self.now, wall: self.wall }).expect("a read");
+        let snapshot = self.core.view().snapshot_for(&request, self.now).expect("a read");
         let Response::Jobs(found) = snapshot.answer(&request) else { panic!("no jobs") };
         found.jobs.iter().map(|job| job.state).collect()
     }
@@ -70,15 +69,15 @@ fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
     let mut lone = with_nodes();
     lone.submit("n1");
     wait_until_all_have_failed(&mut lone);
-    lone.wall.0 += 6 * DAY_MS;
+    lone.now.wall.0 += 6 * DAY_MS;
     assert_eq!(lone.listed_jobs(), [JobState::Failed]);
-    lone.wall.0 += 2 * DAY_MS;
+    lone.now.wall.0 += 2 * DAY_MS;
     assert_eq!(lone.listed_jobs(), []);
     lone.submit("n1");
     assert_eq!((lone.listed_jobs(), lone.stored_jobs()), (vec![JobState::Running], 2), "the clock has jumped");
     wait_until_all_have_failed(&mut lone);
-    lone.now = lone.now + Duration::from_millis(DAY_MS);
-    lone.wall.0 += DAY_MS;
+    lone.now.boot = lone.now.boot + Duration::from_millis(DAY_MS);
+    lone.now.wall.0 += DAY_MS;
     for _ in 0..100 {
         lone.wake_after(Duration::from_millis(100));
         lone.finish_saves();
@@ -101,7 +100,7 @@ fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
     }
     assert_eq!(lone.stored_jobs(), 203, "their idempotency keys last for a day");
     wait_until_all_have_failed(&mut lone);
-    lone.wall.0 += 2 * DAY_MS;
+    lone.now.wall.0 += 2 * DAY_MS;
     lone.submit("n1");
     assert_eq!(lone.stored_jobs(), 201);
 }

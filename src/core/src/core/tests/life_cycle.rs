@@ -239,13 +239,14 @@ fn a_restore_proof_stops_only_a_sole_voter_that_lacks_the_proven_roster() {
     let token = founder.try_invite("mgt2", Role::Voter).expect("an invitation");
     let second = founder.admit_with(&token).expect("admitted");
     // Use the statement about the first roster with two voters, which this harness cannot give quorum.
-    let promoted = founder.core.cx.roster.next(&Change::Promote { id: second.id }, founder.wall).expect("a learner");
+    let promoted =
+        founder.core.cx.roster.next(&Change::Promote { id: second.id }, founder.now.wall).expect("a learner");
     founder.core.adopt(promoted);
     restore_proof::publish(&mut founder.core.cx, &mut founder.core.data);
     founder.handle(Event::Wake);
     founder.finish_saves();
     let shrunk =
-        founder.core.cx.roster.next(&Change::Remove { id: second.id }, founder.wall).expect("one voter remains");
+        founder.core.cx.roster.next(&Change::Remove { id: second.id }, founder.now.wall).expect("one voter remains");
     // The frame that another member would send from the same data.
     let direction = Direction::Outgoing(token.inviter);
     founder.core.set_key_mismatches(vec![KeyMismatch { address: address(), direction, rejected: RejectedKey::Ours }]);

@@ -25,7 +25,7 @@ impl Lone {
     fn revealed(&self, target: Target) -> Option<String> {
         let names = vec!["bmcpass".to_owned()];
         let request = Request::Reveal { target, names, blame: false, stale: false };
-        let now = Now { boot: self.now, wall: WallTime(1_000_000) };
+        let now = Now { boot: self.now.boot, wall: WallTime(1_000_000) };
         let Response::Attributes(found) = self.core.view().snapshot_for(&request, now)?.answer(&request) else {
             return None;
         };
@@ -102,7 +102,7 @@ fn a_member_gets_the_data_keys_sealed_for_its_present_key() {
     // A member whose disk was lost comes back with another key of its own.
     let mut given = |own: u8| {
         let facts = Facts { public_key: Some(MemberKey::new(&[own; 32]).public()), ..Facts::default() };
-        lone.core.peers.facts.insert(second, (facts, lone.now));
+        lone.core.peers.facts.insert(second, (facts, lone.now.boot));
         for _ in 0..10 {
             lone.wake_after(Duration::from_millis(100));
             lone.finish_saves();

@@ -25,7 +25,7 @@ impl Lone {
         self.replies.clear();
         // Each request has its own number.
         self.wake_after(Duration::from_millis(1));
-        let id = self.now.as_nanos();
+        let id = self.now.boot.as_nanos();
         let requester = Some(Requester::new("ann", command));
         let entropy = Box::new([0; 40]);
         self.handle(Event::Request { id: RequestId(id), request, requester, within_ms: 10_000, entropy });
@@ -69,7 +69,7 @@ impl Lone {
     /// Undoes the last change of a node, if there is one.
     pub(super) fn undo(&mut self, name: &str) {
         let request = Request::PlanUndo { target: Target::Nodes(name.to_owned()), names: Vec::new(), change: None };
-        let now = Now { boot: self.now, wall: WallTime(1_000_000) };
+        let now = Now { boot: self.now.boot, wall: WallTime(1_000_000) };
         let snapshot = self.core.view().snapshot_for(&request, now).expect("a question");
         if let Response::UndoPlan(plan) = snapshot.answer(&request) {
             for request in plan.requests {

@@ -59,7 +59,7 @@ fn a_member_with_an_old_disk_does_not_invite_its_own_replacement() {
     leases.on_old_disk(cx);
     let name = cx.name_of(cx.me);
     let terms = InviteTerms { name, role: Role::Voter, ttl: Duration::from_secs(600), uses: 1 };
-    membership.invite(cx, (peers, leases, data), (RequestId(1), lone.now), terms, &[0; 40]);
+    membership.invite(cx, (peers, leases, data), (RequestId(1), lone.now.boot), terms, &[0; 40]);
     lone.handle(Event::Wake);
     assert_eq!(lone.last_outcome(), Err(ErrorCode::Exists));
 }
@@ -123,16 +123,16 @@ fn a_replacement_names_the_open_invitations_of_its_predecessor() {
     let roster = voters(3).next(&Change::Remove { id: MemberId([1; 16]) }, WallTime(0)).expect("two voters remain");
     let another = InviteId([4; 8]);
     for (name, invite, wall, expected) in [
-        ("m1", another, predecessor.wall, &["rack"][..]),
-        ("m4", another, predecessor.wall, &[]),
-        ("m1", token.id, predecessor.wall, &[]),
+        ("m1", another, predecessor.now.wall, &["rack"][..]),
+        ("m4", another, predecessor.now.wall, &[]),
+        ("m1", token.id, predecessor.now.wall, &[]),
         ("m1", another, WallTime(token.expires.0 + 1_000), &[]),
     ] {
         let member = Member { name: name.parse().expect("a name"), ..member(4, Role::Voter) };
         let me = member.id;
         let change = Change::Add { member, invite, expires: token.expires, uses_max: 1 };
         let stored = initial_state(roster.next(&change, WallTime(0)).expect("a new member"), documents.clone(), 2);
-        let (core, _) = Core::start(InitialState { me, ..stored }, Now { boot: predecessor.now, wall });
+        let (core, _) = Core::start(InitialState { me, ..stored }, Now { boot: predecessor.now.boot, wall });
         assert_eq!(core.view().invitations_of_predecessor(), expected, "{name} {invite} {wall:?}");
     }
 }
@@ -141,7 +141,7 @@ fn a_replacement_names_the_open_invitations_of_its_predecessor() {
 fn a_member_that_has_only_just_joined_gets_time_to_start_before_it_is_replaced() {
     let (mut lone, _) = with_nonvoter();
     let token = lone.try_invite("m2", Role::Voter).expect("the member is down");
-    lone.core.membership.newcomers.insert(OTHER, lone.now);
+    lone.core.membership.newcomers.insert(OTHER, lone.now.boot);
     assert_eq!(lone.admit_with(&token), None);
     assert!(matches!(lone.join_answers[..], [JoinAnswer::Refused { code: 75, .. }]), "{:?}", lone.join_answers);
     lone.pass_seconds(4);

@@ -23,7 +23,7 @@ impl Mesh {
     fn report(&mut self, number: u8, faults: &[Fault]) {
         let member = self.member(number);
         let faults = faults.iter().map(|fault| (*fault, String::new())).collect();
-        member.core.apply(Input::Faults(faults), Now { boot: member.now, wall: member.wall });
+        member.core.apply(Input::Faults(faults), member.now);
         member.handle(Event::Wake);
         self.deliver();
     }

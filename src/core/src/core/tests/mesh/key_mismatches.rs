@@ -49,7 +49,7 @@ fn a_server_that_was_just_admitted_may_still_answer_with_its_previous_key() {
     let mut mesh = Mesh::start("vn", &[]);
     mesh.stop(2);
     let m1 = mesh.member(1);
-    m1.core.membership.newcomers.insert(id(2), m1.now);
+    m1.core.membership.newcomers.insert(id(2), m1.now.boot);
     m1.core.set_key_mismatches(vec![dial(2, 2)]);
     assert_eq!(mesh.until(|mesh| mesh.alert(1, "key-mismatch").is_some()), Duration::from_secs(5));
 }

@@ -75,7 +75,7 @@ fn a_voter_that_has_just_appeared_gets_half_a_lease_to_connect() {
     for expected in [BTreeSet::new(), [id(2)].into()] {
         lone.core.peers.on_contact(&mut lone.core.cx, id(2));
         assert_eq!(lone.core.leases.find_unreached(&lone.core.cx, &lone.core.peers), expected);
-        lone.core.cx.now.boot = lone.now + LEASE / 2;
+        lone.core.cx.now.boot = lone.now.boot + LEASE / 2;
     }
 }
 
