@@ -57,7 +57,9 @@ impl Bench {
 
     /// Returns a member that begins with the same data, and whose writes are concurrent with this one's.
     fn fork(&self, run: u8) -> Self {
-        Self { requests: 1_000 * u64::from(run), ..Self::start(self.core.view().documents().clone(), run, self.now) }
+        let mut next = Self::start(self.core.view().documents().clone(), run, self.now);
+        next.requests = 1_000 * u64::from(run);
+        next
     }
 
     /// Receives the changes that another member has made to n1.

@@ -25,13 +25,13 @@ mod tokens;
 mod voters;
 mod warnings;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, ImportFormat, Needs, Person, Refusal, Request, Response};
 use collective_core::core::Core;
-use collective_core::core::testing::{initial_state, roster_of_one};
+use collective_core::core::testing::{Driver, initial_state, roster_of_one};
 use collective_core::event::{Effect, Event, Invocation, InvocationId, RequestId, Work};
 use collective_db::{Documents, Entity, Put, Requester};
 use collective_types::identity::MemberId;
@@ -39,6 +39,7 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::testing::{add, member};
 use collective_types::roster::{Change, Role, Roster};
 use collective_types::time::{Instant, Now, WallTime};
+use derive_more::{Deref, DerefMut};
 use serde_json::{Value, json};
 
 /// The expected outcome of a request: success, or the code of its error.
@@ -57,15 +58,13 @@ const ADMIN: &str = "admin";
 const HOUR_MS: u64 = 3_600_000;
 
 /// A member whose wall clock the test sets, and whose requests are answered before the next one is sent.
+#[derive(Deref, DerefMut)]
 struct Bench {
-    core: Core,
-    now: Now,
-    requests: u64,
+    #[deref]
+    #[deref_mut]
+    driver: Driver,
+    /// How often the member has started.
     runs: u8,
-    replies: Vec<Response>,
-    /// The actions that have started and have no result yet.
-    invocations: Vec<(InvocationId, Invocation)>,
-    withdrawn: Vec<InvocationId>,
 }
 
 impl Bench {
@@ -76,18 +75,7 @@ impl Bench {
 
     /// Starts the only member for the `run`-th time.
     fn start(documents: Documents, run: u8, now: Now) -> Self {
-        let (core, effects) = Core::start(initial_state(roster_of_one(), documents, run), now);
-        let mut bench = Self {
-            core,
-            now,
-            requests: 0,
-            runs: run,
-            replies: Vec::new(),
-            invocations: Vec::new(),
-            withdrawn: Vec::new(),
-        };
-        bench.perform(effects);
-        bench
+        Self { driver: Driver::new(initial_state(roster_of_one(), documents, run), now), runs: run }
     }
 
     /// Starts with n1 and n2 in rack1, and n3 and n4 in rack2.
@@ -116,35 +104,6 @@ impl Bench {
             roster = roster.next(&Change::Promote { id: MemberId([2; 16]) }, WallTime(0)).expect("it can vote");
         }
         self.restart_in(roster);
-    }
-
-    fn wake_after(&mut self, wait: Duration) {
-        self.now.boot = self.now.boot + wait;
-        self.handle(Event::Wake);
-    }
-
-    fn handle(&mut self, event: Event) {
-        let effects = self.core.handle(event, self.now);
-        self.perform(effects);
-    }
-
-    /// Performs these effects and all that follow from them. The disk and the planner answer at once.
-    fn perform(&mut self, mut effects: Vec<Effect>) {
-        let mut events = VecDeque::new();
-        loop {
-            for effect in effects {
-                match effect {
-                    Effect::Save { ticket, .. } => events.push_back(Event::Saved { tickets: vec![ticket] }),
-                    Effect::Plan { id, job } => events.extend(job.run().map(|plan| Event::Planned { id, plan })),
-                    Effect::Run { id, job, .. } => self.invocations.push((id, job)),
-                    Effect::Withdraw { id } => self.withdrawn.push(id),
-                    Effect::Reply { response, .. } => self.replies.push(response),
-                    _ => {}
-                }
-            }
-            let Some(event) = events.pop_front() else { return };
-            effects = self.core.handle(event, self.now);
-        }
     }
 
     /// Sends a request as the daemon does: it authorizes those that the core does not plan, and filters responses.

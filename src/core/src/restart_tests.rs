@@ -8,8 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use collective_api::{Request, Standing};
-use collective_db::{Actor, Documents};
-use collective_nodes::secrets::MemberKey;
+use collective_db::Documents;
 use collective_protocols::epoch::{AcceptorState, Ballot, EpochMessage};
 use collective_protocols::facts::{Facts, PeerRecord};
 use collective_protocols::invite::{ATTEMPTS_MAX, Invite, JoinHello, JoinProof};
@@ -26,6 +25,7 @@ use collective_types::roster::{Change, Role, Roster};
 use collective_types::time::{Instant, Now, WallTime};
 
 use super::core::Core;
+use super::core::testing::{self, Driver};
 use super::event::{Effect, Event, InitialState, JoinId, RequestId};
 
 /// A time after all startup delays have expired.
@@ -42,71 +42,22 @@ fn key(number: u8) -> Fingerprint {
 /// Returns the initial state of the first of three voters, with nothing stored.
 fn initial_state() -> InitialState {
     InitialState {
-        me: id(1),
-        session: SessionId([1; 8]),
         stamp: Stamp { incarnation: 2, sequence: 0 },
-        fingerprint: key(1),
-        roster: voters(3),
-        acceptor: None,
-        invites: Vec::new(),
-        peers: BTreeMap::new(),
-        documents: Documents::new(),
-        removed: None,
-        is_refilling: false,
-        old_disk: Default::default(),
-        site_changes: None,
-        logical_time: None,
-        addresses: vec![SocketAddr::from(([127, 0, 0, 1], 1_000))],
-        software: "test".to_owned(),
-        seed: [1; 32],
-        decoy: Seed::new([1; 32]),
-        member_key: MemberKey::new(&[1; 32]),
-        actor: Actor::new(id(1), [1; 8]),
-        intent: Default::default(),
+        ..testing::initial_state(voters(3), Documents::new(), 1)
     }
 }
 
-/// A running member and its recorded effects.
-struct Running {
-    core: Core,
-    now: Now,
-    /// The sequence number for lease requests.
-    seq: u64,
-    kept: Vec<Record>,
-    sent: Vec<(Fingerprint, Message)>,
+fn start(initial_state: InitialState) -> Driver {
+    Driver::new(initial_state, Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(1_000) })
 }
 
-impl Running {
-    fn start(initial_state: InitialState) -> Self {
-        let now = Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(1_000) };
-        let (core, effects) = Core::start(initial_state, now);
-        let mut running = Self { core, now, seq: 0, kept: Vec::new(), sent: Vec::new() };
-        running.perform(effects);
-        running
-    }
-
-    /// Performs effects. Saves complete immediately.
-    fn perform(&mut self, effects: Vec<Effect>) {
-        for effect in effects {
-            match effect {
-                Effect::Save { ticket, records } => {
-                    self.kept.extend(records);
-                    self.handle(Event::Saved { tickets: vec![ticket] });
-                }
-                Effect::Send { to, message, .. } => self.sent.push((to, message)),
-                _ => {}
-            }
-        }
-    }
-
-    fn handle(&mut self, event: Event) {
-        let effects = self.core.handle(event, self.now);
-        self.perform(effects);
-    }
-
-    fn wait(&mut self, wait: Duration) {
-        self.now.boot = self.now.boot + wait;
-        self.handle(Event::Wake);
+impl Driver {
+    /// Returns the messages that were sent, each with the key of its receiver.
+    fn messages(&self) -> impl DoubleEndedIterator<Item = (&Fingerprint, &Message)> {
+        self.sent.iter().filter_map(|effect| match effect {
+            Effect::Send { to, message, .. } => Some((to, message)),
+            _ => None,
+        })
     }
 
     fn link(&mut self, peer: u8) {
@@ -126,18 +77,18 @@ impl Running {
     fn hear(&mut self, peer: u8, message: Message) -> Vec<Message> {
         self.sent.clear();
         self.handle(Event::Received { peer: key(peer), message });
-        self.sent.iter().filter(|(to, _)| *to == key(peer)).map(|(_, message)| message.clone()).collect()
+        self.messages().filter(|(to, _)| **to == key(peer)).map(|(_, message)| message.clone()).collect()
     }
 
     /// Returns the next lease request of another member.
     fn lease_request(&mut self, peer: u8, stamp: Stamp) -> LeaseRequest {
-        self.seq += 1;
+        self.requests += 1;
         LeaseRequest {
             version: self.core.view().roster().version,
             mark: self.core.view().roster().mark(),
             session: SessionId([peer; 8]),
             stamp,
-            seq: self.seq,
+            seq: self.requests,
             seated: false,
             claims: ClaimSet::Full { version: 0, complete: true, holds: Vec::new() },
             clock: None,
@@ -164,11 +115,11 @@ const GRANTED: Verdict = Verdict::Granted { applied: Some(0), refused: Vec::new(
 fn a_voter_that_was_restarted_knows_the_counters_that_it_saw_before() {
     // R9: voters must persist each member's counters in order to detect a rolled-back disk.
     let seen = Stamp { incarnation: 5, sequence: 7 };
-    let mut first = Running::start(initial_state());
+    let mut first = start(initial_state());
     first.link(2);
-    first.wait(LATE);
+    first.wake_after(LATE);
     assert_eq!(first.grants(2, seen), GRANTED);
-    let kept = first.kept.iter().rev().find_map(|record| match record {
+    let kept = first.stored.iter().rev().find_map(|record| match record {
         Record::Peer { id: of, record } if *of == id(2) => Some(record.clone()),
         _ => None,
     });
@@ -176,9 +127,9 @@ fn a_voter_that_was_restarted_knows_the_counters_that_it_saw_before() {
     assert_eq!((kept.incarnation, kept.sequence), (seen.incarnation, seen.sequence));
 
     let peers = BTreeMap::from([(id(2), PeerRecord { addresses: Vec::new(), ..kept })]);
-    let mut again = Running::start(InitialState { peers, ..initial_state() });
+    let mut again = start(InitialState { peers, ..initial_state() });
     again.link(2);
-    again.wait(LATE);
+    again.wake_after(LATE);
     assert_eq!(again.grants(2, Stamp { sequence: 6, ..seen }), Verdict::RolledBack);
     assert_eq!(again.grants(2, Stamp { incarnation: 4, ..seen }), Verdict::RolledBack);
     assert_eq!(again.grants(2, seen), GRANTED);
@@ -191,16 +142,16 @@ fn a_promise_outlives_a_restart() {
     let (target, previous) = (roster.version.next(), roster.hash());
     let ballot = |round| Ballot { round, proposer: id(2), nonce: 0 };
     let prepare = |round| Message::Epoch(Box::new(EpochMessage::Prepare { target, previous, ballot: ballot(round) }));
-    let mut first = Running::start(initial_state());
+    let mut first = start(initial_state());
     first.link(2);
     first.hear(2, prepare(5));
-    let kept = first.kept.iter().rev().find_map(|record| match record {
+    let kept = first.stored.iter().rev().find_map(|record| match record {
         Record::Acceptor(state) => Some(AcceptorState::clone(state)),
         _ => None,
     });
     assert!(kept.is_some(), "what it promised is on its disk");
 
-    let mut again = Running::start(InitialState { acceptor: kept, ..initial_state() });
+    let mut again = start(InitialState { acceptor: kept, ..initial_state() });
     again.link(2);
     let reject = EpochMessage::Reject { target, ballot: ballot(4), promised: ballot(5) };
     assert!(again.hear(2, prepare(4)).contains(&Message::Epoch(Box::new(reject))));
@@ -208,9 +159,9 @@ fn a_promise_outlives_a_restart() {
 
 #[test]
 fn a_voter_that_lacks_documents_grants_nothing_after_a_restart_either() {
-    let mut lacking = Running::start(InitialState { is_refilling: true, ..initial_state() });
+    let mut lacking = start(InitialState { is_refilling: true, ..initial_state() });
     lacking.link(2);
-    lacking.wait(LATE);
+    lacking.wake_after(LATE);
     assert!(matches!(lacking.grants(2, Stamp::default()), Verdict::Quiet { .. }));
 }
 
@@ -229,13 +180,13 @@ fn an_invitation_and_its_count_of_wrong_proofs_survive_a_restart() {
         shared_by: None,
     };
     for left in (0..ATTEMPTS_MAX).rev() {
-        let mut inviter = Running::start(InitialState { invites: vec![invite.clone()], ..initial_state() });
+        let mut inviter = start(InitialState { invites: vec![invite.clone()], ..initial_state() });
         let hello = JoinHello { wire_min: 1, wire_max: 1, id: invite.id, name: invite.name.clone(), invited: None };
         inviter.handle(Event::JoinHello { id: JoinId(1), hello });
         let proof = JoinProof { proof: [0; 64], addresses: Vec::new(), software: String::new() };
         let address = SocketAddr::from(([127, 0, 0, 9], 1_000));
         inviter.handle(Event::JoinProof { id: JoinId(1), proof, peer: key(9), exporter: [0; 32], address });
-        let kept = inviter.kept.iter().find_map(|record| match record {
+        let kept = inviter.stored.iter().find_map(|record| match record {
             Record::Invite(invite) => Some(invite.clone()),
             _ => None,
         });
@@ -249,26 +200,26 @@ fn nothing_is_sent_to_a_key_that_its_member_has_dropped() {
     let next = |roster: &Roster, change| roster.next(&change, WallTime(0)).expect("possible");
     let both = next(&voters(3), Change::AddFingerprint { id: id(2), fingerprint: key(22) });
     let dropped = next(&both, Change::KeepFingerprint { id: id(2), fingerprint: key(22) });
-    let mut member = Running::start(InitialState { roster: both, ..initial_state() });
+    let mut member = start(InitialState { roster: both, ..initial_state() });
     member.link(2);
     member.link(3);
-    assert!(member.sent.iter().any(|(to, _)| *to == key(2)), "its old key is as good as the new one");
+    assert!(member.messages().any(|(to, _)| *to == key(2)), "its old key is as good as the new one");
 
     member.hear(3, Message::Epoch(Box::new(EpochMessage::Decided { roster: dropped.clone() })));
     assert_eq!(member.core.view().roster(), &dropped);
     // The network has yet to close the link.
     member.sent.clear();
     for _ in 0..5 {
-        member.wait(Duration::from_secs(1));
+        member.wake_after(Duration::from_secs(1));
     }
-    assert!(member.sent.iter().any(|(to, _)| *to == key(3)), "it goes on asking for its lease");
-    assert!(member.sent.iter().all(|(to, _)| *to != key(2)), "{:?}", member.sent);
+    assert!(member.messages().any(|(to, _)| *to == key(3)), "it goes on asking for its lease");
+    assert!(member.messages().all(|(to, _)| *to != key(2)), "{:?}", member.sent);
 }
 
-impl Running {
+impl Driver {
     /// Lets a member answer the latest comparison of documents. It has what this one had when it asked.
     fn compare(&mut self, peer: u8) {
-        let asked = self.sent.iter().rev().find_map(|(to, message)| match message {
+        let asked = self.messages().rev().find_map(|(to, message)| match message {
             Message::Sync(SyncMessage::Compare { round, root }) if *to == key(peer) => Some((*round, *root)),
             _ => None,
         });
@@ -279,8 +230,8 @@ impl Running {
 
     /// Returns whether this member grants leases. Earlier messages are kept.
     fn votes(&mut self) -> bool {
-        self.wait(LATE);
-        let sent = self.sent.clone();
+        self.wake_after(LATE);
+        let sent = std::mem::take(&mut self.sent);
         let verdict = self.grants(2, Stamp::default());
         self.sent.splice(0..0, sent);
         !matches!(verdict, Verdict::Quiet { .. })
@@ -291,7 +242,7 @@ impl Running {
 fn a_voter_that_lacks_documents_grants_nothing_before_enough_voters_have_sent_theirs() {
     let joined = |roster: Roster, n| roster.next(&add(member(n, Role::Nonvoting), n), WallTime(0)).expect("can join");
     let roster = joined(joined(voters(3), 4), 5);
-    let mut lacking = Running::start(InitialState { is_refilling: true, roster, ..initial_state() });
+    let mut lacking = start(InitialState { is_refilling: true, roster, ..initial_state() });
     (2..=5).for_each(|peer| lacking.link(peer));
     assert!(!lacking.votes(), "a comparison counts once it is over");
     lacking.compare(4);
@@ -303,7 +254,7 @@ fn a_voter_that_lacks_documents_grants_nothing_before_enough_voters_have_sent_th
     assert!(lacking.votes());
 }
 
-impl Running {
+impl Driver {
     /// Lets a voter grant this member's latest request for a lease.
     fn be_granted(&mut self, voter: u8) {
         self.receive_verdict(voter, GRANTED);
@@ -317,7 +268,7 @@ impl Running {
 
     /// Returns a voter's answer to this member's latest request for a lease.
     fn lease_ack(&self, voter: u8, verdict: Verdict) -> LeaseAck {
-        let asked = self.sent.iter().rev().find_map(|(to, message)| match message {
+        let asked = self.messages().rev().find_map(|(to, message)| match message {
             Message::LeaseRequest(request) if *to == key(voter) => Some(request.clone()),
             _ => None,
         });
@@ -331,13 +282,13 @@ impl Running {
 fn a_member_is_seated_after_syncing_with_a_majority() {
     // R12.
     let joined = |roster: Roster, n| roster.next(&add(member(n, Role::Nonvoting), n), WallTime(0)).expect("can join");
-    let mut member = Running::start(InitialState { roster: joined(joined(voters(3), 4), 5), ..initial_state() });
+    let mut member = start(InitialState { roster: joined(joined(voters(3), 4), 5), ..initial_state() });
     (2..=5).for_each(|peer| member.link(peer));
-    member.wait(Duration::from_secs(4));
+    member.wake_after(Duration::from_secs(4));
     member.be_granted(2);
     let mut standing_after = |compared: &[u8]| {
         compared.iter().for_each(|peer| member.compare(*peer));
-        member.wait(Duration::from_millis(1));
+        member.wake_after(Duration::from_millis(1));
         member.core.view().standing()
     };
     assert_eq!(standing_after(&[]), Standing::Rejoining);
@@ -348,21 +299,21 @@ fn a_member_is_seated_after_syncing_with_a_majority() {
 #[test]
 fn a_command_that_depends_on_stored_data_writes_nothing_before_a_majority_has_granted_the_lock() {
     // R17.
-    let mut member = Running::start(initial_state());
+    let mut member = start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
-    member.wait(Duration::from_secs(4));
+    member.wake_after(Duration::from_secs(4));
     member.be_granted(2);
     (2..=3).for_each(|peer| member.compare(peer));
-    member.wait(Duration::from_millis(1));
+    member.wake_after(Duration::from_millis(1));
     assert_eq!(member.core.view().standing(), Standing::Seated);
-    member.kept.clear();
+    member.stored.clear();
     let request = Request::DefineNodes { nodes: "n[1-2]".into(), assignments: Vec::new() };
     let (id, entropy) = (RequestId(1), Box::new([0; 40]));
     let effects =
         member.core.handle(Event::Request { id, request, requester: None, within_ms: 1_000, entropy }, member.now);
     assert!(!effects.iter().any(|effect| matches!(effect, Effect::Plan { .. } | Effect::Reply { .. })));
     member.perform(effects);
-    assert!(!member.kept.iter().any(|kept| matches!(kept, Record::Change { .. })));
+    assert!(!member.stored.iter().any(|kept| matches!(kept, Record::Change { .. })));
 }
 
 /// Returns what this member reports about old disks.
@@ -374,40 +325,40 @@ fn old_disks(core: &Core) -> Vec<String> {
 #[test]
 fn a_rolled_back_member_acknowledges_no_write_until_it_has_caught_up() {
     // R14: reporting an equal root hash acknowledges every write.
-    let vouches = |member: &mut Running| {
-        let (sent, own) = (member.sent.clone(), member.core.view().documents().root());
+    let vouches = |member: &mut Driver| {
+        let (sent, own) = (std::mem::take(&mut member.sent), member.core.view().documents().root());
         let answers = member.hear(2, Message::Sync(SyncMessage::Compare { round: 9, root: own }));
         member.sent = sent;
         answers.iter().any(|answer| matches!(answer, Message::Sync(SyncMessage::Digests { root, .. }) if *root == own))
     };
-    let mut member = Running::start(initial_state());
+    let mut member = start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
-    member.wait(LATE);
+    member.wake_after(LATE);
     assert!(vouches(&mut member));
     member.receive_verdict(2, Verdict::RolledBack);
     member.compare(2);
     assert!(!vouches(&mut member), "the third voter may be the only one with a write");
     member.compare(3);
-    member.wait(Duration::from_millis(1));
+    member.wake_after(Duration::from_millis(1));
     assert!(vouches(&mut member));
 }
 
 #[test]
 fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_start() {
     // R9: by its next start, its counters are higher than those that others remember.
-    let mut member = Running::start(initial_state());
+    let mut member = start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
     assert!(member.votes());
     member.receive_verdict(2, Verdict::RolledBack);
     assert!(!member.votes());
-    let generation = member.kept.iter().find_map(|record| match record {
+    let generation = member.stored.iter().find_map(|record| match record {
         Record::OldDisk { generation } => Some(*generation),
         _ => None,
     });
     assert!(generation.is_some(), "it is on its disk");
 
     let old_disk = OldDisk::in_generation(generation);
-    let mut again = Running::start(InitialState { old_disk, ..initial_state() });
+    let mut again = start(InitialState { old_disk, ..initial_state() });
     (2..=3).for_each(|peer| again.link(peer));
     assert!(!again.votes());
     let (roster, ballot) = (voters(3), Ballot { round: 1, proposer: id(2), nonce: 0 });
@@ -417,13 +368,13 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
     let found = old_disks(&again.core);
     assert!(found.len() == 1 && found[0].contains("then here: collective join"), "{found:?}");
 
-    let mut two = Running::start(InitialState { old_disk, roster: voters(2), ..initial_state() });
+    let mut two = start(InitialState { old_disk, roster: voters(2), ..initial_state() });
     two.link(2);
     assert!(two.votes(), "the other one of two is in every majority, so it knows all that was decided");
 
     let mut roster = voters(3);
     roster.version.generation += 1;
-    let mut recovered = Running::start(InitialState { old_disk, roster, ..initial_state() });
+    let mut recovered = start(InitialState { old_disk, roster, ..initial_state() });
     (2..=3).for_each(|peer| recovered.link(peer));
     assert!(recovered.votes(), "a recovery decided anew who counts");
 }
@@ -432,7 +383,7 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
 fn a_member_learns_from_a_suspicion_that_its_disk_is_old() {
     // A peer with a newer roster ignores the counters in lease requests, so a suspicion must reveal the rollback.
     let accused = |incarnation| {
-        let mut member = Running::start(initial_state());
+        let mut member = start(initial_state());
         member.link(2);
         let ping = SwimFrame::Ping { seq: 1, incarnation: 1, accuses: Some(incarnation), reliable: true };
         member.hear(2, Message::Swim(ping));
@@ -444,19 +395,19 @@ fn a_member_learns_from_a_suspicion_that_its_disk_is_old() {
 
 #[test]
 fn a_member_with_an_old_disk_is_reported_by_the_others_and_can_be_invited_while_it_answers() {
-    let mut member = Running::start(initial_state());
+    let mut member = start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
-    member.wait(Duration::from_secs(4));
+    member.wake_after(Duration::from_secs(4));
     member.be_granted(2);
     member.compare(2);
-    member.wait(Duration::from_millis(1));
+    member.wake_after(Duration::from_millis(1));
     assert_eq!(member.core.view().standing(), Standing::Seated);
     let says = |has_old_disk| Facts { has_old_disk, incarnation: 5, ..Facts::default() };
-    let invite = |member: &mut Running| {
+    let invite = |member: &mut Driver| {
         let terms = Request::Invite { name: "m3".parse().expect("a name"), role: Role::Voter, ttl_ms: 1_000, uses: 1 };
         let (id, requester) = (RequestId(1), None);
         member.handle(Event::Request { id, request: terms, requester, within_ms: 1_000, entropy: Box::new([1; 40]) });
-        member.kept.iter().any(|record| matches!(record, Record::Invite(_)))
+        member.stored.iter().any(|record| matches!(record, Record::Invite(_)))
     };
     member.handle(Event::Gossip { peer: key(3), facts: says(false) });
     assert_eq!((old_disks(&member.core), invite(&mut member)), (Vec::new(), false));
