@@ -25,6 +25,7 @@ use collective_protocols::message::Message;
 use collective_types::identity::SessionId;
 use collective_types::roster::testing::{add, member, name, voters};
 
+use self::MemberKind::{Learner, Nonvoting, Standby, Voter, Witness};
 use super::*;
 use crate::view::CoreView;
 
@@ -47,18 +48,29 @@ fn n1() -> Entity {
     Entity::Node("n1".parse().expect("a name"))
 }
 
-/// Makes a roster from one letter for each member: first `v` for the voters, then `l` for a learner, `w` for a witness
-/// that has no vote yet, and any other letter for a nonvoting member.
-fn roster_of(roles: &str) -> Roster {
+/// The part that a member has in a new roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MemberKind {
+    Voter,
+    Learner,
+    /// A witness that has no vote yet.
+    Witness,
+    Nonvoting,
+    /// A nonvoting member that the test puts on standby.
+    Standby,
+}
+
+/// Makes a roster with these members. The voters must come first.
+fn roster_of(roles: &[MemberKind]) -> Roster {
     let mut roster = voters(1);
-    for (number, letter) in (1..).zip(roles.chars()).skip(1) {
-        let role = match letter {
-            'v' | 'l' => Role::Voter,
-            'w' => Role::Witness,
-            _ => Role::Nonvoting,
+    for (number, kind) in (1..).zip(roles).skip(1) {
+        let role = match kind {
+            Voter | Learner => Role::Voter,
+            Witness => Role::Witness,
+            Nonvoting | Standby => Role::Nonvoting,
         };
         roster = roster.next(&add(member(number, role), number), WallTime(0)).expect("a new member");
-        if letter == 'v' {
+        if *kind == Voter {
             roster = roster.next(&Change::Promote { id: id(number) }, WallTime(0)).expect("a learner");
         }
     }
@@ -88,7 +100,7 @@ struct Mesh {
 
 impl Mesh {
     /// Starts the members of [`roster_of`], with all links but the missing ones, and waits until m1 has quorum.
-    fn start(roles: &str, missing_links: &[(u8, u8)]) -> Self {
+    fn start(roles: &[MemberKind], missing_links: &[(u8, u8)]) -> Self {
         Self::start_in(&roster_of(roles), missing_links)
     }
 

@@ -8,7 +8,7 @@ use super::*;
 impl Mesh {
     /// Starts two voters with the node n1, which has no candidates.
     fn with_unmanaged_node() -> Self {
-        let mut mesh = Self::start("vv", &[]);
+        let mut mesh = Self::start(&[Voter, Voter], &[]);
         mesh.define("n1", &[]);
         mesh.member(1).needs_audit_records = true;
         mesh

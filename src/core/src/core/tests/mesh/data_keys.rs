@@ -10,7 +10,7 @@ const PASSWORD: &str = "secret.hardwaremanagementpassword";
 impl Mesh {
     /// Deletes m3 and waits until the password of n1 has another key. Also returns the value that m3 could open.
     fn after_first_pass() -> (Self, String) {
-        let mut mesh = Self::start("vvn", &[]);
+        let mut mesh = Self::start(&[Voter, Voter, Nonvoting], &[]);
         mesh.define("n1", &["bmcpass=hush"]);
         let old = mesh.sealed_password();
         mesh.stop(3);

@@ -5,7 +5,7 @@ use super::*;
 impl Mesh {
     /// Lets m1 take 20 nodes while m2 is stopped, and returns 50 seconds after m2 has started again.
     fn after_return(failback: &str) -> Self {
-        let mut mesh = Self::start("vn", &[]);
+        let mut mesh = Self::start(&[Voter, Nonvoting], &[]);
         mesh.stop(2);
         mesh.define("n[1-20]", &["collective.managercandidates=m1,m2", &format!("collective.failback={failback}")]);
         mesh.pass(LEASE * 3);

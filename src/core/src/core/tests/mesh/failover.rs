@@ -6,7 +6,7 @@ use crate::calls::encoding::{RemoteCall, claim_first};
 impl Mesh {
     /// Starts with nodes that are assigned to m2, and have m3 as their standby manager.
     fn with_assigned_nodes(count: usize) -> Self {
-        let mut mesh = Self::start("vnn", &[]);
+        let mut mesh = Self::start(&[Voter, Nonvoting, Nonvoting], &[]);
         mesh.define(&format!("n[1-{count}]"), &["collective.manager=m2", "collective.managercandidates=m2,m3"]);
         mesh.until(|mesh| mesh.managed_by(2) == count);
         mesh
@@ -65,7 +65,7 @@ fn a_node_stays_with_its_standby_manager_until_it_is_assigned_again() {
 
 #[test]
 fn a_lease_request_causes_new_elections_only_if_its_sender_has_gained_or_lost_its_seat() {
-    let mut mesh = Mesh::start("vn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
     mesh.pass(LEASE);
     mesh.member(2).wake_after(LEASE / 4);
     let request = mesh.member(2).sent.drain(..).find_map(|effect| match effect {
@@ -99,7 +99,7 @@ fn a_new_manager_gives_the_services_of_a_crashed_one_their_time_to_stop() {
 fn a_confirmed_claim_is_not_recorded_if_it_was_given_up_meanwhile() {
     let node = "n1".parse().expect("a name");
     for is_given_up in [false, true] {
-        let mut mesh = Mesh::start("vn", &[]);
+        let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
         mesh.pass(LEASE * 3);
         mesh.intercepts = Some(|message| matches!(message, Message::LeaseAck(_)));
         mesh.define("n1", &["collective.managercandidates=m2"]);

@@ -15,7 +15,7 @@ fn call(from: u8, rejected: RejectedKey) -> KeyMismatch {
 
 #[test]
 fn a_mismatch_is_reported_once_and_only_for_an_address_without_a_working_member() {
-    let mut mesh = Mesh::start("vvv", &[]);
+    let mut mesh = Mesh::start(&[Voter; 3], &[]);
     mesh.stop(3);
     let stranger = |from| call(from, RejectedKey::Theirs);
     for (mismatches, key_mismatch, unknown_peer) in [
@@ -36,7 +36,7 @@ fn a_mismatch_is_reported_once_and_only_for_an_address_without_a_working_member(
 
 #[test]
 fn a_member_that_is_only_suspected_raises_no_alert_yet() {
-    let mut mesh = Mesh::start("vnn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting], &[]);
     mesh.crash(3);
     mesh.member(2).core.set_key_mismatches(vec![dial(3, 3)]);
     mesh.until(|mesh| !mesh.view(2).is_live(id(3)));
@@ -46,7 +46,7 @@ fn a_member_that_is_only_suspected_raises_no_alert_yet() {
 
 #[test]
 fn a_server_that_was_just_admitted_may_still_answer_with_its_previous_key() {
-    let mut mesh = Mesh::start("vn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
     mesh.stop(2);
     let m1 = mesh.member(1);
     m1.core.membership.newcomers.insert(id(2), m1.now.boot);
@@ -56,7 +56,7 @@ fn a_server_that_was_just_admitted_may_still_answer_with_its_previous_key() {
 
 #[test]
 fn an_unknown_caller_is_critical_for_the_sole_voter_and_without_quorum() {
-    let mut mesh = Mesh::start("vn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
     for (number, expected) in [(1, "critical"), (2, "warning")] {
         mesh.member(number).core.set_key_mismatches(vec![call(9, RejectedKey::Theirs)]);
         assert_eq!(mesh.member(number).severity_of("unknown-peer").as_deref(), Some(expected));

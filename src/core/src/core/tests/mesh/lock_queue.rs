@@ -7,7 +7,7 @@ use super::*;
 
 /// Returns an idle sole voter that has a link to m2. The test speaks for m2.
 fn linked_voter() -> Lone {
-    let mut mesh = Mesh::start("vn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
     mesh.define("first", &[]);
     mesh.pass(LEASE / 2);
     mesh.running.remove(&1).expect("a running member")

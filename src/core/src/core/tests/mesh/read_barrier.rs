@@ -16,7 +16,7 @@ impl Mesh {
 
 #[test]
 fn a_barrier_learns_the_time_of_the_latest_change_and_the_next_answer_omits_that_change() {
-    let mut mesh = Mesh::start("vv", &[]);
+    let mut mesh = Mesh::start(&[Voter, Voter], &[]);
     mesh.define("n1", &[]);
     mesh.begin_barrier();
     assert_eq!(mesh.view(1).data.barrier.latest(), mesh.view(2).documents().values().latest());

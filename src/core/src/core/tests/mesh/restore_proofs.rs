@@ -14,7 +14,7 @@ fn life(milestone: Milestone) -> LifeCycle {
 
 impl Mesh {
     /// Starts members of which one makes proofs, and gives it the time to store one.
-    fn with_author(roles: &str, author: u8, milestone: Milestone) -> Self {
+    fn with_author(roles: &[MemberKind], author: u8, milestone: Milestone) -> Self {
         let mut mesh = Self::start(roles, &[]);
         mesh.member(author).core.cx.life = life(milestone);
         mesh.pass(LEASE * 3 / 2);
@@ -33,19 +33,19 @@ impl Mesh {
 #[test]
 fn a_member_stores_a_proof_if_it_is_or_may_have_been_the_sole_voter() {
     for (roles, milestone, peer) in [
-        ("v", Milestone::Founded, None),
-        ("vv", Milestone::Created, Some(id(2))),
-        ("vv", Milestone::Joined, None),
-        ("vn", Milestone::Joined, Some(id(2))),
+        (&[Voter][..], Milestone::Founded, None),
+        (&[Voter, Voter], Milestone::Created, Some(id(2))),
+        (&[Voter, Voter], Milestone::Joined, None),
+        (&[Voter, Nonvoting], Milestone::Joined, Some(id(2))),
     ] {
         let statement = Mesh::with_author(roles, 1, milestone).statement_of_m1();
-        assert_eq!(statement.map(|statement| statement.peer), peer, "{roles} {milestone:?}");
+        assert_eq!(statement.map(|statement| statement.peer), peer, "{roles:?} {milestone:?}");
     }
 }
 
 #[test]
 fn a_proof_is_renewed_at_once_when_its_author_becomes_or_ceases_to_be_the_sole_voter() {
-    let mut mesh = Mesh::with_author("vn", 1, Milestone::Founded);
+    let mut mesh = Mesh::with_author(&[Voter, Nonvoting], 1, Milestone::Founded);
     for (role, is_renewed) in [(Role::Voter, true), (Role::Witness, false), (Role::Nonvoting, true)] {
         mesh.set_role(2, role);
         mesh.until(|mesh| mesh.view(1).votes().quorate);
@@ -57,7 +57,7 @@ fn a_proof_is_renewed_at_once_when_its_author_becomes_or_ceases_to_be_the_sole_v
 
 #[test]
 fn a_missing_proof_is_written_again_but_a_later_one_is_never_replaced() {
-    let mut mesh = Mesh::with_author("vn", 1, Milestone::Founded);
+    let mut mesh = Mesh::with_author(&[Voter, Nonvoting], 1, Milestone::Founded);
     mesh.member(1).store_unchecked(vec![Put::setting(format!("{RESTORE_PROOF_PREFIX}{}", id(1)), None)]);
     assert_eq!(mesh.statement_of_m1(), None, "it is checked only once in a lease");
     mesh.until(|mesh| mesh.statement_of_m1().is_some());
@@ -71,7 +71,7 @@ fn a_missing_proof_is_written_again_but_a_later_one_is_never_replaced() {
 
 #[test]
 fn a_proof_is_presented_only_where_no_member_responds() {
-    let mut mesh = Mesh::with_author("vnn", 3, Milestone::Founded);
+    let mut mesh = Mesh::with_author(&[Voter, Nonvoting, Nonvoting], 3, Milestone::Founded);
     // m2 has no proof.
     mesh.member(1).core.set_key_mismatches(vec![dial(3, 1), dial(3, 2), dial(3, 3), dial(2, 9)]);
     assert_eq!(mesh.probed_by(1), []);
@@ -83,7 +83,7 @@ fn a_proof_is_presented_only_where_no_member_responds() {
 
 #[test]
 fn only_current_voters_probe_the_last_address_of_a_deleted_member() {
-    let mut mesh = Mesh::with_author("vnn", 3, Milestone::Founded);
+    let mut mesh = Mesh::with_author(&[Voter, Nonvoting, Nonvoting], 3, Milestone::Founded);
     mesh.stop(3);
     mesh.execute(Request::Delete { member: name(3), force: true, dry_run: false });
     assert_eq!(mesh.probed_by(1), [address(3)]);
@@ -94,7 +94,7 @@ fn only_current_voters_probe_the_last_address_of_a_deleted_member() {
 
 #[test]
 fn only_the_three_members_that_were_deleted_last_are_probed() {
-    let mut mesh = Mesh::start("vnnnn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting, Nonvoting, Nonvoting], &[]);
     mesh.running.values_mut().for_each(|member| member.core.cx.life = life(Milestone::Founded));
     mesh.pass(LEASE * 3 / 2);
     for number in [3, 2, 5, 4] {
@@ -106,7 +106,7 @@ fn only_the_three_members_that_were_deleted_last_are_probed() {
 
 #[test]
 fn a_proof_stops_a_restored_server_once_and_durably() {
-    let mut mesh = Mesh::with_author("vv", 1, Milestone::Founded);
+    let mut mesh = Mesh::with_author(&[Voter, Voter], 1, Milestone::Founded);
     mesh.member(2).core.set_key_mismatches(vec![dial(1, 9)]);
     let frame = mesh.view(2).restore_probes()[0].frame(&[0; 32]);
     let mut restored = Lone::start();
@@ -121,7 +121,7 @@ fn a_proof_stops_a_restored_server_once_and_durably() {
 
 #[test]
 fn a_sole_voter_whose_roster_may_have_forgotten_the_proven_member_continues() {
-    let mut mesh = Mesh::with_author("vv", 1, Milestone::Founded);
+    let mut mesh = Mesh::with_author(&[Voter, Voter], 1, Milestone::Founded);
     mesh.member(2).core.set_key_mismatches(vec![dial(1, 9)]);
     let frame = mesh.view(2).restore_probes()[0].frame(&[0; 32]);
     let secret = life(Milestone::Founded).proof_key.expect("a key");

@@ -30,7 +30,7 @@ impl Mesh {
 
 #[test]
 fn a_role_is_confirmed_once_it_is_in_force_and_repeating_it_changes_nothing() {
-    let mut mesh = Mesh::start("vn", &[]);
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
     for (role, called) in [(Role::Voter, "a voter"), (Role::Witness, "a witness"), (Role::Nonvoting, "nonvoting")] {
         let done = mesh.set_role(2, role);
         assert_eq!(done.message, format!("m2 is {called} now"));
@@ -43,14 +43,14 @@ fn a_role_is_confirmed_once_it_is_in_force_and_repeating_it_changes_nothing() {
 
 #[test]
 fn the_role_voter_waits_for_the_vote_of_a_learner() {
-    let mut mesh = Mesh::start("vl", &[]);
+    let mut mesh = Mesh::start(&[Voter, Learner], &[]);
     assert_eq!(mesh.set_role(2, Role::Voter).changed, Some(false));
     assert!(mesh.has_vote(2));
 }
 
 #[test]
 fn a_delayed_vote_is_explained_before_the_request_times_out() {
-    let mut mesh = Mesh::start("vl", &[]);
+    let mut mesh = Mesh::start(&[Voter, Learner], &[]);
     let request = Request::SetRole { member: name(2), role: Role::Voter };
     let entropy = Box::new([0; 40]);
     let deadline = mesh.elapsed + Duration::from_secs(1);
@@ -61,7 +61,7 @@ fn a_delayed_vote_is_explained_before_the_request_times_out() {
 
 #[test]
 fn a_vote_for_a_stopped_member_is_not_awaited() {
-    let mut mesh = Mesh::start("vl", &[]);
+    let mut mesh = Mesh::start(&[Voter, Learner], &[]);
     mesh.stop(2);
     let began = mesh.elapsed;
     assert!(mesh.set_role(2, Role::Voter).message.contains("not reachable"));
@@ -70,7 +70,7 @@ fn a_vote_for_a_stopped_member_is_not_awaited() {
 
 #[test]
 fn a_standby_that_is_made_nonvoting_gets_no_vote_when_one_is_free() {
-    let mut mesh = Mesh::start("vl", &[]);
+    let mut mesh = Mesh::start(&[Voter, Learner], &[]);
     mesh.set_ideal_voters(1);
     mesh.until(|mesh| mesh.view(1).roster().learners().is_empty());
     assert_eq!(standbys(mesh.view(1)).as_deref(), Some("m2"));
@@ -82,7 +82,7 @@ fn a_standby_that_is_made_nonvoting_gets_no_vote_when_one_is_free() {
 
 #[test]
 fn only_volunteers_that_wait_for_a_vote_are_listed_as_standbys() {
-    let mut lone = Lone::start_in(roster_of("vvnnn"));
+    let mut lone = Lone::start_in(roster_of(&[Voter, Voter, Nonvoting, Nonvoting, Nonvoting]));
     lone.store_unchecked([2, 3, 4].map(|number| flag(STANDBY_PREFIX, number)).to_vec());
     lone.store_unchecked(vec![flag(NONVOLUNTEER_PREFIX, 4)]);
     assert_eq!(standbys(lone.core.view()).as_deref(), Some("m3"));
@@ -94,20 +94,20 @@ fn each_member_without_a_vote_is_given_its_reason() {
     const QUEUED: &str = "waiting for its turn";
     const SYNCING: &str = "still catching up";
     const EVEN: &str = "4 voters tolerate no more failures than 3";
-    // The reasons are those of the last member, by the ideal number of voters. `s` is a member on standby.
+    // The reasons are those of the last member, by the ideal number of voters.
     for (roles, reasons) in [
-        ("vn", &[(0, "its role is nonvoting")][..]),
-        ("vs", &[(0, QUEUED), (1, REACHED), (3, QUEUED)]),
-        ("vl", &[(0, SYNCING), (1, REACHED)]),
-        ("vvvs", &[(4, QUEUED), (5, EVEN)]),
-        ("vvvw", &[(3, SYNCING), (5, SYNCING)]),
-        ("vvvss", &[(5, QUEUED)]),
-        ("vvvvs", &[(7, QUEUED)]),
+        (&[Voter, Nonvoting][..], &[(0, "its role is nonvoting")][..]),
+        (&[Voter, Standby], &[(0, QUEUED), (1, REACHED), (3, QUEUED)]),
+        (&[Voter, Learner], &[(0, SYNCING), (1, REACHED)]),
+        (&[Voter, Voter, Voter, Standby], &[(4, QUEUED), (5, EVEN)]),
+        (&[Voter, Voter, Voter, Witness], &[(3, SYNCING), (5, SYNCING)]),
+        (&[Voter, Voter, Voter, Standby, Standby], &[(5, QUEUED)]),
+        (&[Voter, Voter, Voter, Voter, Standby], &[(7, QUEUED)]),
     ] {
         let mut mesh = Mesh::start(roles, &[]);
         let last = u8::try_from(roles.len()).expect("few members");
         for (ideal, expected) in reasons {
-            let on_standby = (1..).zip(roles.chars()).filter(|(_, letter)| *letter == 's');
+            let on_standby = (1..).zip(roles).filter(|(_, kind)| **kind == Standby);
             let puts = on_standby.map(|(number, _)| flag(STANDBY_PREFIX, number)).collect();
             mesh.assert_reason(last, *ideal, puts, expected);
         }
@@ -116,9 +116,14 @@ fn each_member_without_a_vote_is_given_its_reason() {
 
 #[test]
 fn the_ideal_number_is_not_the_reason_for_a_witness_or_for_the_successor_of_a_voter() {
-    Mesh::start("vvl", &[]).assert_reason(3, 2, vec![flag(NONVOLUNTEER_PREFIX, 2)], "still catching up");
+    Mesh::start(&[Voter, Voter, Learner], &[]).assert_reason(
+        3,
+        2,
+        vec![flag(NONVOLUNTEER_PREFIX, 2)],
+        "still catching up",
+    );
 
-    let mut mesh = Mesh::start("vw", &[]);
+    let mut mesh = Mesh::start(&[Voter, Witness], &[]);
     mesh.stop(1);
     mesh.pass(LEASE);
     mesh.assert_reason(2, 1, Vec::new(), "without quorum");
