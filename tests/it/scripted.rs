@@ -5,55 +5,26 @@ mod deployments;
 mod membership;
 mod simulations;
 
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-use async_trait::async_trait;
 use collective_api::{
     Attributes, Done, ErrorCode, MemberStatus, Members, Refusal, Request, Response, Standing, Status, Votes,
 };
-use collective_core::core::Answer;
-use collective_daemon::admin::{AdminSockets, Handler, RequestOrigin, serve};
+use collective_daemon::admin::testing::ScriptedDaemon;
 use serde_json::{from_value, json};
-use tempfile::TempDir;
-use tokio::runtime::{Builder, Runtime};
 
 use crate::test_member::{COLLECTIVE, Output, clean, run};
 
 /// A member whose responses come from a function. If that returns none, the member does not know the request.
 pub(crate) struct ScriptedMember {
-    home: TempDir,
-    requests: Arc<Mutex<Vec<Request>>>,
-    _runtime: Runtime,
-}
-
-struct Script<F> {
-    respond: F,
-    requests: Arc<Mutex<Vec<Request>>>,
-}
-
-#[async_trait]
-impl<F: Fn(&Request) -> Option<Response> + Send + Sync + 'static> Handler for Script<F> {
-    async fn request(&self, request: Request, _: RequestOrigin, _: Duration) -> Answer {
-        // This precedes most requests with a noderange, and is tested with real members.
-        if matches!(request, Request::CheckExclusions { .. }) {
-            return Response::done("exclusions checked").into();
-        }
-        let unknown = format!("invalid request: there is none named `{}`", request.kind());
-        let response = (self.respond)(&request).unwrap_or_else(|| Refusal::new(ErrorCode::Usage, unknown, "").into());
-        self.requests.lock().expect("no panic before").push(request);
-        response.into()
-    }
+    daemon: ScriptedDaemon,
 }
 
 impl ScriptedMember {
     pub(crate) fn start(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
-        let home = tempfile::tempdir().expect("a directory");
-        let requests = Arc::default();
-        let script = Script { respond, requests: Arc::clone(&requests) };
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("threads");
-        runtime.spawn(serve(AdminSockets::bind(home.path()).expect("fresh paths"), Arc::new(script)));
-        Self { home, requests, _runtime: runtime }
+        let daemon = ScriptedDaemon::start(move |request| {
+            let unknown = format!("invalid request: there is none named `{}`", request.kind());
+            respond(request).or_else(|| Some(Refusal::new(ErrorCode::Usage, unknown, "").into()))
+        });
+        Self { daemon }
     }
 
     pub(crate) fn run(&self, line: &str) -> Output {
@@ -61,13 +32,13 @@ impl ScriptedMember {
     }
 
     fn run_program(&self, program: &str, line: &str) -> Output {
-        let home = self.home.path();
+        let home = self.daemon.home();
         run(clean(program).args(line.split(' ')).current_dir(home).env("COLLECTIVE_SOCKET", home.join("admin.sock")))
     }
 
     /// Returns the requests of one kind that it has received.
     pub(crate) fn received(&self, kind: &str) -> Vec<Request> {
-        self.requests.lock().expect("no panic before").iter().filter(|it| it.kind() == kind).cloned().collect()
+        self.daemon.requests().into_iter().filter(|it| it.kind() == kind).collect()
     }
 }
 

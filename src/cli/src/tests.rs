@@ -15,18 +15,13 @@ mod setup;
 
 use std::io::{self, Cursor};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use async_trait::async_trait;
 use collective_api::*;
 use collective_config::Environment;
-use collective_daemon::admin::{AdminSockets, Handler, RequestOrigin, serve};
+use collective_daemon::admin::testing::ScriptedDaemon;
 use collective_types::name::{AttributeName, MemberName, NodeName};
 use collective_types::roster::Role;
 use snapbox::{assert_data_eq, str};
-use tempfile::TempDir;
-use tokio::runtime::Runtime;
 
 use super::context::Io;
 use super::offline::Offline;
@@ -34,57 +29,19 @@ use super::run;
 use super::{DemoArgs, InitArgs, RecoverArgs};
 
 /// A fake daemon with given responses.
-pub(super) struct Daemon {
-    dir: TempDir,
-    asked: Arc<Mutex<Vec<Request>>>,
-    _runtime: Runtime,
-}
-
-struct Scripted {
-    answer: Box<dyn Fn(&Request) -> Response + Send + Sync>,
-    asked: Arc<Mutex<Vec<Request>>>,
-}
-
-#[async_trait]
-impl Handler for Scripted {
-    async fn request(
-        &self,
-        request: Request,
-        RequestOrigin { peer, .. }: RequestOrigin,
-        deadline: Duration,
-    ) -> collective_core::core::Answer {
-        assert!(peer.uid.is_some() && peer.pid.is_some());
-        // This precedes most requests with a noderange, and is tested with real members.
-        if matches!(request, Request::CheckExclusions { .. }) {
-            return Response::done("exclusions checked").into();
-        }
-        let response = (self.answer)(&request);
-        self.asked.lock().expect("no panic before").push(request);
-        if matches!(&response, Response::Done(done) if done.message == "never") {
-            tokio::time::sleep(deadline * 50).await;
-        }
-        response.into()
-    }
-}
+pub(super) struct Daemon(ScriptedDaemon);
 
 impl Daemon {
     pub(super) fn start(answer: impl Fn(&Request) -> Response + Send + Sync + 'static) -> Self {
-        let dir = tempfile::tempdir().expect("writable");
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let handler = Arc::new(Scripted { answer: Box::new(answer), asked: Arc::clone(&asked) });
-        let sockets = AdminSockets::bind(dir.path()).expect("free");
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.expect("threads");
-        runtime.spawn(serve(sockets, handler));
-        Self { dir, asked, _runtime: runtime }
+        Self(ScriptedDaemon::start(move |request| Some(answer(request))))
     }
 
     pub(super) fn socket(&self) -> PathBuf {
-        self.dir.path().join("admin.sock")
+        self.0.socket()
     }
 
     fn asked(&self) -> Vec<Request> {
-        let mut asked = self.asked.lock().expect("no panic before").clone();
+        let mut asked = self.0.requests();
         // Run IDs are random, and whether a client polls a run depends on timing.
         asked.retain(|request| !matches!(request, Request::RunSoFar { .. }));
         for request in &mut asked {

@@ -24,6 +24,9 @@ mod routes;
 mod scrape_targets;
 pub mod server;
 mod sockets;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub mod testing;
 mod thread;
 mod tokens;
 

@@ -91,7 +91,7 @@ fn nodedeploy_shows_a_diskless_profile_as_pending_until_the_node_has_booted() {
             Request::Deployments { .. } => Some(deployment(state, state, diskless)),
             _ => Some(attributes("n1", "deployment.profile=compute")),
         });
-        let alias = member.home.path().join("nodedeploy");
+        let alias = member.daemon.home().join("nodedeploy");
         symlink(COLLECTIVE, &alias).expect("our directory");
         assert_eq!(member.run_program(&alias.to_string_lossy(), "n1").good(), format!("n1: {word}: compute\n"));
     }

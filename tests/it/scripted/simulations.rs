@@ -83,7 +83,7 @@ fn members_start_from_prepared_disks_if_joins_would_change_the_voters_or_take_lo
 fn a_file_of_faults_gets_the_groups_that_it_names_and_must_not_describe_a_collective() {
     let member = start(without_mgt3(), None);
     let print = |faults| {
-        fs::write(member.home.path().join("faults"), faults).expect("our directory");
+        fs::write(member.daemon.home().join("faults"), faults).expect("our directory");
         member.run("what-if --simulate faults --print-scenario")
     };
     let scenario = print("nodes = 'rack-1,last,everything'").good();

@@ -168,7 +168,7 @@ fn a_token_is_required_and_can_come_from_several_sources() {
     let daemon = Daemon::start(|_| done("Success"));
     let socket = daemon.socket().to_string_lossy().into_owned();
     let call = |line: &str| Call::new(line).variable("COLLECTIVE_SOCKET", &socket);
-    let file = daemon.dir.path().join("token");
+    let file = daemon.0.home().join("token");
     std::fs::write(&file, "from-file\n").expect("writable");
 
     assert_eq!(call("collective join mgt1 -i word").run().code, 0);

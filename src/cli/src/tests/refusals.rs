@@ -190,7 +190,7 @@ hint: a change may still take effect; increase --timeout, or check: collective -
 
 #[test]
 fn the_daemon_ends_a_request_that_times_out() {
-    let daemon = Daemon::start(|_| done("never"));
+    let daemon = Daemon(ScriptedDaemon::start(|_| None));
     let answer = daemon.run("collective leave --timeout 100ms");
     assert_eq!(answer.code, 124);
     let variable = Call::new("collective leave")
