@@ -3,88 +3,14 @@
 mod ssh_console;
 mod sushy;
 
-use std::io::{BufRead, BufReader, Write as _};
-use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
 
-use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process};
-use rustls::pki_types::PrivateKeyDer;
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
+pub(crate) use test_support::redfish::Service;
 
 use crate::test_member::{PATIENCE, Plan, wait_until};
-
-/// A service that records each request as text.
-pub(crate) struct Service {
-    pub(crate) address: String,
-    pub(crate) pin: String,
-    requests: Arc<Mutex<Vec<String>>>,
-}
-
-impl Service {
-    /// Starts a service. `respond` returns the status and headers for a request, or nothing to leave it unanswered.
-    fn start(respond: fn(&str) -> Option<&'static str>) -> Self {
-        Self::serve(move |request| Some((respond(request)?, String::new())))
-    }
-
-    /// Starts a service whose responses also have a body.
-    fn serve(respond: impl Fn(&str) -> Option<(&'static str, String)> + Clone + Send + 'static) -> Self {
-        Self::serve_at("127.0.0.1:0", respond)
-    }
-
-    pub(crate) fn serve_at(
-        address: &str,
-        respond: impl Fn(&str) -> Option<(&'static str, String)> + Clone + Send + 'static,
-    ) -> Self {
-        let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
-        let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
-        let config = Arc::new(config.with_single_cert(vec![identity.cert.der().clone()], key).expect("its own key"));
-        let listener = TcpListener::bind(address).expect("a free port");
-        let address = listener.local_addr().expect("it is bound").to_string();
-        let requests = Arc::<Mutex<Vec<String>>>::default();
-        let recorded = requests.clone();
-        std::thread::spawn(move || {
-            for socket in listener.incoming() {
-                let server = ServerConnection::new(config.clone()).expect("a valid configuration");
-                let mut stream = BufReader::new(StreamOwned::new(server, socket.expect("loopback")));
-                let (recorded, respond) = (recorded.clone(), respond.clone());
-                std::thread::spawn(move || {
-                    while let Some(request) = read_request(&mut stream) {
-                        let response = respond(&request);
-                        recorded.lock().expect("no panic").push(request);
-                        if let Some((head, body)) = response {
-                            let length = body.len();
-                            let _ =
-                                write!(stream.get_mut(), "HTTP/1.1 {head}\r\nContent-Length: {length}\r\n\r\n{body}");
-                        }
-                    }
-                });
-            }
-        });
-        Self { address, pin: HEXLOWER.encode(digest(&SHA256, identity.cert.der()).as_ref()), requests }
-    }
-
-    pub(crate) fn requests_with(&self, text: &str) -> Vec<String> {
-        self.requests.lock().expect("no panic").iter().filter(|request| request.contains(text)).cloned().collect()
-    }
-}
-
-fn read_request(stream: &mut impl BufRead) -> Option<String> {
-    let mut request = String::new();
-    while !request.ends_with("\r\n\r\n") {
-        stream.read_line(&mut request).ok().filter(|length| *length > 0)?;
-    }
-    let length = request.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
-    let mut body = vec![0; length.unwrap_or(0)];
-    stream.read_exact(&mut body).ok()?;
-    Some(request + &String::from_utf8_lossy(&body))
-}
 
 #[test]
 fn a_signal_closes_the_session_while_a_request_is_pending() {

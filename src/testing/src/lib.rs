@@ -2,6 +2,7 @@
 
 mod namespaces;
 mod pinned;
+pub mod redfish;
 mod root_file_system;
 mod skipped;
 

@@ -2,15 +2,13 @@
 //!
 //! They listen on loopback. A wrapper around the real `bmc` program translates the addresses.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 
-use rustls::pki_types::PrivateKeyDer;
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
+use test_support::redfish::Service;
 
 use crate::actions::script;
 use crate::test_member::clean;
@@ -143,37 +141,13 @@ fn hexadecimal(bytes: &[u8]) -> String {
 
 /// Starts a Redfish service with one system that is powered on. Returns its port.
 fn start_redfish() -> u16 {
-    let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
-    let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .and_then(|config| config.with_no_client_auth().with_single_cert(vec![identity.cert.der().clone()], key));
-    let config = Arc::new(config.expect("a valid configuration"));
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = listener.local_addr().expect("it is bound").port();
-    std::thread::spawn(move || {
-        for socket in listener.incoming().flatten() {
-            let connection = ServerConnection::new(config.clone()).expect("a valid configuration");
-            std::thread::spawn(move || serve_redfish(BufReader::new(StreamOwned::new(connection, socket))));
-        }
-    });
-    port
-}
-
-fn serve_redfish(mut stream: BufReader<impl Read + Write>) -> std::io::Result<()> {
-    loop {
-        let mut request = String::new();
-        while !request.ends_with("\r\n\r\n") {
-            if stream.read_line(&mut request)? == 0 {
-                return Ok(());
-            }
-        }
-        let body = match request.split(' ').nth(1).unwrap_or_default().trim_end_matches('/') {
+    let service = Service::serve(|request| {
+        let body = match request.split(' ').nth(1)?.trim_end_matches('/') {
             "/redfish/v1" => json!({"Systems": {"@odata.id": "/redfish/v1/Systems"}}),
             "/redfish/v1/Systems" => json!({"Members": [{"@odata.id": "/redfish/v1/Systems/1"}]}),
             _ => json!({"Id": "1", "PowerState": "On"}),
         };
-        let body = body.to_string();
-        write!(stream.get_mut(), "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
-    }
+        Some(("200 OK", body.to_string()))
+    });
+    service.address.parse::<SocketAddr>().expect("an address").port()
 }

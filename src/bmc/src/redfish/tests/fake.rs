@@ -1,44 +1,21 @@
-//! A fake Redfish service on loopback, whose responses a test can override.
+//! A machine behind the mock Redfish server, whose responses a test can override.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, ErrorKind, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::io::{ErrorKind, Read as _};
+use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use data_encoding::BASE64;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::{ServerConfig, ServerConnection, StreamOwned, SupportedProtocolVersion};
+use rustls::{ServerConfig, SupportedProtocolVersion};
 use serde_json::{Value, json};
-
-use crate::redfish::connection::fingerprint;
+pub(super) use test_support::redfish::Request;
+use test_support::redfish::{Behavior, Response, listen, self_signed};
 
 pub(super) const USER: &str = "admin";
 pub(super) const PASSWORD: &str = "pass $word# '\" \\ long enough for no IPMI";
 
 pub(super) const SYSTEM: &str = "/redfish/v1/Systems/437XR1138R2";
 pub(super) const RESET: &str = "/redfish/v1/Systems/437XR1138R2/Actions/ComputerSystem.Reset";
-
-pub(super) struct Request {
-    pub(super) method: String,
-    pub(super) path: String,
-    headers: BTreeMap<String, String>,
-    pub(super) body: Value,
-    pub(super) text: String,
-}
-
-impl Request {
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).map(String::as_str)
-    }
-
-    pub(super) fn is_anonymous(&self) -> bool {
-        self.header("authorization").or(self.header("x-auth-token")).is_none()
-    }
-
-    pub(super) fn is(&self, method: &str, path: &str) -> bool {
-        self.method == method && self.path == path
-    }
-}
 
 /// A response: status, headers and body. Status 0 is silence.
 pub(super) struct Reply(pub(super) u16, pub(super) Vec<(&'static str, String)>, pub(super) String);
@@ -133,18 +110,11 @@ impl Fake {
     }
 
     pub(super) fn start_with(versions: &[&'static SupportedProtocolVersion], quirk: Quirk) -> Self {
-        let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
-        let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions).expect("versions");
-        let config = config.with_no_client_auth().with_single_cert(vec![identity.cert.der().clone()], key);
-        Self::listen(config.expect("its own key"), fingerprint(identity.cert.der()), quirk)
+        let (config, pin) = self_signed(versions);
+        Self::listen(config, pin, quirk)
     }
 
     pub(super) fn listen(config: ServerConfig, pin: String, quirk: Quirk) -> Self {
-        let (config, quirk) = (Arc::new(config), Arc::new(Mutex::new(quirk)));
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("it is bound").port();
         let state = State {
             documents: documents(),
             got: Vec::new(),
@@ -156,21 +126,7 @@ impl Fake {
             is_full: false,
         };
         let state = Arc::new(Mutex::new(state));
-        let shared = state.clone();
-        std::thread::spawn(move || {
-            for socket in listener.incoming() {
-                if shared.lock().is_ok_and(|state| state.is_full) {
-                    continue;
-                }
-                let server = ServerConnection::new(config.clone()).expect("a good configuration");
-                let mut stream = BufReader::new(StreamOwned::new(server, socket.expect("loopback")));
-                let (state, quirk) = (shared.clone(), quirk.clone());
-                let connection = std::thread::spawn(move || while serve(&mut stream, &state, &quirk).is_some() {});
-                if shared.lock().is_ok_and(|state| state.serves_one) {
-                    let _ = connection.join();
-                }
-            }
-        });
+        let port = listen("127.0.0.1:0", config, Machine { state: state.clone(), quirk: Mutex::new(quirk) }).port();
         Self { port, pin, state }
     }
 
@@ -179,54 +135,48 @@ impl Fake {
     }
 }
 
-/// Answers one request; none at the end of the connection.
-fn serve(
-    stream: &mut BufReader<StreamOwned<ServerConnection, TcpStream>>,
-    state: &Mutex<State>,
-    quirk: &Mutex<Quirk>,
-) -> Option<()> {
-    let request = read(stream)?;
-    let mut state = state.lock().expect("no test panics while it holds the lock");
-    if request.method == "GET" {
-        if !request.is_anonymous() {
-            state.read.push(request.path.clone());
-        }
-    } else {
-        state.got.push(format!("{} {} {}", request.method, request.path, request.body));
-    }
-    let Reply(status, headers, body) = quirk.lock().ok()?(&request, &mut state).unwrap_or_else(|| {
-        let login = format!("Basic {}", BASE64.encode(format!("{USER}:{PASSWORD}").as_bytes()));
-        if request.header("authorization") == Some(&login) || request.header("x-auth-token") == Some("token") {
-            state.answer(&request)
-        } else {
-            Reply(401, vec![("WWW-Authenticate", "Basic realm=\"bmc\"".to_owned())], String::new())
-        }
-    });
-    if status == 0 {
-        state.ended = stream.get_mut().sock.read(&mut [0; 1]).err().map(|error| error.kind());
-        return None;
-    }
-    let mut answer = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n", body.len());
-    headers.iter().for_each(|(name, value)| answer += &format!("{name}: {value}\r\n"));
-    stream.get_mut().write_all(format!("{answer}\r\n{body}").as_bytes()).ok()
+struct Machine {
+    state: Arc<Mutex<State>>,
+    quirk: Mutex<Quirk>,
 }
 
-fn read(stream: &mut impl std::io::BufRead) -> Option<Request> {
-    let mut lines = Vec::new();
-    while lines.last().is_none_or(|line: &String| !line.is_empty()) {
-        let mut line = String::new();
-        stream.read_line(&mut line).ok().filter(|length| *length > 0)?;
-        lines.push(line.trim_end().to_owned());
+impl Behavior for Machine {
+    fn is_full(&self) -> bool {
+        self.state.lock().is_ok_and(|state| state.is_full)
     }
-    let mut words = lines[0].split(' ').map(str::to_owned);
-    let (method, path) = (words.next()?, words.next()?);
-    let headers = lines[1..].iter().filter_map(|line| line.split_once(": "));
-    let headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
-    let length = headers.get("content-length").map_or(0, |length| length.parse().expect("a number"));
-    let mut body = vec![0; length];
-    stream.read_exact(&mut body).ok()?;
-    let text = String::from_utf8_lossy(&body).into_owned();
-    Some(Request { method, path, headers, text, body: serde_json::from_slice(&body).unwrap_or_default() })
+
+    fn serves_one_connection(&self) -> bool {
+        self.state.lock().is_ok_and(|state| state.serves_one)
+    }
+
+    fn respond(&self, request: &Request, socket: &mut TcpStream) -> Option<Response> {
+        let mut state = self.state.lock().expect("no test panics while it holds the lock");
+        if request.method == "GET" {
+            if !request.is_anonymous() {
+                state.read.push(request.path.clone());
+            }
+        } else {
+            state.got.push(format!("{} {} {}", request.method, request.path, request.body));
+        }
+        let Reply(status, headers, body) = self.quirk.lock().ok()?(request, &mut state).unwrap_or_else(|| {
+            let login = format!("Basic {}", BASE64.encode(format!("{USER}:{PASSWORD}").as_bytes()));
+            if request.header("authorization") == Some(&login) || request.header("x-auth-token") == Some("token") {
+                state.answer(request)
+            } else {
+                Reply(401, vec![("WWW-Authenticate", "Basic realm=\"bmc\"".to_owned())], String::new())
+            }
+        });
+        if status == 0 {
+            state.ended = socket.read(&mut [0; 1]).err().map(|error| error.kind());
+            let _ = socket.shutdown(Shutdown::Both);
+            return None;
+        }
+        let mut head = format!("{status} x");
+        for (name, value) in headers {
+            head += &format!("\r\n{name}: {value}");
+        }
+        Some(Response { head, body })
+    }
 }
 
 /// The documents of a well-behaved service with one system that is off.
