@@ -6,6 +6,7 @@ mod audit;
 mod batches;
 mod compaction;
 mod conflicting_actions;
+mod guards;
 mod hand_over;
 mod history;
 mod jobs;

@@ -739,3 +739,38 @@ fn a_request_has_a_limited_number_of_claims_however_short_their_names_are() {
     let part = bench.holder.ledger.oldest_holds();
     assert_eq!((part.changes.len(), part.complete), (OPS_MAX, false));
 }
+
+#[test]
+fn rounds_keep_their_pace_until_the_grants_of_a_shorter_lease_have_expired() {
+    let mut bench = Bench::new(1);
+    let timing = collective_types::roster::Timing::WAN;
+    let longer = changed(&bench.roster, &Change::SetTiming { timing });
+    bench.holder.on_timing_change(&bench.roster, at(0));
+    assert_eq!(bench.holder.renewal(&longer, at(1_999)), TIMING.renewal());
+    assert_eq!(bench.holder.renewal(&longer, at(2_000)), timing.renewal());
+}
+
+#[test]
+fn all_claims_share_one_expiry_only_if_no_voter_lacks_or_refuses_one() {
+    for is_contested in [false, true] {
+        let mut bench = Bench::new(3);
+        bench.held_by_other(if is_contested { &[3] } else { &[] }, 1, at(0));
+        bench.round(at(0));
+        bench.holder.claim(node("n1"), 2, at(0));
+        assert_eq!(bench.holder.under(&bench.roster).all_at_once_until(at(0)), None);
+        bench.round(at(0));
+        let grants = bench.holder.under(&bench.roster);
+        assert_eq!(grants.all_at_once_until(at(1_899)), (!is_contested).then_some(at(1_900)));
+        assert_eq!(grants.all_at_once_until(at(1_900)), None);
+    }
+}
+
+#[test]
+fn a_rolled_back_member_counts_its_own_vote_only_if_there_is_no_other() {
+    for voters in [1, 2] {
+        let mut bench = Bench::new(voters);
+        bench.round(at(0));
+        bench.holder.set_old_disk(OldDisk::in_generation(Some(0)));
+        assert_eq!(bench.holder.quorum(&bench.roster, at(0)).is_held(), voters == 1);
+    }
+}

@@ -374,3 +374,109 @@ fn a_restarted_member_numbers_its_requests_from_the_beginning() {
     let restarted = LeaseRequest { session: session(11), stamp: Stamp { incarnation: 2, ..first.stamp }, ..first };
     assert_eq!(bench.send(1, &restarted, at(2_000)), granted(0));
 }
+
+#[test]
+fn a_shared_lock_cannot_be_claimed_until_the_promise_expires_or_is_returned() {
+    let mut bench = Bench::new();
+    assert!(bench.voter.share(&bench.roster, node("lock"), at(0)));
+    let settling = RefusalReason::Settling { for_ms: 1 };
+    assert_eq!(bench.claim(1, &["lock", "n1"], 1, at(1_999)), refused(2, "lock", settling));
+    assert_eq!(bench.claim(1, &["lock"], 1, at(2_000)), granted(1));
+
+    assert!(!bench.voter.share(&bench.roster, node("lock"), at(3_999)), "it is held");
+    assert!(bench.voter.share(&bench.roster, node("lock"), at(4_000)));
+    bench.voter.end_sharing();
+    assert_eq!(bench.claim(1, &["lock"], 2, at(4_000)), granted(1));
+}
+
+#[test]
+fn a_voter_that_may_have_forgotten_a_claim_shares_no_lock() {
+    let roster = roster(3);
+    let mut voter = Voter::new(session(101), at(0), TIMING, false);
+    assert!(!voter.share(&roster, node("lock"), at(2_099)));
+    assert!(voter.share(&roster, node("lock"), at(2_100)));
+    voter.set_refilling(true);
+    assert!(!voter.share(&roster, node("lock"), at(2_100)));
+    voter.set_refilling(false);
+    voter.set_old_disk(OldDisk::in_generation(Some(0)));
+    assert!(!voter.share(&roster, node("lock"), at(2_100)));
+}
+
+#[test]
+fn a_shorter_lease_shortens_neither_a_grant_nor_a_promise_nor_a_wait() {
+    // R16.
+    let mut bench = Bench::new();
+    bench.claim(1, &[], 1, at(0));
+    bench.voter.share(&bench.roster, node("lock"), at(0));
+    bench.roster = changed(&bench.roster, &Change::SetTiming { timing: Timing::LOCAL });
+    bench.voter.share(&bench.roster, node("lock"), at(100));
+    assert_eq!(bench.claim(1, &["lock"], 1, at(100)), refused(1, "lock", RefusalReason::Settling { for_ms: 1_900 }));
+    assert_eq!(bench.voter.session(id(1), at(100)), Some((session(1), at(2_000))));
+
+    bench.voter.on_epoch(true, at(100));
+    bench.voter.set_timing(Timing::LOCAL);
+    bench.voter.on_epoch(true, at(200));
+    assert_eq!(bench.voter.complete_from(), at(2_200));
+}
+
+#[test]
+fn a_claim_lapses_with_its_session_unless_it_was_released() {
+    let mut bench = Bench::new();
+    bench.claim(1, &["n1", "n2"], 1, at(0));
+    bench.claim(1, &["n1"], 1, at(0));
+    assert_eq!(bench.voter.take_released(), [node("n2")]);
+    assert_eq!(bench.voter.lapsed_at(&node("n1"), at(1_999)), None);
+    assert_eq!(bench.voter.lapsed_at(&node("n1"), at(2_000)), Some(at(2_000)));
+    assert_eq!(bench.voter.lapsed_at(&node("n2"), at(2_000)), None);
+}
+
+#[test]
+fn a_voter_knows_that_it_lacks_claims_until_the_last_part_arrives() {
+    let mut bench = Bench::new();
+    for complete in [true, false, true] {
+        let request = bench.request(1, ClaimSet::Full { version: 0, complete, holds: Vec::new() });
+        bench.send(1, &request, at(0));
+        assert_eq!(bench.voter.lacks_claims_of(id(1), at(1_999)), !complete);
+        assert!(!bench.voter.lacks_claims_of(id(1), at(2_000)));
+    }
+}
+
+#[test]
+fn a_member_cannot_release_the_claim_of_another() {
+    let mut bench = Bench::new();
+    bench.claim(1, &["n1"], 1, at(0));
+    bench.claim(2, &[], 1, at(0));
+    let request = bench.request(2, delta(2, 0, 1, vec![ClaimOp::Release { node: node("n1"), used: Some(0) }]));
+    assert_eq!(bench.send(2, &request, at(0)), granted(1));
+    assert_eq!(bench.holder("n1", at(0)), Some(id(1)));
+}
+
+#[test]
+fn a_withdrawn_claim_does_not_inherit_the_term_of_the_previous_holder() {
+    let mut bench = Bench::new();
+    bench.claim(1, &["n1"], 5, at(0));
+    bench.claim(2, &["n1"], 9, at(2_000));
+    let request = bench.request(2, delta(2, 1, 2, vec![ClaimOp::Release { node: node("n1"), used: Some(0) }]));
+    bench.send(2, &request, at(2_000));
+    assert_eq!(bench.claim(2, &["n1"], 5, at(2_000)), refused(1, "n1", RefusalReason::StaleTerm { at_least: 6 }));
+    assert_eq!(bench.claim(2, &["n1"], 6, at(2_000)), granted(1));
+}
+
+#[test]
+fn a_released_node_is_a_new_claim_even_for_its_last_holder() {
+    let mut bench = Bench::new();
+    bench.claim(1, &["n1"], 1, at(0));
+    bench.claim(1, &[], 1, at(0));
+    bench.voter.on_epoch(true, at(0));
+    assert_eq!(bench.claim(1, &["n1"], 1, at(100)), refused(1, "n1", RefusalReason::Settling { for_ms: 2_000 }));
+}
+
+#[test]
+fn a_restarted_member_needs_a_new_term() {
+    let mut bench = Bench::new();
+    bench.claim(1, &["n1"], 5, at(0));
+    let mut request = bench.request(1, ClaimSet::Full { version: 1, complete: true, holds: vec![(node("n1"), 5)] });
+    request.session = session(51);
+    request.stamp.incarnation += 1;
+    assert_eq!(bench.send(1, &request, at(2_000)), refused(1, "n1", RefusalReason::StaleTerm { at_least: 6 }));
+}
