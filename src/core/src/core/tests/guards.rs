@@ -2,6 +2,7 @@
 //! can hide a mistake, and the test speaks for all voters.
 
 mod leases;
+mod write_locks;
 
 use collective_db::LogicalTime;
 use collective_protocols::lease::{LeaseAck, Verdict};
