@@ -3,6 +3,7 @@
 
 mod leases;
 mod write_locks;
+mod writes;
 
 use collective_db::LogicalTime;
 use collective_protocols::lease::{LeaseAck, Verdict};
