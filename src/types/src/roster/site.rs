@@ -413,4 +413,45 @@ mod tests {
         let change = Change::AddSite { site: Site { nodes, ..site("north", &[4], &[]) } };
         assert_eq!(after(&voters(5), change), Err(RosterError::SitesFull));
     }
+
+    #[test]
+    fn an_active_site_ends_before_its_successor_begins_and_no_site_is_added_meanwhile() {
+        let next = site("north", &[5], &["n2"]);
+        let change = Change::ChangeSite { site: next.clone() };
+        let complete = Change::CompleteSite { name: next.name.clone() };
+        let adding = with(site("north", &[4], &["n1"]));
+        assert_eq!(after(&adding, change.clone()).expect("possible").sites().get(&next.name), Some(&next));
+
+        let ending = after(&after(&adding, complete.clone()).expect("possible"), change).expect("possible");
+        assert_eq!(ending.sites().of_name(&node("n1")).map(|site| site.phase), Some(SitePhase::Ending));
+        let south = Change::AddSite { site: site("south", &[5], &["n2"]) };
+        assert_eq!(after(&ending, south), Err(RosterError::SiteChanging(next.name.clone())));
+        assert_eq!(after(&ending, complete).expect("possible").sites().get(&next.name), Some(&next));
+        let resumed = after(&ending, Change::ResumeSite { name: next.name.clone() }).expect("possible");
+        assert_eq!(resumed.next_site(&next.name), None);
+    }
+
+    #[test]
+    fn a_new_site_needs_a_free_name_known_members_and_free_ids() {
+        let north = site("north", &[4], &["n1"]);
+        let renamed = BTreeMap::from([(node("n1"), true)]);
+        for (site, expected) in [
+            (site("north", &[5], &["n2"]), RosterError::SiteExists(north.name.clone())),
+            (site("south", &[], &["n2"]), RosterError::NoSuchMember),
+            (site("south", &[9], &["n2"]), RosterError::NoSuchMember),
+            (Site { renamed, ..site("south", &[5], &["n2"]) }, RosterError::NodeInSite(node("n1"), north.name.clone())),
+        ] {
+            assert_eq!(after(&with(north.clone()), Change::AddSite { site }), Err(expected));
+        }
+    }
+
+    #[test]
+    fn a_received_roster_is_invalid_if_a_site_has_no_members_or_unknown_or_shared_ones() {
+        for (members, is_valid) in [(&[5][..], true), (&[], false), (&[9], false), (&[4], false)] {
+            let mut roster = with(site("north", &[4], &["n1"]));
+            let south = site("south", members, &["n2"]);
+            roster.sites.set(&south.name, Some(south.clone()));
+            assert_eq!(roster.check().is_ok(), is_valid, "{members:?}");
+        }
+    }
 }

@@ -1,0 +1,170 @@
+//! When a site has quorum, works alone, and may be ended (R20).
+
+use super::*;
+use crate::context::Scope;
+
+/// Returns a member that is seated in its site with m4 and m5, but not in the collective.
+fn seated_in_site(phase: SitePhase) -> Core {
+    let mut core = linked(with_site(&[1, 4, 5], phase));
+    core.update_site_standing(true);
+    assert_eq!(core.leases.site.standing, Standing::Rejoining);
+    assert!(!core.cx.is_autonomous);
+    let answer = core.barrier_answer(4);
+    core.on_message(id(4), answer);
+    core.update_site_standing(true);
+    assert_eq!(core.leases.site.standing, Standing::Seated);
+    core
+}
+
+fn refuses(core: &Core, name: &str) -> bool {
+    core.leases.refuse_node(&core.cx, &core.peers, &node(name), &node(name)).is_some()
+}
+
+#[test]
+fn the_quorum_of_a_site_ends_with_its_grants_and_is_not_that_of_the_collective() {
+    let mut core = unlinked(with_site(&[1, 4, 5], Active));
+    core.granted_by(&[1, 4]);
+    assert!(!core.leases.is_quorate(&core.cx, core.cx.now.boot));
+    core.assert_lasts(USABLE, |core| core.leases.has_site_quorum(&core.cx, core.cx.now.boot));
+}
+
+#[test]
+fn only_an_active_site_without_the_collective_works_alone() {
+    for phase in [Adding, Active, Ending] {
+        let mut core = seated_in_site(phase);
+        assert_eq!(core.cx.is_autonomous, phase == Active);
+        core.leases.standing = Standing::Seated;
+        core.update_site_standing(true);
+        assert!(!core.cx.is_autonomous);
+    }
+}
+
+#[test]
+fn a_site_stops_working_alone_as_soon_as_it_begins_to_end() {
+    let mut core = seated_in_site(Active);
+    core.adopt(with_site(&[1, 4, 5], Ending));
+    assert!(!core.cx.is_autonomous);
+    assert_eq!(core.leases.site.tenure.since(), None);
+}
+
+#[test]
+fn a_site_without_quorum_gives_up_its_claims_unless_the_roster_has_just_changed() {
+    for is_changing in [true, false] {
+        let mut core = seated_in_site(Active);
+        core.leases.holder.claim(node("n1"), 1, core.cx.now.boot);
+        core.leases.changing_over = is_changing.then_some(core.cx.now.boot + LEASE);
+        core.update_site_standing(false);
+        assert_eq!(core.leases.has_any_seat(), is_changing);
+        assert_eq!(core.leases.holder.is_claimed(&node("n1")), is_changing);
+    }
+}
+
+#[test]
+fn a_member_is_seated_only_for_the_nodes_of_its_own_quorums() {
+    let inside = seated_in_site(Active);
+    let mut outside = unlinked(with_site(&[4], Active));
+    outside.leases.standing = Standing::Seated;
+    for (core, own, foreign) in [(inside, "n1", "n2"), (outside, "n2", "n1")] {
+        assert_eq!(core.leases.standing_for(&core.cx, &node(own)), Standing::Seated);
+        assert_eq!(core.leases.standing_for(&core.cx, &node(foreign)), Standing::Isolated);
+        assert!(!refuses(&core, own) && refuses(&core, foreign));
+    }
+}
+
+#[test]
+fn a_site_alone_needs_the_collective_for_all_but_its_own_nodes() {
+    let core = seated_in_site(Active);
+    let [own, other] = ["n1", "n2"].map(node);
+    for (second, is_local) in [(Some(&own), true), (Some(&other), false), (None, false)] {
+        let scope = core.cx.scope_of([Some(&own), second].into_iter());
+        assert_eq!(scope, Scope { is_local, ..Scope::with_site(&leeds()) });
+        assert_eq!(core.cx.suffice(&scope, |member| member == id(1) || member == id(4)), is_local);
+        assert!(!core.cx.suffice(&scope, |member| member <= id(3)));
+    }
+}
+
+#[test]
+fn a_site_is_reachable_while_a_quorum_of_it_is_linked() {
+    let mut core = unlinked(with_site(&[4, 5, 6], Active));
+    for member in [4, 5] {
+        assert!(refuses(&core, "n1"));
+        core.link(&[member]);
+    }
+    assert!(!refuses(&core, "n1"));
+    core.assert_lasts(LEASE, |core| !refuses(core, "n1"));
+}
+
+#[test]
+fn the_lock_is_claimed_at_a_site_only_with_a_seat_and_more_than_half_of_its_votes() {
+    let mut core = unlinked(with_site(&[1, 4], Active));
+    core.leases.site.standing = Standing::Seated;
+    assert!(!core.leases.can_lock_at_site(&core.cx, &core.peers));
+    core.link(&[4]);
+    for standing in [Standing::Rejoining, Standing::Seated] {
+        core.leases.site.standing = standing;
+        assert_eq!(core.leases.can_lock_at_site(&core.cx, &core.peers), standing == Standing::Seated);
+    }
+    core.leases.on_old_disk(&mut core.cx);
+    assert!(!core.leases.can_lock_at_site(&core.cx, &core.peers));
+}
+
+#[test]
+fn new_claims_wait_after_a_site_was_abandoned_but_not_after_it_has_handed_its_nodes_back() {
+    for (change, must_wait) in
+        [(Change::AbandonSite { name: leeds() }, true), (Change::CompleteSite { name: leeds() }, false)]
+    {
+        let mut core = linked(with_site(&[4], Ending));
+        core.adopt(changed(&core.cx.roster, change));
+        assert_eq!(core.leases.voter.complete_from() == core.cx.now.boot + QUIET, must_wait);
+    }
+}
+
+#[test]
+fn a_site_is_declared_gone_only_from_outside_and_only_if_nobody_reaches_it() {
+    let mut indirect = linked(with_site(&[4], Active));
+    indirect.cx.links.remove(&id(4));
+    for (core, when_ended, when_gone) in [
+        (linked(with_site(&[4], Active)), None, Some(ErrorCode::Usage)),
+        (unlinked(with_site(&[4], Active)), Some(ErrorCode::NeedsForce), None),
+        (unlinked(with_site(&[4], Adding)), None, None),
+        (unlinked(with_site(&[1, 4, 5], Active)), Some(ErrorCode::NeedsForce), Some(ErrorCode::Usage)),
+        (indirect, Some(ErrorCode::NeedsForce), Some(ErrorCode::NoQuorum)),
+    ] {
+        for (is_gone, expected) in [(false, when_ended), (true, when_gone)] {
+            let refusal = core.view().plan_site_end(&leeds(), is_gone, false).err();
+            assert_eq!(refusal.map(|refusal| refusal.code), expected, "{:?}", core.cx.roster.sites());
+        }
+    }
+}
+
+#[test]
+fn a_site_continues_without_a_member_only_with_a_quorum_and_a_manager() {
+    let pair = with_site(&[2, 4], Active);
+    assert!(unlinked(pair.clone()).view().site_without(id(4)).is_none());
+    let core = linked(changed(&pair, Change::SetRole { id: id(2), role: Role::Witness }));
+    for (member, is_dispensable) in [(2, true), (4, false)] {
+        assert_eq!(core.view().site_without(id(member)).is_some(), is_dispensable);
+        assert_eq!(core.view().refuse_last_site_manager(id(member)).is_ok(), is_dispensable);
+    }
+    assert!(core.view().refuse_site_member(&core.cx.name_of(id(4))).is_err());
+    assert!(core.view().refuse_site_member(&core.cx.name_of(id(5))).is_ok());
+}
+
+#[test]
+fn the_changes_of_a_partition_count_as_waiting_until_their_merge_is_confirmed() {
+    let mut core = seated_in_site(Active);
+    core.write_unchecked(vec![Put::new(Entity::Node(node("n1")), "custom.a", Some("1".to_owned()))]);
+    core.complete_saves();
+    core.data.on_autonomous(&mut core.cx);
+    for (is_confirmed, waiting) in [(false, 1), (true, 0)] {
+        core.data.on_merged(&mut core.cx, is_confirmed);
+        assert_eq!(core.data.waiting_changes(&core.cx), waiting);
+    }
+}
+
+#[test]
+fn a_member_of_a_site_recovers_lost_data_from_both_quorums() {
+    let mut core = unlinked(with_site(&[1, 4], Active));
+    core.data.on_old_disk(&core.cx);
+    assert_eq!(core.data.refill_lacks(&core.cx), Some(3));
+}
