@@ -503,4 +503,19 @@ mod tests {
         let again = elsewhere.recovered(MemberId([3; 16]), &ids(&[3]), WallTime(0)).expect("possible");
         assert_eq!(adopts(&elsewhere, &again), Adoption::Newer, "whatever the clock says");
     }
+
+    #[test]
+    fn a_joint_phase_lasts_two_quiet_times_even_for_a_sole_voter() {
+        // R20.
+        let site = collective_types::roster::testing::site("leeds", &[1], &["n1"]);
+        let complete = Change::CompleteSite { name: site.name.clone() };
+        let roster = after(&voters(1), &Change::AddSite { site });
+        let until = NOW + Duration::from_millis(4_200);
+        let early = Instant::from_nanos(until.as_nanos() - 1);
+        let mut tenure = quorate_since(NOW);
+        assert_eq!(may_propose(id(1), &roster, &complete, true, tenure, early), Err(NotYet::Wait { until }));
+        assert_eq!(may_propose(id(1), &roster, &complete, true, tenure, until), Ok(()));
+        tenure.on_site_change();
+        assert_eq!(may_propose(id(1), &roster, &complete, true, tenure, until), Err(NotYet::NoQuorum));
+    }
 }

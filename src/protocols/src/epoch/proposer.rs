@@ -621,4 +621,44 @@ mod tests {
         assert_eq!(ballot_of(&out).round, first.round);
         assert_ne!(ballot_of(&out), first);
     }
+
+    #[test]
+    fn each_phase_needs_more_than_half_of_the_voters_for_its_own_ballot_and_epoch() {
+        let roster = voters(4);
+        let (mut proposer, prepares) = started(&roster);
+        let target = roster.version.next();
+        let ballot = ballot_of(&prepares);
+        let phases: [fn(Version, Ballot) -> EpochMessage; 2] = [
+            |target, ballot| EpochMessage::Promise { target, ballot, accepted: None },
+            |target, ballot| EpochMessage::Accepted { target, ballot },
+        ];
+        for answer in phases {
+            for (from, insufficient) in [
+                (1, answer(target, ballot)),
+                (2, answer(target, ballot)),
+                (2, answer(target, ballot)),
+                (9, answer(target, ballot)),
+                (3, answer(target.next(), ballot)),
+                (3, answer(target, Ballot { nonce: !ballot.nonce, ..ballot })),
+            ] {
+                assert_eq!(proposer.on_message(&roster, id(from), &insufficient, NOW), []);
+            }
+            assert_ne!(proposer.on_message(&roster, id(3), &answer(target, ballot), NOW), []);
+        }
+        assert!(!proposer.is_busy());
+    }
+
+    #[test]
+    fn a_new_ballot_begins_with_new_promises_and_no_second_rejection_delays_it() {
+        let roster = voters(3);
+        let (mut proposer, prepares) = started(&roster);
+        let ballot = ballot_of(&round_trip(&roster, &mut proposer, &mut acceptors(&roster), &prepares));
+        let reject =
+            EpochMessage::Reject { target: roster.version.next(), ballot, promised: Ballot { round: 9, ..ballot } };
+        proposer.on_message(&roster, id(2), &reject, NOW);
+        let due = proposer.next_due().expect("a backoff");
+        proposer.on_message(&roster, id(3), &reject, due);
+        let sent = proposer.tick(&roster, due);
+        assert!(matches!(sent[..], [ProposerOut::Send(_, EpochMessage::Prepare { .. }), _, _]), "{sent:?}");
+    }
 }

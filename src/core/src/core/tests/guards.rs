@@ -2,6 +2,7 @@
 //! can hide a mistake, and the test speaks for all voters.
 
 mod leases;
+mod paxos;
 mod sites;
 mod write_locks;
 mod writes;
