@@ -1,6 +1,6 @@
 //! Tests that secrets are sealed with a new key after a member is deleted.
 
-use collective_db::internal_keys::DATA_KEY_RENEWAL;
+use collective_db::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
 use collective_nodes::secrets::sealed_with;
 
 use super::*;
@@ -47,4 +47,33 @@ fn a_renewal_pauses_without_quorum_and_is_completed_afterwards() {
     assert_eq!(mesh.view(1).data.renewal_due(), None);
     mesh.restart(2);
     mesh.until(|mesh| !mesh.is_renewing());
+}
+
+#[test]
+fn a_renewal_never_hides_a_secret_that_was_set_concurrently() {
+    let (mut mesh, old) = Mesh::after_first_pass();
+    mesh.member(1).store_unchecked(vec![Put::new(n1(), PASSWORD, Some(old.clone()))]);
+    mesh.pass(LEASE);
+    mesh.intercepts = Some(|message| matches!(message, Message::Sync(_)));
+    mesh.member(2).store_unchecked(vec![Put::new(n1(), PASSWORD, Some("hush-newer".to_owned()))]);
+    mesh.until(|mesh| mesh.sealed_password() != old);
+    mesh.intercepts = None;
+    mesh.connect(1, 2);
+    mesh.until(|mesh| mesh.view(1).documents().all(&n1(), PASSWORD).len() == 2);
+    assert_eq!(mesh.sealed_password(), "hush-newer");
+
+    mesh.until(|mesh| !mesh.is_renewing());
+    assert_eq!(mesh.view(1).data.keyring(id(1)).open(PASSWORD, &mesh.sealed_password()).as_deref(), Some("hush-newer"));
+}
+
+#[test]
+fn a_member_without_the_data_key_stores_no_secret() {
+    let mut mesh = Mesh::start(&[Voter], &[]);
+    mesh.define("n1", &["bmcpass=hush"]);
+    let m1 = mesh.member(1);
+    m1.store_unchecked(vec![Put::setting(DATA_KEY, Some("0123456789abcdef".to_owned()))]);
+    for (assignment, expected) in [("bmcpass=hush-newer", Some(ErrorCode::TryAgain)), ("custom.a=1", None)] {
+        m1.set("n1", assignment);
+        assert_eq!(m1.last_outcome().err(), expected);
+    }
 }
