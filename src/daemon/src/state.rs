@@ -327,6 +327,7 @@ mod tests {
         let [first, again] = [(); 2].map(|()| next_identity(&mut home, &machine).expect("a good disk"));
         assert_eq!(first, again);
 
+        promote_next_identity(&mut home, Fingerprint([0; 32])).expect_err("the roster names another key");
         promote_next_identity(&mut home, first).expect("it is there");
         // A process that ended during the switch left it behind.
         let in_use = home.load_identity(Key::Current).expect("readable").expect("it was just stored");

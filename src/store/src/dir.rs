@@ -442,4 +442,15 @@ mod tests {
         drop(first);
         assert!(StateDir::open(&path).is_ok());
     }
+
+    #[test]
+    fn a_private_file_has_the_right_owner_and_no_permission_for_anyone_else() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        for extra in [0, 0o040, 0o020, 0o010, 0o004, 0o002, 0o001] {
+            chmod(file.path(), FILE_MODE | extra);
+            let metadata = file.path().metadata().expect("it exists");
+            assert_eq!(check_private(file.path(), &metadata, metadata.uid(), FILE_MODE).is_ok(), extra == 0);
+            assert!(check_private(file.path(), &metadata, metadata.uid() + 1, FILE_MODE).is_err());
+        }
+    }
 }

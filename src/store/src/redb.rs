@@ -712,3 +712,58 @@ fn megabytes(bytes: u64) -> String {
 fn unopened(path: &Path, error: &impl fmt::Display) -> StoreError {
     StoreError::Unopened { path: path.to_owned(), reason: error.to_string() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn new_store(dir: &tempfile::TempDir) -> RedbStore {
+        RedbStore::open(dir.path(), OnDamage::Refuse).expect("a good disk").store
+    }
+
+    fn operations(record: &StoredRecord) -> Vec<Operation> {
+        let mut operations = Vec::new();
+        format::operations(record, &mut operations).expect("a valid record");
+        operations
+    }
+
+    #[test]
+    fn documents_leave_spare_room_that_promises_may_use() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let store = new_store(&dir);
+        let change =
+            operations(&StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: vec![1] });
+        let needed = SPARE_BYTES + change[0].bytes() as u64;
+        assert!(matches!(store.leave_spare_room(&change, Some(needed - 1)), Err(StoreError::Full { .. })));
+        assert_eq!(store.leave_spare_room(&change, Some(needed)), Ok(()));
+        assert_eq!(store.leave_spare_room(&change, None), Ok(()));
+        assert_eq!(store.leave_spare_room(&operations(&StoredRecord::Acceptor(vec![1])), Some(0)), Ok(()));
+    }
+
+    #[test]
+    fn the_journal_is_bypassed_on_a_full_disk_and_for_a_new_document_format() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut store = new_store(&dir);
+        for _ in 0..=JOURNAL_AFTER {
+            store.commit(&[StoredRecord::Sequence(1)]).expect("a good disk");
+        }
+        assert!(store.uses_journal(&[], Some(JOURNAL_SPARE_BYTES)));
+        assert!(!store.uses_journal(&[], Some(JOURNAL_SPARE_BYTES - 1)));
+        let migration = StoredRecord::Setting { key: crate::DOCUMENT_FORMAT.into(), value: vec![2] };
+        assert!(!store.uses_journal(&operations(&migration), None));
+    }
+
+    #[test]
+    fn the_file_version_declares_each_kind_of_content_that_older_releases_cannot_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        for (record, version) in [
+            (StoredRecord::Sequence(1), 1),
+            (StoredRecord::Snapshot { shard: 1, generation: 0, bytes: vec![1], covers: Vec::new() }, 3),
+            (StoredRecord::Setting { key: crate::DOCUMENT_FORMAT.into(), value: vec![2] }, 7),
+        ] {
+            let mut store = new_store(&dir);
+            store.commit(&[record]).expect("a good disk");
+            assert_eq!(store.file_version(), Ok(Some(version)));
+        }
+    }
+}

@@ -3,6 +3,7 @@
 mod damage;
 mod durable;
 mod journal;
+mod recovery;
 
 use std::path::Path;
 

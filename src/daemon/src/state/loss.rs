@@ -109,8 +109,9 @@ pub(super) fn stay(store: &mut dyn Store) -> Result<(), StoreError> {
 #[cfg(test)]
 mod tests {
     use collective_config::{Config, Layer};
-    use collective_types::identity::ClusterId;
+    use collective_types::identity::{ClusterId, MemberId};
     use collective_types::name::MemberName;
+    use collective_types::roster::{Role, testing};
 
     use super::*;
     use crate::machine::Host;
@@ -153,5 +154,53 @@ mod tests {
         let state = open().expect("a beginning");
         assert_ne!(cluster(&state), first);
         assert_eq!(state.identity.fingerprint(), fingerprint);
+    }
+
+    /// Stores the first member of a collective with this many voters, and returns its configuration.
+    fn enrolled(dir: &Path, voters: u8, records: &[StoredRecord]) -> Config {
+        let config = Config::from(Layer {
+            name: MemberName::new("m1").ok(),
+            state_dir: Some(dir.join("state")),
+            ..Layer::default()
+        });
+        let mut state = State::open(&config, &Host::default()).expect("a first start");
+        let nonvoter = testing::add(testing::member(9, Role::Nonvoting), 9);
+        let roster = testing::voters(voters).next(&nonvoter, Default::default()).expect("a new member");
+        state
+            .store
+            .commit(&persist::encode_enrolment(MemberId([1; 16]), &roster, &Default::default()))
+            .expect("a good disk");
+        state.store.commit(records).expect("a good disk");
+        config
+    }
+
+    #[test]
+    fn a_member_starts_after_a_loss_only_with_its_key_and_another_voter() {
+        for (voters, lost, starts) in [
+            (2, &[DATABASE_FILE][..], true),
+            (1, &[DATABASE_FILE], false),
+            (2, &["identity.key"], false),
+            (2, &[DATABASE_FILE, "identity.key"], false),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let config = enrolled(dir.path(), voters, &[]);
+            for name in lost {
+                std::fs::remove_file(config.state_dir.join(name)).expect("it exists");
+            }
+            let is_refilling = State::open(&config, &Host::default()).ok().map(|state| state.kept.is_refilling);
+            assert_eq!(is_refilling, starts.then_some(true), "{voters} voters without {lost:?}");
+            assert_eq!(config.state_dir.join(lost[0]).exists(), starts, "a refusal changes nothing");
+        }
+    }
+
+    #[test]
+    fn a_sole_voter_does_not_start_with_an_unreadable_change_and_no_voter_with_an_unreadable_promise() {
+        let change = StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: vec![0xff] };
+        for (voters, record, starts) in
+            [(1, change.clone(), false), (2, change, true), (2, StoredRecord::Acceptor(vec![0xff]), false)]
+        {
+            let dir = tempfile::tempdir().expect("a directory");
+            assert_eq!(State::open(&enrolled(dir.path(), voters, &[record]), &Host::default()).is_ok(), starts);
+        }
     }
 }

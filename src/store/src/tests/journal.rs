@@ -195,3 +195,25 @@ fn journaled_groups_survive_a_kill_and_a_salvage() {
     assert_eq!(Remains::read(dir.path()).expect("readable").load(), all);
     assert_eq!(open(dir.path()).store.load(), Ok(all));
 }
+
+#[test]
+fn an_intact_journal_of_another_database_is_not_replayed() {
+    let [own, other] = [(); 2].map(|()| OnDisk(FaultyDisk::default()));
+    let mark = Journal::open(&own).expect("a good disk").next_round();
+    Journal::open(&other).expect("a good disk");
+    assert!(lacking(&own, mark).expect("a good disk").is_ok());
+    assert!(lacking(&other, mark).expect("a good disk").is_err());
+}
+
+#[test]
+fn a_salvage_reads_only_the_latest_round_of_the_journal() {
+    let place = OnDisk(FaultyDisk::default());
+    let mut journal = Journal::open(&place).expect("a good disk");
+    for round in [&[1, 2][..], &[3]] {
+        journal.begin_next_round();
+        for key in round {
+            journal.append(&[Operation::Delete { key: vec![*key] }]).expect("a good disk");
+        }
+    }
+    assert_eq!(crate::journal::latest(&place).expect("a good disk"), [Operation::Delete { key: vec![3] }]);
+}

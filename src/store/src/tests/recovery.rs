@@ -1,0 +1,115 @@
+//! Tests of what recovery takes from the metadata copy, and of what a salvage keeps.
+
+use std::collections::BTreeSet;
+
+use super::damage::{loaded, small};
+use super::*;
+use crate::damage_report::DamageReport;
+use crate::metadata_copy::COPY_FILE;
+
+fn stored(records: &[StoredRecord]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    open(dir.path()).store.commit(records).expect("a good disk");
+    dir
+}
+
+/// Returns a state directory whose database and metadata copy have different records.
+fn diverged(database: &[StoredRecord], copy: &[StoredRecord]) -> tempfile::TempDir {
+    let dir = stored(database);
+    std::fs::copy(stored(copy).path().join(COPY_FILE), dir.path().join(COPY_FILE)).expect("our own files");
+    dir
+}
+
+fn snapshot(shard: u8) -> StoredRecord {
+    StoredRecord::Snapshot { shard, generation: 0, bytes: vec![1], covers: Vec::new() }
+}
+
+#[test]
+fn promises_are_taken_from_the_copy_only_if_it_has_a_higher_counter_of_the_same_member() {
+    let another_member = StoredRecord::Setting { key: ME.into(), value: vec![2; 16] };
+    for (differences, is_repaired) in [
+        (vec![StoredRecord::Incarnation(5)], true),
+        (vec![StoredRecord::Sequence(10)], true),
+        (Vec::new(), false),
+        (vec![StoredRecord::Sequence(8)], false),
+        (vec![StoredRecord::Sequence(10), another_member], false),
+    ] {
+        let copy = [small(), vec![StoredRecord::Acceptor(b"other".to_vec())], differences].concat();
+        let dir = diverged(&small(), &copy);
+        let mut found = open(dir.path()).store.load().expect("readable");
+        assert_eq!(found.settings.remove(REFILLING).is_some(), is_repaired, "{copy:?}");
+        assert_eq!(found, loaded(&if is_repaired { copy } else { small() }));
+    }
+}
+
+#[test]
+fn a_repair_deletes_an_outdated_promise_but_no_other_record() {
+    let invite = StoredRecord::Invite { id: InviteId([1; 8]), bytes: vec![1] };
+    let dir = diverged(&[StoredRecord::Acceptor(vec![1]), invite], &[StoredRecord::Sequence(1)]);
+    let found = open(dir.path()).store.load().expect("readable");
+    assert_eq!((found.acceptor, found.invites.len()), (None, 1));
+}
+
+#[test]
+fn an_intact_but_empty_database_beside_a_copy_is_damaged() {
+    let dir = diverged(&[], &small());
+    assert!(matches!(RedbStore::open(dir.path(), OnDamage::Refuse), Err(StoreError::Damaged { known: Some(_), .. })));
+}
+
+#[test]
+fn a_second_damaged_database_does_not_overwrite_the_first() {
+    let dir = stored(&small());
+    for content in ["first", "second"] {
+        write_private(&dir.path().join(DATABASE_FILE), content.as_bytes());
+        assert!(matches!(Remains::read(dir.path()), Err(StoreError::Damaged { .. })));
+        RedbStore::open(dir.path(), OnDamage::SetAside).expect("the copy is intact");
+    }
+    assert_eq!(set_aside::aside_in(dir.path()).expect("readable").len(), 2);
+}
+
+#[test]
+fn a_salvage_takes_all_small_records_from_the_copy() {
+    let copy = [StoredRecord::Sequence(10)];
+    let dir = diverged(&small(), &copy);
+    assert_eq!(Remains::read(dir.path()).expect("readable").load(), loaded(&copy));
+}
+
+#[test]
+fn a_salvage_drops_only_the_changes_that_follow_a_gap_in_a_damaged_document() {
+    let kept = vec![
+        change(1, 1, 1, b"first"),
+        change(1, 1, 2, b"second"),
+        change(1, 3, 1, b"of another author"),
+        snapshot(2),
+        change(2, 1, 7, b"after the snapshot"),
+        change(3, 1, 5, b"in an intact document"),
+    ];
+    let orphans = vec![change(1, 1, 4, b""), change(1, 1, 5, b""), change(1, 2, 2, b""), change(2, 1, 9, b"")];
+    let dir = stored(&[kept.clone(), orphans].concat());
+    let mut remains = Remains::read(dir.path()).expect("readable");
+    remains.drop_orphans(&BTreeSet::from([1, 2]));
+    assert_eq!(remains.load(), loaded(&kept));
+}
+
+#[test]
+fn a_salvage_drops_a_snapshot_only_with_its_whole_document() {
+    let records = [change(1, 1, 1, b""), snapshot(1), snapshot(2), change(2, 1, 1, b"")];
+    let dir = stored(&records);
+    let mut remains = Remains::read(dir.path()).expect("readable");
+    for (whole, kept) in [(false, &records[1..]), (true, &records[2..])] {
+        remains.drop_documents(&BTreeSet::from([1]), whole);
+        assert_eq!(remains.load(), loaded(kept));
+    }
+}
+
+#[test]
+fn a_report_of_damage_stays_if_it_has_grown_during_the_repair() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let report = DamageReport { path: dir.path().join("damaged") };
+    for name in ["first", "second"] {
+        report.add(name).expect("a good disk");
+    }
+    report.resolve("first\n");
+    report.resolve(&report.read().expect("the second file is still damaged"));
+    assert_eq!(report.read(), None);
+}
