@@ -1,6 +1,7 @@
 //! Checks the permissions of files that determine what the daemon executes: only root or the daemon's own user may be
 //! able to modify them.
 
+use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -36,14 +37,18 @@ pub(crate) fn program(name: &str) -> Result<String, UnsafeFile> {
     } else {
         let dirs = std::env::var_os("PATH").unwrap_or_default();
         let own = std::env::current_exe().ok().and_then(|program| program.parent().map(Path::to_owned));
-        let dirs = std::env::split_paths(&dirs).filter(|dir| dir.is_absolute()).chain(own);
         let remedy = if name.contains(' ') { "write each word as an item of the list" } else { "install it" };
-        let found = dirs.map(|dir| dir.join(name)).find(|path| path.is_file());
-        found.ok_or_else(|| format!("was not found in PATH: {remedy}"))?
+        find_program(name, &dirs, own).ok_or_else(|| format!("was not found in PATH: {remedy}"))?
     };
     executable(&path)?;
     // The path is used as it was found, because a program may behave differently under another name.
     path.into_os_string().into_string().map_err(|_| "has a path that is not valid UTF-8".to_owned())
+}
+
+fn find_program(name: &str, search_path: &OsStr, fallback: Option<PathBuf>) -> Option<PathBuf> {
+    // A relative directory would make the result depend on the working directory.
+    let dirs = std::env::split_paths(search_path).filter(|dir| dir.is_absolute()).chain(fallback);
+    dirs.map(|dir| dir.join(name)).find(|path| path.is_file())
 }
 
 /// Returns the problem if a file is neither a binary nor names an interpreter.
@@ -79,6 +84,10 @@ fn script_error(line: &[u8]) -> Option<UnsafeFile> {
 ///
 /// A user who can write to a directory can replace the file that was checked.
 pub(super) fn file(path: &Path) -> Result<PathBuf, UnsafeFile> {
+    file_for(path, rustix::process::geteuid().as_raw())
+}
+
+fn file_for(path: &Path, daemon_uid: u32) -> Result<PathBuf, UnsafeFile> {
     if !path.is_absolute() {
         return Err("is not an absolute path".to_owned());
     }
@@ -87,21 +96,18 @@ pub(super) fn file(path: &Path) -> Result<PathBuf, UnsafeFile> {
     if !metadata.is_file() {
         return Err("is not a regular file".to_owned());
     }
-    check("", &metadata, metadata.mode() & WRITABLE_BY_OTHERS != 0)?;
+    check("", &metadata, metadata.mode() & WRITABLE_BY_OTHERS != 0, daemon_uid)?;
     for dir in path.ancestors().skip(1) {
         let metadata = std::fs::metadata(dir).map_err(|error| error.to_string())?;
         // In a sticky directory, users cannot replace other users' files.
         let writable = metadata.mode() & WRITABLE_BY_OTHERS != 0 && metadata.mode() & STICKY == 0;
-        check(&format!("is in {}, which ", dir.display()), &metadata, writable)?;
+        check(&format!("is in {}, which ", dir.display()), &metadata, writable, daemon_uid)?;
     }
     Ok(path)
 }
 
-fn check(what: &str, metadata: &Metadata, writable: bool) -> Result<(), UnsafeFile> {
-    let uid = rustix::process::geteuid().as_raw();
-    if metadata.uid() != 0 && metadata.uid() != uid {
-        return Err(format!("{what}is owned by user {}: change its owner to root", metadata.uid()));
-    }
+fn check(what: &str, metadata: &Metadata, writable: bool, daemon_uid: u32) -> Result<(), UnsafeFile> {
+    check_owner(what, metadata.uid(), daemon_uid)?;
     if writable {
         return Err(format!(
             "{what}is writable by other users (mode {:04o}): run chmod go-w on it",
@@ -111,8 +117,17 @@ fn check(what: &str, metadata: &Metadata, writable: bool) -> Result<(), UnsafeFi
     Ok(())
 }
 
+fn check_owner(what: &str, owner: u32, daemon_uid: u32) -> Result<(), UnsafeFile> {
+    if owner != 0 && owner != daemon_uid {
+        return Err(format!("{what}is owned by user {owner}: change its owner to root"));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
     use super::*;
 
     #[test]
@@ -129,5 +144,83 @@ mod tests {
         for line in [&b"#!/bin/sh"[..], b"#! /bin/sh -e", b"\x7fELF\x02\r", b""] {
             assert_eq!(script_error(line), None);
         }
+    }
+
+    fn chmod(path: &Path, mode: u32) {
+        std::fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("our own file");
+    }
+
+    /// Creates the trusted script `bin/tool`, and returns its path.
+    fn tool_in(dir: &tempfile::TempDir) -> PathBuf {
+        let tool = dir.path().canonicalize().expect("it exists").join("bin/tool");
+        std::fs::create_dir(dir.path().join("bin")).expect("a fresh directory");
+        std::fs::write(&tool, "#!/bin/sh\n").expect("a fresh directory");
+        tool.ancestors().take(3).for_each(|path| chmod(path, 0o755));
+        tool
+    }
+
+    #[test]
+    fn only_root_and_the_user_of_the_daemon_are_trusted_owners() {
+        for (owner, daemon, is_trusted) in [(0, 0, true), (0, 7, true), (7, 7, true), (7, 0, false), (1, 7, false)] {
+            assert_eq!(check_owner("", owner, daemon).is_ok(), is_trusted, "{owner} for {daemon}");
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let me = rustix::process::geteuid();
+        assert_eq!(file_for(&tool_in(&dir), me.as_raw() + 1).is_ok(), me.is_root());
+    }
+
+    #[test]
+    fn neither_a_program_nor_a_directory_above_it_may_let_others_replace_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let tool = tool_in(&dir);
+        for path in tool.ancestors().take(3) {
+            for (mode, is_trusted) in
+                [(0o775, false), (0o757, false), (0o2775, false), (0o1777, path.is_dir()), (0o755, true)]
+            {
+                chmod(path, mode);
+                assert_eq!(program(&tool.to_string_lossy()).is_ok(), is_trusted, "{path:?} with {mode:o}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_link_is_judged_by_its_target_and_keeps_its_name() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let tool = tool_in(&dir);
+        let link = dir.path().join("link").display().to_string();
+        symlink(&tool, &link).expect("a fresh directory");
+        assert_eq!(file(Path::new(&link)), Ok(tool));
+        assert_eq!(program(&link).as_ref(), Ok(&link));
+        chmod(&dir.path().join("bin"), 0o777);
+        assert!(program(&link).is_err());
+    }
+
+    #[test]
+    fn a_program_is_an_executable_regular_file_with_an_absolute_path() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let tool = tool_in(&dir);
+        assert_eq!(file(Path::new("Cargo.toml")), Err("is not an absolute path".to_owned()));
+        assert!(file(dir.path()).is_err());
+        for (mode, is_executable) in [(0o644, false), (0o700, true)] {
+            chmod(&tool, mode);
+            assert_eq!(executable(&tool).is_ok(), is_executable);
+        }
+        std::fs::write(&tool, "#!/no/such/shell\n").expect("our own file");
+        assert!(executable(&tool).is_err());
+        for (start, is_lacking) in [("#!/bin/sh", false), ("\x7fELF", false), ("echo", true)] {
+            std::fs::write(&tool, start).expect("our own file");
+            assert_eq!(lacks_interpreter(&tool).is_some(), is_lacking);
+        }
+    }
+
+    #[test]
+    fn a_program_is_searched_in_the_absolute_directories_of_the_path_and_then_beside_the_daemon() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+        let [on_path, beside] = dirs.each_ref().map(tool_in);
+        let own = beside.parent().map(Path::to_owned);
+        assert_eq!(find_program("tool", on_path.with_file_name("").as_os_str(), own.clone()), Some(on_path));
+        assert_eq!(find_program("tool", OsStr::new(""), own), Some(beside));
+        assert!(Path::new("Cargo.toml").is_file());
+        assert_eq!(find_program("Cargo.toml", OsStr::new(".:"), None), None);
     }
 }
