@@ -168,4 +168,15 @@ mod tests {
         assert_eq!(stops.stop_all(), ["it could not be stopped: busy"]);
         assert!(!file.exists());
     }
+
+    #[test]
+    fn a_stop_command_that_others_can_modify_is_neither_run_nor_forgotten() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (_, file) = left_behind(dir.path(), "echo stopped >$DIR/said");
+        for (mode, is_run) in [(0o620, false), (0o600, true)] {
+            std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(mode)).expect("it remains");
+            assert_eq!(try_stop(&file).is_ok(), is_run);
+            assert_eq!(dir.path().join("said").exists(), is_run);
+        }
+    }
 }

@@ -547,3 +547,14 @@ async fn a_change_waits_for_the_command_of_a_shutdown_but_not_for_its_end() {
     assert!(forced.expect("there is room").is_success() && shutdown.expect("there is room").is_success());
     assert_eq!(lines, [""; 0]);
 }
+
+#[test]
+fn a_service_hook_that_others_can_modify_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let services = dir.path().join(collective_api::SERVICE_DIR);
+    std::fs::create_dir(&services).expect("a fresh directory");
+    for (name, mode, is_trusted) in [("open", 0o775, false), ("private", 0o755, true)] {
+        hook(&services, name, ":", mode);
+        assert_eq!(Hooks::new(dir.path()).of_service(name).is_ok(), is_trusted);
+    }
+}
