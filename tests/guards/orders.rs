@@ -365,7 +365,7 @@ fn a_rollout_disarms_the_older_installers_of_its_nodes_at_once() {
     bench.prepare(&[&image(STAGE, 2, 1), "deploy n2,n4 compute/wipe", "deploy n3 compute/disk"]);
     bench.roll_out("compute");
     bench.expect(ADMIN, &[("start n2 t2", NOT_FOUND), ("start n3 t3", NOT_FOUND), ("start n4 t4", OK)]);
-    assert_eq!(bench.all_served(), ["211", "111", "111"]);
+    assert_eq!(bench.all_served(), ["system2", "original", "original"]);
 }
 
 #[test]

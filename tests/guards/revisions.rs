@@ -60,13 +60,15 @@ pub(super) fn running() -> Bench {
 }
 
 impl Bench {
-    /// Returns the digits of the system, the overlay and `slurm` that a node gets at its next boot.
+    /// Returns the name of the revision that a node gets at its next boot.
     pub(super) fn served(&mut self, name: &str) -> String {
         let found = self.ask(ADMIN, &format!("boot-settings {name}"));
         let digit = |file: &str| &found["profile"]["files"][file]["sha256"].as_str().expect("a hash")[..1];
         let revision = found["attributes"]["deployment.revision"].as_str().and_then(Revision::parse);
         let named = revision.and_then(|revision| revision.overlays["slurm"].chars().last());
-        format!("{}{}{}", digit("collective-rootfs"), digit("collective-overlay"), String::from_iter(named))
+        let digits =
+            format!("{}{}{}", digit("collective-rootfs"), digit("collective-overlay"), String::from_iter(named));
+        transcript::revision_name(&digits)
     }
 
     pub(super) fn all_served(&mut self) -> [String; 3] {
@@ -111,7 +113,7 @@ impl Bench {
 fn staged_overlays_reach_a_node_only_with_its_deployment() {
     let mut bench = running();
     bench.prepare(&[&image(STAGE, 1, 2), &slurm(STAGE, 2), "deploy n[1-2] compute", "cancel n2"]);
-    assert_eq!(bench.all_served(), ["122", "111", "111"]);
+    assert_eq!(bench.all_served(), ["overlay2+slurm2", "original", "original"]);
     for name in ["n1", "n2", "n3"] {
         assert_eq!(bench.revision(name, "sync"), bench.revision(name, "good"), "{name} has not booted them");
     }
@@ -121,14 +123,14 @@ fn staged_overlays_reach_a_node_only_with_its_deployment() {
 fn a_new_overlay_releases_no_staged_image_and_reaches_the_nodes_that_have_it() {
     let mut bench = running();
     bench.prepare(&[&image(STAGE, 2, 1), "deploy n1 compute", &image(ADD, 2, 2)]);
-    assert_eq!(bench.all_served(), ["221", "111", "111"]);
+    assert_eq!(bench.all_served(), ["system2+overlay2", "original", "original"]);
     bench.prepare(&[&image(ADD, 3, 2), &image(STAGE, 2, 2)]);
-    assert_eq!(bench.all_served(), ["321"; 3]);
+    assert_eq!(bench.all_served(), ["system3+overlay2"; 3]);
 }
 
 #[test]
 fn a_staged_version_becomes_the_default_when_its_last_node_succeeds() {
-    for (units, expected) in [("", "21"), (MUNGE, "11")] {
+    for (units, expected) in [("", "system2+no-slurm"), (MUNGE, "original+no-slurm")] {
         let mut bench = running();
         bench.prepare(&[&image(STAGE, 2, 1), "deploy n[1-3] compute"]);
         bench.boot("n1", "");
@@ -155,7 +157,7 @@ fn a_rollback_returns_to_the_last_combination_that_worked() {
                 bench.boot("n1", MUNGE);
             }
             bench.prepare(&[ROLL_BACK, "deploy n1 compute"]);
-            assert_eq!(bench.all_served(), ["111"; 3], "{changes:?}");
+            assert_eq!(bench.all_served(), ["original"; 3], "{changes:?}");
             bench.expect(ADMIN, &[(ROLL_BACK, NOT_FOUND)]);
         }
     }
@@ -169,7 +171,7 @@ fn a_rollback_after_a_complete_rollout_brings_back_only_the_images_own_overlay_o
     bench.prepare(&[&image(STAGE, 2, 2), &slurm(STAGE, 2), "deploy n[1-3] compute"]);
     bench.boot_all();
     bench.prepare(&[ROLL_BACK]);
-    assert_eq!(bench.all_served(), ["122"; 3]);
+    assert_eq!(bench.all_served(), ["overlay2+slurm2"; 3]);
 }
 
 #[test]
@@ -178,9 +180,9 @@ fn a_rollback_to_an_earlier_staged_version_leaves_that_staged() {
     bench.prepare(&[&image(STAGE, 2, 1), "deploy n[1-2] compute"]);
     bench.boot_all();
     bench.prepare(&[&image(STAGE, 3, 1), "deploy n1 compute", ROLL_BACK]);
-    assert_eq!(bench.all_served(), ["211", "211", "111"]);
+    assert_eq!(bench.all_served(), ["system2", "system2", "original"]);
     bench.prepare(&[ROLL_BACK]);
-    assert_eq!(bench.all_served(), ["111"; 3]);
+    assert_eq!(bench.all_served(), ["original"; 3]);
 }
 
 #[test]
@@ -193,9 +195,9 @@ fn a_rollout_holds_the_nodes_that_it_has_not_reached_until_a_newer_order() {
     bench.prepare(&["deploy n2 compute"]);
     let imported = bench.ask(ADMIN, &image(ADD, 3, 1));
     assert!(imported["notes"].to_string().contains(&format!("job {job} keeps n3")), "{imported}");
-    assert_eq!(bench.all_served(), ["311", "311", "111"]);
+    assert_eq!(bench.all_served(), ["system3", "system3", "original"]);
     bench.control(&job, "cancel");
-    assert_eq!(bench.served("n3"), "311");
+    assert_eq!(bench.served("n3"), "system3");
 }
 
 #[test]
@@ -206,7 +208,7 @@ fn neither_a_cancellation_nor_a_new_overlay_spreads_the_image_of_a_failed_rollou
     bench.boot("n1", MUNGE);
     bench.control(&job, "cancel");
     bench.prepare(&[&image(ADD, 2, 2)]);
-    assert_eq!(bench.all_served(), ["221", "111", "111"]);
+    assert_eq!(bench.all_served(), ["system2+overlay2", "original", "original"]);
 }
 
 #[test]
@@ -215,12 +217,12 @@ fn a_rollout_of_a_sync_assigns_staged_overlays_but_no_staged_image() {
     bench.prepare(&[&image(STAGE, 2, 2), &slurm(STAGE, 2)]);
     bench.submit(json!({"nodes": "n[1-3]", "run": {"action": "os-sync"}, "check": {"action": "probe"}, "canary": 1}));
     bench.work_with(&[("n1 probe", Ok(1))]);
-    assert_eq!(bench.all_served(), ["112", "111", "111"]);
+    assert_eq!(bench.all_served(), ["slurm2", "original", "original"]);
 }
 
 #[test]
 fn a_rollback_skips_a_version_that_has_failed_its_check_unless_a_retry_has_passed() {
-    for (order, expected) in [("pause", "111"), ("retry", "211")] {
+    for (order, expected) in [("pause", "original"), ("retry", "system2")] {
         let mut bench = running();
         bench.prepare(&[&image(ADD, 2, 1)]);
         let job = bench.submit(json!({"nodes": "n1", "deploy": {"profile": "compute"}, "check": {"action": "probe"}}));
@@ -236,7 +238,7 @@ fn a_rollback_skips_a_version_that_has_failed_its_check_unless_a_retry_has_passe
 
 #[test]
 fn no_sync_rolls_out_an_overlay_that_has_broken_a_boot() {
-    for (name, units, expected) in [("n1", MUNGE, "111"), ("n2", MUNGE, "111"), ("n1", "", "112")] {
+    for (name, units, expected) in [("n1", MUNGE, "original"), ("n2", MUNGE, "original"), ("n1", "", "slurm2")] {
         let mut bench = running();
         bench.prepare(&[&slurm(STAGE, 2), &format!("deploy {name} compute")]);
         bench.boot(name, units);
@@ -293,9 +295,9 @@ fn the_records_of_release_0_6_give_each_node_the_version_that_it_had() {
         bench.core.write_unchecked(puts);
         bench.work();
         assert_eq!(bench.value("n2", "!revision-assigned"), None);
-        assert_eq!(bench.all_served(), ["211", "111", "111"], "{request}");
+        assert_eq!(bench.all_served(), ["system2", "original", "original"], "{request}");
         bench.prepare(&[ROLL_BACK]);
-        assert_eq!(bench.all_served(), ["111"; 3], "{request}");
+        assert_eq!(bench.all_served(), ["original"; 3], "{request}");
     }
 }
 

@@ -40,9 +40,9 @@ fn a_partitioned_site_rolls_a_staged_version_out_but_does_not_make_it_the_defaul
     bench.prepare(&["clear n3 deployment.profile", &image(STAGE, 2, 1)]);
     partition(&mut bench);
     let job = bench.submit(json!({"nodes": "n[1-2]", "deploy": {"profile": "compute"}, "canary": 1}));
-    for (name, of_n2) in [("n1", "111"), ("n2", "211")] {
+    for (name, of_n2) in [("n1", "original"), ("n2", "system2")] {
         bench.work();
-        assert_eq!([bench.served("n1"), bench.served("n2")], ["211", of_n2]);
+        assert_eq!([bench.served("n1"), bench.served("n2")], ["system2", of_n2]);
         bench.boot(name, "");
     }
     assert_eq!(bench.node_states(&job), "done done");

@@ -68,7 +68,7 @@ fn continuing_after_an_unknown_reset_leaves_the_node_armed() {
 fn cancelling_a_sync_does_not_take_back_the_revision_that_its_failed_canary_runs() {
     let (mut bench, job) = failed_check("os-sync");
     bench.control(&job, "cancel");
-    assert_eq!(bench.all_served(), ["121", "111", "111"]);
+    assert_eq!(bench.all_served(), ["overlay2", "original", "original"]);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn nodes_that_drain_while_a_job_accepts_another_overlay_wait_for_its_new_canary(
     bench.work_with(&draining);
     bench.control(&job, "resume");
     assert_eq!(bench.node_states(&job), "done running waiting");
-    assert_eq!(bench.all_served(), ["221", "221", "111"]);
+    assert_eq!(bench.all_served(), ["system2+overlay2", "system2+overlay2", "original"]);
 }
 
 #[test]

@@ -5,20 +5,20 @@ use super::transcript::{play, play_each, play_each_after};
 #[test]
 fn a_boot_with_a_newly_failed_unit_is_good_only_if_that_unit_is_ignored() {
     play(&[
-        "import 21; boot n1 failing munge; good n1 => 111; reason n1 => it has newly failed units",
-        "set n1 deployment.ignoreunits=sshd; good n1 => 111",
-        "set n1 deployment.ignoreunits=sshd,munge; good n1 => 211",
-        "set n1 deployment.ignoreunits=munge.service; good n1 => 211",
-        "set n1 deployment.ignoreunits=all; good n1 => 211",
+        "import system2; boot n1 failing munge; good n1 => original; reason n1 => it has newly failed units",
+        "set n1 deployment.ignoreunits=sshd; good n1 => original",
+        "set n1 deployment.ignoreunits=sshd,munge; good n1 => system2",
+        "set n1 deployment.ignoreunits=munge.service; good n1 => system2",
+        "set n1 deployment.ignoreunits=all; good n1 => system2",
     ]);
 }
 
 #[test]
 fn a_boot_is_good_only_once_it_has_come_up() {
     play(&[
-        "import 21; begin-boot n1; good n1 => 111; reason n1 => it has not come up yet",
-        "n1 reports failed panic; good n1 => 111; reason n1 => its boot has failed",
-        "n1 reports running; good n1 => 211",
+        "import system2; begin-boot n1; good n1 => original; reason n1 => it has not come up yet",
+        "n1 reports failed panic; good n1 => original; reason n1 => its boot has failed",
+        "n1 reports running; good n1 => system2",
     ]);
 }
 
@@ -26,23 +26,25 @@ fn a_boot_is_good_only_once_it_has_come_up() {
 fn a_revision_is_not_blamed_for_a_unit_that_failed_with_the_last_good_one() {
     play(&[
         "boot n1 failing munge; reason n1 => none",
-        "import 21; boot n1 failing munge; good n1 => 211",
-        "import 31; boot n1 failing munge sshd; good n1 => 211",
+        "import system2; boot n1 failing munge; good n1 => system2",
+        "import system3; boot n1 failing munge sshd; good n1 => system2",
     ]);
 }
 
 #[test]
 fn a_first_boot_with_failed_units_is_good_if_its_revision_is_not_on_trial() {
     play_each(&[
-        "stage 21; set n4 deployment.profile=compute; boot n4 failing munge; good n4 => 11",
-        "import 21; plain-job n4 compute; boot n4 failing munge; plain-job n[3-4] compute; good n4 => 21",
-        "deploy n4 compute; roll-out n1,n4 compute; boot n4 failing munge; good n4 => 11",
+        "stage system2; set n4 deployment.profile=compute; boot n4 failing munge; good n4 => original+no-slurm",
+        "import system2; plain-job n4 compute; boot n4 failing munge; plain-job n[3-4] compute; \
+         good n4 => system2+no-slurm",
+        "deploy n4 compute; roll-out n1,n4 compute; boot n4 failing munge; good n4 => original+no-slurm",
     ]);
 }
 
 #[test]
 fn a_first_boot_of_a_staged_revision_is_good_only_without_failed_units() {
-    play(&["stage 21; deploy n4 compute; boot n4 failing munge; good n4 => none; boot n4; good n4 => 21"]);
+    play(&["stage system2; deploy n4 compute; boot n4 failing munge; good n4 => none; boot n4; \
+         good n4 => system2+no-slurm"]);
 }
 
 #[test]
@@ -56,8 +58,8 @@ fn a_revision_stays_on_trial_while_its_node_waits_for_another_rollout() {
 #[test]
 fn a_unit_that_a_staged_revision_broke_is_still_new_for_the_next_one() {
     play(&[
-        "stage 21; deploy n1 compute; boot n1 failing munge",
-        "stage 31; roll-out n1 compute; boot n1 failing munge; job => failed",
+        "stage system2; deploy n1 compute; boot n1 failing munge",
+        "stage system3; roll-out n1 compute; boot n1 failing munge; job => failed",
     ]);
 }
 
@@ -68,7 +70,7 @@ fn a_unit_that_broke_after_the_first_boot_stops_every_rollout() {
         &[
             "roll-out n1 reboot; boot n1 failing munge; job => failed; \
              roll-out n1 reboot; boot n1 failing munge; job => failed",
-            "stage 21; roll-out n1 compute; boot n1 failing munge; job => failed",
+            "stage system2; roll-out n1 compute; boot n1 failing munge; job => failed",
         ],
     );
 }
@@ -76,8 +78,9 @@ fn a_unit_that_broke_after_the_first_boot_stops_every_rollout() {
 #[test]
 fn a_unit_that_a_user_has_accepted_stays_accepted_until_it_recovers() {
     play(&[
-        "stage 21; roll-out n1 compute; boot n1 failing munge; job => failed; continue n1; job => done; good n1 => 211",
-        "deploy n2 compute; stage 31; roll-out n1 compute; boot n1 failing munge; job => done",
+        "stage system2; roll-out n1 compute; boot n1 failing munge; job => failed; continue n1; job => done; \
+         good n1 => system2",
+        "deploy n2 compute; stage system3; roll-out n1 compute; boot n1 failing munge; job => done",
         "boot n1; roll-out n1 compute; boot n1 failing munge; job => failed",
     ]);
 }
@@ -96,7 +99,7 @@ fn the_preview_of_a_rollout_names_the_command_that_accepts_earlier_failures() {
 #[test]
 fn a_canary_whose_unit_has_also_failed_with_another_revision_may_keep_that_unit() {
     play_each_after(
-        "rename n1 n5; deploy n4 compute; boot n4 failing munge; import 21",
+        "rename n1 n5; deploy n4 compute; boot n4 failing munge; import system2",
         &[
             "roll-out n4,n5 compute; boot n4 failing munge; job => done running",
             "boot n4 failing munge; roll-out n4,n5 compute; boot n4 failing munge; job => done running",
@@ -106,7 +109,8 @@ fn a_canary_whose_unit_has_also_failed_with_another_revision_may_keep_that_unit(
 
 #[test]
 fn a_boot_that_comes_up_late_keeps_its_failed_units() {
-    play(&["import 21; fail-boot n1; n1 reports progress failed units: a.mount; n1 reports running; good n1 => 111"]);
+    play(&["import system2; fail-boot n1; n1 reports progress failed units: a.mount; n1 reports running; \
+         good n1 => original"]);
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn a_note_that_changes_nothing_is_not_stored() {
 
 #[test]
 fn an_installation_on_disk_keeps_the_last_good_revision_until_the_node_comes_up() {
-    play(&["import 21; deploy n1 compute/disk; start n1 t1; report n1 t1 done; good n1 => 111"]);
+    play(&["import system2; deploy n1 compute/disk; start n1 t1; report n1 t1 done; good n1 => original"]);
 }
 
 #[test]

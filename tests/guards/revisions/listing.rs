@@ -13,7 +13,7 @@ fn a_node_is_listed_if_it_is_assigned_or_runs_a_diskless_profile() {
 
 #[test]
 fn a_revision_has_named_overlays_only_for_an_image_and_only_if_they_are_overlays() {
-    play(&["deploy n1 live; assigned n1 !~ slurm; set n2 deployment.overlays=slurm,live; assigned n2 => 111"]);
+    play(&["deploy n1 live; assigned n1 !~ slurm; set n2 deployment.overlays=slurm,live; assigned n2 => original"]);
 }
 
 #[test]
@@ -21,31 +21,32 @@ fn the_reason_says_what_brings_a_node_to_its_assigned_revision() {
     play(&[
         "reason n1 => none; import slurm 2; reason n1 => it needs a sync",
         "sync n1; reason n1 => it has not booted since its last sync",
-        "import login 11; deploy n2 login; reason n2 => it needs a reboot",
+        "import login original; deploy n2 login; reason n2 => it needs a reboot",
         "deploy n3 compute/disk; start n3 t3; report n3 t3 done",
-        "import 21; reason n1 => it needs a reboot; reason n3 => it needs a new installation",
+        "import system2; reason n1 => it needs a reboot; reason n3 => it needs a new installation",
     ]);
 }
 
 #[test]
 fn the_reason_says_what_keeps_the_newest_version_from_a_node() {
     play(&[
-        "roll-out; stage 21; reason n2 ~ is staged",
-        "import 31 ~ keeps n; reason n1 ~ no rollout has given it; reason n2 ~ has not reached it",
+        "roll-out; stage system2; reason n2 ~ is staged",
+        "import system3 ~ keeps n; reason n1 ~ no rollout has given it; reason n2 ~ has not reached it",
     ]);
 }
 
 #[test]
 fn a_node_runs_its_revision_until_an_installer_starts_whatever_the_clocks_show() {
     play(&[
-        "import 21; deploy n1 compute/disk; running n1 => 111; start n1 t1; running n1 => none",
-        "clock -1 hours; report n1 t1 done; running n1 => 211",
+        "import system2; deploy n1 compute/disk; running n1 => original; start n1 t1; running n1 => none",
+        "clock -1 hours; report n1 t1 done; running n1 => system2",
     ]);
 }
 
 #[test]
 fn a_sync_sends_a_stored_version_with_the_overlay_that_the_node_runs_while_its_deployment_is_pending() {
-    play(&["import 12; sync n1; import 23; sync n2; deploy n[1-2] compute; to-sync n1 => 121; to-sync n2 => 231"]);
+    play(&["import overlay2; sync n1; import system2+overlay3; sync n2; deploy n[1-2] compute; \
+         to-sync n1 => overlay2; to-sync n2 => system2+overlay3"]);
 }
 
 #[test]

@@ -5,84 +5,93 @@ use super::transcript::{play, play_each_after};
 #[test]
 fn an_import_of_0_6_reaches_all_nodes_unless_a_new_rollout_holds_them() {
     play(&[
-        "import 21; upgrade; served => 211 211 211; roll-out; served => 211 111 111",
-        "on-0.6 deploy n2 compute; served => 211 211 111",
+        "import system2; upgrade; served => system2 system2 system2; roll-out; served => system2 original original",
+        "on-0.6 deploy n2 compute; served => system2 system2 original",
     ]);
 }
 
 #[test]
 fn a_cancellation_on_0_6_ends_no_hold() {
     play(&[
-        "set n4 deployment.profile=compute; boot n4; import 21; roll-out n1,n4 compute",
-        "on-0.6 cancel n4; served n4 => 11",
+        "set n4 deployment.profile=compute; boot n4; import system2; roll-out n1,n4 compute",
+        "on-0.6 cancel n4; served n4 => original+no-slurm",
     ]);
 }
 
 #[test]
 fn an_import_on_0_6_ends_the_assignment_of_a_staged_version() {
-    play(&["stage 21; deploy n1 compute; boot n1; on-0.6 import 31; on-0.6 stage 41; served n1 => 311"]);
+    play(&[
+        "stage system2; deploy n1 compute; boot n1; on-0.6 import system3; on-0.6 stage system4; served n1 => system3",
+    ]);
 }
 
 #[test]
 fn nodes_keep_what_they_last_ran_while_a_version_of_0_6_is_staged() {
     play(&[
-        "import 21; boot n1; stage 31; deploy n2 compute; cancel n2; upgrade; served => 211 111 111",
-        "stage 41; served => 211 111 111; import 51; served => 511 511 511",
+        "import system2; boot n1; stage system3; deploy n2 compute; cancel n2; upgrade; \
+         served => system2 original original",
+        "stage system4; served => system2 original original; import system5; served => system5 system5 system5",
     ]);
 }
 
 #[test]
 fn a_deployment_on_0_6_gives_a_node_the_staged_system() {
-    play(&["upgrade; stage 12; served n1 => 111; stage 21; on-0.6 deploy n1 compute; served => 211 111 111"]);
+    play(&["upgrade; stage overlay2; served n1 => original; stage system2; on-0.6 deploy n1 compute; \
+         served => system2 original original"]);
 }
 
 #[test]
 fn a_node_that_ran_a_version_before_it_was_staged_keeps_it_only_if_0_6_has_staged_it() {
     play_each_after(
-        "import 21; boot n1; import 31",
-        &["stage 21; upgrade; served n1 => 211", "upgrade; stage 21; served n1 => 311"],
+        "import system2; boot n1; import system3",
+        &["stage system2; upgrade; served n1 => system2", "upgrade; stage system2; served n1 => system3"],
     );
 }
 
 #[test]
 fn neither_another_image_nor_a_wipe_gives_an_upgraded_node_a_staged_version() {
     play(&[
-        "import login 21; deploy n[1-2] login; boot n1; set n[1-2] deployment.profile=compute; stage 21; upgrade",
-        "deploy n3 compute/wipe; start n3 t3; report n3 t3 done; served => 111 111 111",
+        "import login system2; deploy n[1-2] login; boot n1; set n[1-2] deployment.profile=compute; \
+         stage system2; upgrade",
+        "deploy n3 compute/wipe; start n3 t3; report n3 t3 done; served => original original original",
     ]);
 }
 
 #[test]
 fn a_rollback_of_versions_that_0_6_has_staged_returns_to_the_default() {
     play(&[
-        "import login 11; set n4 deployment.profile=login; stage login 21; stage login 31; upgrade",
-        "rollback login; served n4 => 11",
+        "import login original; set n4 deployment.profile=login; stage login system2; stage login system3; upgrade",
+        "rollback login; served n4 => original+no-slurm",
     ]);
 }
 
 #[test]
 fn a_rollout_of_0_6_holds_only_its_own_nodes_and_profile_until_a_rollback() {
     play_each_after(
-        "import 21",
+        "import system2",
         &[
-            "roll-out n[1-2] compute; upgrade; served => 211 111 211; rollback compute 21; served n2 => 211",
-            "import login 31; roll-out n[1-2] login; upgrade; served n2 => 211",
+            "roll-out n[1-2] compute; upgrade; served => system2 original system2; rollback compute system2; \
+             served n2 => system2",
+            "import login system3; roll-out n[1-2] login; upgrade; served n2 => system2",
         ],
     );
 }
 
 #[test]
 fn a_rollout_of_0_6_holds_no_node_on_a_failed_version_unless_that_was_deployed_again() {
-    play(&["fail-boot n2; fail-boot n3; deploy n3 compute; import 21; roll-out; upgrade; served => 211 211 111"]);
+    play(&["fail-boot n2; fail-boot n3; deploy n3 compute; import system2; roll-out; upgrade; \
+         served => system2 system2 original"]);
 }
 
 #[test]
 fn a_rollout_of_0_6_holds_its_canary_only_while_it_waits_for_the_boot() {
     play_each_after(
-        "import 21; roll-out",
+        "import system2; roll-out",
         &[
-            "upgrade; import 31; served => 211 111 111; begin-boot n1; served => 311 111 111",
-            "fail-boot n1; job ~ failed; deploy n1 compute; upgrade; import 31; served => 311 111 111",
+            "upgrade; import system3; served => system2 original original; begin-boot n1; \
+             served => system3 original original",
+            "fail-boot n1; job ~ failed; deploy n1 compute; upgrade; import system3; \
+             served => system3 original original",
         ],
     );
 }
@@ -90,10 +99,11 @@ fn a_rollout_of_0_6_holds_its_canary_only_while_it_waits_for_the_boot() {
 #[test]
 fn a_cancelled_rollout_holds_its_nodes_until_the_next_import_and_is_kept_for_that_only_if_it_is_of_0_6() {
     play_each_after(
-        "import 21; roll-out; fail-boot n1; cancel-job",
+        "import system2; roll-out; fail-boot n1; cancel-job",
         &[
-            "upgrade; clock +200 hours; jobs ~ compute; served n2 => 111; import 31; served n2 => 311; jobs !~ compute",
-            "clock +200 hours; jobs !~ compute; served n2 => 111",
+            "upgrade; clock +200 hours; jobs ~ compute; served n2 => original; import system3; \
+             served n2 => system3; jobs !~ compute",
+            "clock +200 hours; jobs !~ compute; served n2 => original",
         ],
     );
 }

@@ -6,18 +6,21 @@ use super::transcript::{play, play_each, play_each_after};
 #[test]
 fn a_version_has_worked_if_at_least_as_many_nodes_came_up_as_failed() {
     play_each_after(
-        "import 21; boot n1; fail-boot n2",
-        &["import 31; rollback; served n1 => 211", "fail-boot n3; import 31; rollback; served n1 => 111"],
+        "import system2; boot n1; fail-boot n2",
+        &[
+            "import system3; rollback; served n1 => system2",
+            "fail-boot n3; import system3; rollback; served n1 => original",
+        ],
     );
 }
 
 #[test]
 fn an_unfinished_boot_or_a_first_boot_with_failed_units_proves_no_version() {
     play_each_after(
-        "import 21",
+        "import system2",
         &[
-            "begin-boot n1; import 31; rollback; served n1 => 111",
-            "deploy n4 compute; boot n4 failing munge; import 31; rollback; served n1 => 111",
+            "begin-boot n1; import system3; rollback; served n1 => original",
+            "deploy n4 compute; boot n4 failing munge; import system3; rollback; served n1 => original",
         ],
     );
 }
@@ -25,19 +28,19 @@ fn an_unfinished_boot_or_a_first_boot_with_failed_units_proves_no_version() {
 #[test]
 fn a_version_with_failed_units_has_worked_if_no_version_has_done_better() {
     play(&[
-        "import login 11; deploy n4 login; boot n4 failing munge",
-        "import login 21; import login 31; rollback login; served n4 => 11",
+        "import login original; deploy n4 login; boot n4 failing munge",
+        "import login system2; import login system3; rollback login; served n4 => original+no-slurm",
     ]);
 }
 
 #[test]
 fn a_synced_version_has_worked_unless_a_node_has_not_come_up_with_it() {
     play_each_after(
-        "import 12; sync n1",
+        "import overlay2; sync n1",
         &[
-            "import 13; rollback; served n1 => 121",
-            "fail-boot n2; import 13; rollback; served n1 => 111",
-            "begin-boot n2; import 13; rollback; served n1 => 111",
+            "import overlay3; rollback; served n1 => overlay2",
+            "fail-boot n2; import overlay3; rollback; served n1 => original",
+            "begin-boot n2; import overlay3; rollback; served n1 => original",
         ],
     );
 }
@@ -45,48 +48,53 @@ fn a_synced_version_has_worked_unless_a_node_has_not_come_up_with_it() {
 #[test]
 fn a_sync_proves_nothing_on_a_failed_node_or_after_a_failed_check() {
     play_each(&[
-        "fail-boot n1; import 12; sync n1; import 13; rollback; served n1 => 111",
-        "import 12; roll-out n1 os-sync; sync n1; fail-check n1; import 13; rollback; served n1 => 111",
+        "fail-boot n1; import overlay2; sync n1; import overlay3; rollback; served n1 => original",
+        "import overlay2; roll-out n1 os-sync; sync n1; fail-check n1; import overlay3; rollback; \
+         served n1 => original",
     ]);
 }
 
 #[test]
 fn a_rollback_skips_untested_versions_and_never_leaves_a_good_one_for_them() {
     play(&[
-        "import 21; deploy n1 compute; begin-boot n1; import 31; import 21; import 41",
-        "rollback; served => 111 111 111; rollback => NotFound",
+        "import system2; deploy n1 compute; begin-boot n1; import system3; import system2; import system4",
+        "rollback; served => original original original; rollback => NotFound",
     ]);
 }
 
 #[test]
 fn without_a_good_version_a_rollback_returns_to_the_previous_default() {
     play_each_after(
-        "import login 11; import login 21; set n4 deployment.profile=login; stage login 31",
-        &["import login 41; rollback login; served n4 => 21", "stage login 41; rollback login; served n4 => 21"],
+        "import login original; import login system2; set n4 deployment.profile=login; stage login system3",
+        &[
+            "import login system4; rollback login; served n4 => system2+no-slurm",
+            "stage login system4; rollback login; served n4 => system2+no-slurm",
+        ],
     );
 }
 
 #[test]
 fn a_good_staged_version_can_be_rolled_back_to_an_untested_default() {
     play(&[
-        "import login 11; deploy n3 login; stage login 21; deploy n4 login; boot n4",
-        "stage login 31; stage login 21; rollback login; served n4 => 11",
+        "import login original; deploy n3 login; stage login system2; deploy n4 login; boot n4",
+        "stage login system3; stage login system2; rollback login; served n4 => original+no-slurm",
     ]);
 }
 
 #[test]
 fn a_staged_version_that_was_rolled_back_does_not_return_although_it_has_worked() {
     play(&[
-        "stage 21; deploy n1 compute; boot n1; stage 31; deploy n2 compute; stage 41; rollback; served => 211 211 111",
-        "rollback; served => 111 111 111; rollback => NotFound",
+        "stage system2; deploy n1 compute; boot n1; stage system3; deploy n2 compute; stage system4; rollback; \
+         served => system2 system2 original",
+        "rollback; served => original original original; rollback => NotFound",
     ]);
 }
 
 #[test]
 fn a_second_rollback_reverts_the_first_only_if_that_version_has_worked_or_could_not_show_it() {
     play(&[
-        "import 21; boot n1,n2,n3; rollback; served n1 => 111; rollback; served n1 => 211",
-        "import login 11; import login 21; rollback login; rollback login => NotFound",
+        "import system2; boot n1,n2,n3; rollback; served n1 => original; rollback; served n1 => system2",
+        "import login original; import login system2; rollback login; rollback login => NotFound",
         "import cuda 1; import cuda 2; rollback cuda; rollback cuda => NotFound",
         "add-profile live diskless SILENT; rollback live; rollback live",
         "add-profile os install ticket state done; rollback os; rollback os",
@@ -96,41 +104,44 @@ fn a_second_rollback_reverts_the_first_only_if_that_version_has_worked_or_could_
 #[test]
 fn a_named_version_becomes_the_default_and_leaves_staged_overlays_alone() {
     play(&[
-        "stage 21; stage slurm 2; deploy n1 compute; rollback compute 31 => NotFound",
-        "rollback compute 21; served => 212 211 211",
+        "stage system2; stage slurm 2; deploy n1 compute; rollback compute system3 => NotFound",
+        "rollback compute system2; served => system2+slurm2 system2 system2",
     ]);
 }
 
 #[test]
 fn a_rollback_to_the_default_ends_the_holds_of_a_rollout() {
-    play(&["import 21; boot n1; roll-out; stage 31; served => 211 111 111; rollback; served => 211 211 211"]);
+    play(&["import system2; boot n1; roll-out; stage system3; served => system2 original original; rollback; \
+         served => system2 system2 system2"]);
 }
 
 #[test]
 fn a_rollout_never_holds_a_node_on_a_staged_version_that_was_rolled_back() {
     play(&[
-        "stage 21; deploy n[1-2] compute; boot n1,n2; stage 31; deploy n2 compute; roll-out; served => 311 311 111",
-        "rollback; served => 211 211 111; import 41; served => 211 211 111",
+        "stage system2; deploy n[1-2] compute; boot n1,n2; stage system3; deploy n2 compute; roll-out; \
+         served => system3 system3 original",
+        "rollback; served => system2 system2 original; import system4; served => system2 system2 original",
     ]);
 }
 
 #[test]
 fn an_image_is_not_rolled_back_while_it_is_being_installed() {
-    play(&["import 21; deploy n1 compute/disk; rollback => NeedsForce; cancel n1; rollback"]);
+    play(&["import system2; deploy n1 compute/disk; rollback => NeedsForce; cancel n1; rollback"]);
 }
 
 #[test]
 fn a_rollback_warns_about_secrets_only_if_the_overlay_of_the_image_returns() {
-    play(&["import 12; rollback ~ secret; import 21; rollback !~ secret; import slurm 2; rollback slurm !~ secret"]);
+    play(&["import overlay2; rollback ~ secret; import system2; rollback !~ secret; import slurm 2; \
+         rollback slurm !~ secret"]);
 }
 
 #[test]
 fn an_image_that_has_worked_keeps_its_version_if_only_an_overlay_has_failed() {
     play_each_after(
-        "import 21; boot n1,n2,n3",
+        "import system2; boot n1,n2,n3",
         &[
-            "import slurm 2; fail-boot n1; rollback; served n1 => 211",
-            "rollback; import slurm 2; fail-boot n1; rollback; served n1 => 111",
+            "import slurm 2; fail-boot n1; rollback; served n1 => system2",
+            "rollback; import slurm 2; fail-boot n1; rollback; served n1 => original",
         ],
     );
 }
@@ -138,66 +149,73 @@ fn an_image_that_has_worked_keeps_its_version_if_only_an_overlay_has_failed() {
 #[test]
 fn a_staged_or_untested_image_returns_together_with_its_overlays() {
     play_each(&[
-        "stage 21; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => 111",
-        "import 21; import slurm 2; fail-boot n1; rollback; served n1 => 111",
+        "stage system2; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => original",
+        "import system2; import slurm 2; fail-boot n1; rollback; served n1 => original",
     ]);
 }
 
 #[test]
 fn the_rollback_of_a_staged_image_spares_an_overlay_that_has_not_failed() {
     play(&[
-        "import slurm 2; stage 21; rollback; served n1 => 112",
-        "sync n1; stage 21; rollback; served n1 => 112",
-        "boot n1,n2; fail-boot n3; stage 21; rollback; served n1 => 112",
+        "import slurm 2; stage system2; rollback; served n1 => slurm2",
+        "sync n1; stage system2; rollback; served n1 => slurm2",
+        "boot n1,n2; fail-boot n3; stage system2; rollback; served n1 => slurm2",
     ]);
 }
 
 #[test]
 fn a_rollback_spares_a_staged_overlay_that_no_node_of_the_image_has() {
-    play(&["stage slurm 2; import 21; rollback; deploy n1 compute; served => 112 111 111"]);
+    play(&["stage slurm 2; import system2; rollback; deploy n1 compute; served => slurm2 original original"]);
 }
 
 #[test]
 fn the_rollback_of_an_overlay_spares_the_other_overlays() {
     play(&[
         "import cuda 1; set n1 deployment.overlays=slurm,cuda; boot n1",
-        "import cuda 2; import slurm 2; fail-boot n1; rollback slurm !~ cuda; served n1 => 111",
+        "import cuda 2; import slurm 2; fail-boot n1; rollback slurm !~ cuda; served n1 => original",
     ]);
 }
 
 #[test]
 fn an_overlay_that_another_image_uses_returns_only_if_it_has_failed() {
     play_each_after(
-        "import login 11; deploy n3 login; import 21; import slurm 2",
+        "import login original; deploy n3 login; import system2; import slurm 2",
         &[
-            "rollback ~ overlay slurm stays; served => 112 112 112",
-            "fail-boot n1; rollback !~ overlay slurm stays; served => 111 111 111",
+            "rollback ~ overlay slurm stays; served => slurm2 slurm2 slurm2",
+            "fail-boot n1; rollback !~ overlay slurm stays; served => original original original",
         ],
     );
 }
 
 #[test]
 fn a_rollback_warns_about_an_overlay_whose_former_version_is_deleted() {
-    play(&["import 21; import slurm 2; boot n1,n2,n3; import slurm 3", "rollback ~ is deleted; served n1 => 113"]);
+    play(&[
+        "import system2; import slurm 2; boot n1,n2,n3; import slurm 3",
+        "rollback ~ is deleted; served n1 => slurm3",
+    ]);
 }
 
 #[test]
 fn a_version_that_was_replaced_while_staged_has_worked_only_if_a_node_has_booted_it() {
     play_each_after(
-        "stage 12; roll-out n1 os-sync; sync n1; running n1 => 121",
-        &["stage 13; rollback; served => 111 111 111", "boot n1; stage 13; rollback; served => 121 111 111"],
+        "stage overlay2; roll-out n1 os-sync; sync n1; running n1 => overlay2",
+        &[
+            "stage overlay3; rollback; served => original original original",
+            "boot n1; stage overlay3; rollback; served => overlay2 original original",
+        ],
     );
 }
 
 #[test]
 fn a_version_that_first_comes_up_after_its_replacement_has_worked() {
-    play(&["import 21; begin-boot n1; import 31; n1 reports running; rollback; served => 211 211 211"]);
+    play(&["import system2; begin-boot n1; import system3; n1 reports running; rollback; \
+         served => system2 system2 system2"]);
 }
 
 #[test]
 fn a_rollback_reports_what_has_returned_and_what_stays() {
     play(&[
-        "import 21; rollback ~ profile compute is back at version",
+        "import system2; rollback ~ profile compute is back at version",
         "import slurm 2; fail-boot n1; rollback ~ profile compute stays at version",
         "import slurm 2; rollback ~ overlay slurm is back at version",
     ]);
@@ -206,14 +224,13 @@ fn a_rollback_reports_what_has_returned_and_what_stays() {
 #[test]
 fn the_preview_of_a_rollback_lists_the_image_and_its_overlays_and_changes_nothing() {
     play(&[
-        "import 21; import slurm 2; fail-boot n1",
-        &format!("preview {ROLL_BACK} ~ compute@; preview {ROLL_BACK} ~ slurm@; served n1 => 212"),
+        "import system2; import slurm 2; fail-boot n1",
+        &format!("preview {ROLL_BACK} ~ compute@; preview {ROLL_BACK} ~ slurm@; served n1 => system2+slurm2"),
     ]);
 }
 
 #[test]
 fn a_synced_version_has_not_worked_if_it_has_failed_the_check_of_one_node() {
-    play(&[
-        "import 12; roll-out n[1-2] os-sync; sync n1; sync n2; fail-check n2; import 13; rollback; served n3 => 111",
-    ]);
+    play(&["import overlay2; roll-out n[1-2] os-sync; sync n1; sync n2; fail-check n2; import overlay3; rollback; \
+         served n3 => original"]);
 }

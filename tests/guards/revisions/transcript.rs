@@ -1,7 +1,7 @@
-//! Plays transcripts such as `stage 21; deploy n1 compute; served => 211 111 111`.
+//! Plays transcripts such as `stage system2; deploy n1 compute; served => system2 original original`.
 //!
-//! Each begins with [`running`]. A revision is written as the digits of its system, its overlay and `slurm`, so n1 to
-//! n3 begin with `111`. A step is one of [`Player::step`] or [`Player::query`], or else a [`request`]. It must succeed,
+//! Each begins with [`running`]. A revision is named after the parts that are not in their first version, as in
+//! `system2+overlay3`. A step is one of [`Player::step`] or [`Player::query`], or else a [`request`]. It must succeed,
 //! unless it is followed by an expectation: `=>` its whole output or error code, `~` a part of it, or `!~` a text that
 //! it lacks. An empty output is written as `none`.
 
@@ -69,22 +69,22 @@ impl Player {
         let words: Vec<_> = line.split(' ').collect();
         match words[..] {
             // Versions. Without a name, they are those of `compute`.
-            [verb @ ("import" | "stage" | "upload" | "to-all"), digits] => {
-                return self.step(&format!("{verb} compute {digits}"));
+            [verb @ ("import" | "stage" | "upload" | "to-all"), version] => {
+                return self.step(&format!("{verb} compute {version}"));
             }
-            ["import", name, digits] => return self.step(&publication(ADD, name, digits)),
-            ["stage", name, digits] => return self.step(&publication(STAGE, name, digits)),
-            ["upload", name, digits] => return self.step(&publication("stage-profile", name, digits)),
-            ["to-all", name, digits] => return self.step(&publication(TO_ALL, name, digits)),
+            ["import", name, version] => return self.step(&publication(ADD, name, version)),
+            ["stage", name, version] => return self.step(&publication(STAGE, name, version)),
+            ["upload", name, version] => return self.step(&publication("stage-profile", name, version)),
+            ["to-all", name, version] => return self.step(&publication(TO_ALL, name, version)),
             ["os-release", name] => return self.send(ADMIN, Request::ReleaseProfile { profile: name.to_owned() }),
             ["rollback"] => return self.step(ROLL_BACK),
-            ["rollback", name, ref digits @ ..] => {
-                let version = digits.first().copied().map(version_of);
+            ["rollback", name, ref version @ ..] => {
+                let version = version.first().copied().map(version_of);
                 return self.send(ADMIN, Request::RollBackProfile { profile: name.to_owned(), version });
             }
-            ["lose-version", digits] => {
+            ["lose-version", version] => {
                 let prefix = collective_db::internal_keys::PROFILE_VERSION_PREFIX;
-                self.store(vec![Put::setting(format!("{prefix}compute/{}", version_of(digits)), None)]);
+                self.store(vec![Put::setting(format!("{prefix}compute/{}", version_of(version)), None)]);
             }
             ["overlay-reads", name, digit, group] => {
                 let record = json!({"profile": name, "sha256": digit.repeat(64), "groups": [group]});
@@ -168,8 +168,8 @@ impl Player {
                 bench.prepare(&["clear n4 deployment.profile"]);
                 served
             }
-            [key @ ("assigned" | "running" | "good"), name] => digits_of(&bench.revision(name, key)),
-            ["to-sync", name] => digits_of(&bench.revision(name, "sync")),
+            [key @ ("assigned" | "running" | "good"), name] => revision_name(&digits_of(&bench.revision(name, key))),
+            ["to-sync", name] => revision_name(&digits_of(&bench.revision(name, "sync"))),
             [key @ ("reason" | "withheld" | "unsent"), name] => bench.revision(name, key),
             [kind @ ("revisions" | "deployments" | "profile-settings"), name] => {
                 bench.ask(ADMIN, &format!("{kind} {}", json!({"nodes": name}))).to_string()
@@ -181,7 +181,7 @@ impl Player {
                 let own = found.versions.iter().filter(|it| it.profile.name == "compute");
                 let mut digits: Vec<_> = own.map(|it| digits_of(&format!("compute@{}", it.version))).collect();
                 digits.sort();
-                digits.join(" ")
+                Vec::from_iter(digits.iter().map(|digits| version_name(digits))).join(" ")
             }
             [query @ ("states" | "unreleased")] => {
                 let job = (query == "unreleased").then(|| self.job.clone());
@@ -191,7 +191,11 @@ impl Player {
                 let mut lines = Vec::new();
                 for entry in found.nodes.iter().filter(|entry| entry.node.starts_with("compute@")) {
                     let VersionStatus { state, assigned, running, failed, .. } = VersionStatus::from_entry(entry)?;
-                    lines.push(format!("{} {} {assigned}/{running}/{failed}", digits_of(&entry.node), state.word()));
+                    lines.push(format!(
+                        "{} {} {assigned}/{running}/{failed}",
+                        version_name(&digits_of(&entry.node)),
+                        state.word()
+                    ));
                 }
                 lines.join(", ")
             }
@@ -276,9 +280,26 @@ impl Player {
     }
 }
 
-/// Returns the request that publishes an image, which has two digits, or a named overlay, which has one.
-pub(super) fn publication(kind: &str, name: &str, digits: &str) -> String {
-    match digits.parse::<u8>().expect("digits") {
+/// Returns the name of a version, given the numbers of its parts.
+fn version_name(digits: &str) -> String {
+    let changed = ["system", "overlay", "slurm"].iter().zip(digits.chars()).filter(|(_, number)| *number != '1');
+    let names: Vec<_> = changed.map(|(part, number)| format!("{part}{number}")).collect();
+    if names.is_empty() { "original".to_owned() } else { names.join("+") }
+}
+
+/// Like [`version_name`], for the revision of a node. Any other text stays as it is.
+pub(super) fn revision_name(digits: &str) -> String {
+    match digits.parse::<u16>() {
+        Ok(10..100) => format!("{}+no-slurm", version_name(digits)),
+        Ok(100..1_000) => version_name(digits),
+        _ => digits.to_owned(),
+    }
+}
+
+/// Returns the request that publishes a version of an image, by its name or its two digits, or of a named overlay.
+pub(super) fn publication(kind: &str, name: &str, version: &str) -> String {
+    let named = (11..100_u8).find(|number| version_name(&number.to_string()) == version);
+    match named.or(version.parse().ok()).expect("a version") {
         version @ ..10 => slurm(kind, version).replace("slurm", name),
         version => image(kind, version / 10, version % 10).replace("compute", name),
     }
