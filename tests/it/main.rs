@@ -73,6 +73,7 @@ mod timing;
 mod tolerance;
 mod tools;
 mod topologies;
+mod trusted_programs;
 mod virtual_ips;
 mod votes;
 mod watch;

@@ -212,6 +212,7 @@ impl Plan {
         for name in ["hooks.d", "actions.d", "run"] {
             std::fs::create_dir(home.path().join(name)).expect("a directory in a fresh one");
         }
+        crate::trusted_programs::install_missing(&home.path().join("built"));
         TestMember { plan: self, home: Some(home), child: None }
     }
 }
@@ -276,8 +277,8 @@ impl TestMember {
             .arg(home.join("run"))
             .env("COLLECTIVE_HOOKS_DIR", home.join("hooks.d"))
             .env("COLLECTIVE_ACTIONS_DIR", home.join("actions.d"))
-            // Programs there take the place of those that shipped actions start.
-            .env("PATH", format!("{}:{}", home.join("bin").display(), std::env::var("PATH").unwrap_or_default()))
+            // Programs in `bin` take the place of those that shipped actions start.
+            .env("PATH", format!("{0}/bin:{0}/built:{1}", home.display(), std::env::var("PATH").unwrap_or_default()))
             .envs(self.plan.variables.iter().cloned())
             // A separate process group, so that Ctrl-C in the terminal of the tests does not reach it.
             .process_group(0);

@@ -25,7 +25,8 @@ impl Testbed {
     pub(super) fn start(examples: &str) -> Self {
         let directory = TempDir::with_prefix("collective-manual-").expect("a temporary directory");
         let bin = directory.path().join("bin");
-        std::fs::create_dir(&bin).and_then(|()| symlink(COLLECTIVE, bin.join("collective"))).expect("it is fresh");
+        std::fs::create_dir(&bin).expect("it is fresh");
+        crate::trusted_programs::link(COLLECTIVE, &bin.join("collective"));
         symlink(format!("{COLLECTIVE}-sim"), bin.join("collective-sim")).expect("it is fresh");
         let bmcs = Bmcs::start(&bin);
 
