@@ -1,4 +1,4 @@
-//! Tests of limits, masked secrets and identities. `tests/limits.py` has the limits that take long to reach.
+//! Tests of limits, masked secrets and identities. `tests/system/limits.py` has the limits that take long to reach.
 
 use std::fmt::Write as _;
 use std::fs;

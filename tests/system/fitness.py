@@ -26,7 +26,7 @@ from functools import partial
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "tests/boot")]
+sys.path.insert(0, str(ROOT / "tests/boot"))
 from bmcs import PASSWORD, USER, Bmc, write_ipmi_settings
 from members import BIN, Daemon
 from network import Failure, Host, Lab, run, until

@@ -12,7 +12,6 @@ import sys
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from members import wait_until
 from upgrade import NEW, OLD, laboratory
 from upgrade_jobs import Trial

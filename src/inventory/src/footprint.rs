@@ -1,4 +1,4 @@
-//! Estimates how many bytes reading a file allocates. `tests/limits.py` checks that the estimates are high enough.
+//! Estimates how many bytes reading a file allocates. `tests/system/limits.py` checks the estimates.
 
 use collective_types::memory::count_unquoted;
 

@@ -1,4 +1,5 @@
-//! Estimates how many bytes the steps of planning a write allocate. `tests/limits.py` checks that they are high enough.
+//! Estimates how many bytes the steps of planning a write allocate. `tests/system/limits.py` checks that they
+//! are high enough.
 
 use collective_db::Put;
 use collective_import::Inventory;

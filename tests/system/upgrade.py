@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades three real members from the last release, one at a time, while clients write, rename and edit group lists on all.
 
-usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/upgrade.py
+usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/system/upgrade.py
 
 OLD contains the programs of the last release. Every acknowledged change must survive, also a downgrade, its backup
 must restore, and joining must work in both directions. UNSUPPORTED contains the programs of release 0.3. Its members must be

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 SIMULATOR = Path(os.environ.get("BIN", "target/release")) / "collective-sim"
-DESIGNS = Path(__file__).resolve().parent.parent / "sim" / "designs"
+DESIGNS = Path(__file__).resolve().parents[2] / "sim" / "designs"
 # All designs use the lan profile.
 LEASE_SECONDS = 2
 

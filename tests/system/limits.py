@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tries the limits that take long to reach, at the limit and just past it, with the daemon and the command held to 1 GB.
 
-usage: BIN=target/release tests/limits.py [CASE...]
+usage: BIN=target/release tests/system/limits.py [CASE...]
 """
 
 import base64

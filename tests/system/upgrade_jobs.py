@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Lets the last release stop jobs at each of their steps, and lets this release finish them.
 
-usage: OLD=DIRECTORY BIN=target/release tests/upgrade_jobs.py
+usage: OLD=DIRECTORY BIN=target/release tests/system/upgrade_jobs.py
 
 Each job has two nodes. It stops either because a step of the first node fails, or because it is paused during that step and
 its member is killed. Scripts stand in for the BMCs and SSH, and the calls that they record must match those of an undisturbed
