@@ -93,7 +93,7 @@ impl Cluster {
                 // No member restarts, so the records are not needed again.
                 Effect::Save { ticket, .. } => self.events.push_back((member, Event::Saved { tickets: vec![ticket] })),
                 Effect::Plan { id, job } => {
-                    self.events.extend(job.run().map(|plan| (member, Event::Planned { id, plan })))
+                    self.events.extend(job.run().map(|plan| (member, Event::Planned { id, plan })));
                 }
                 Effect::Reply { response, .. } => self.response = Some(response),
                 // Timers are not needed either, because each tick wakes all members.

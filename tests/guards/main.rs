@@ -32,7 +32,7 @@ use std::time::Duration;
 use collective_api::{ErrorCode, ImportFormat, Needs, Person, Refusal, Request, Response};
 use collective_core::core::Core;
 use collective_core::core::testing::{Driver, initial_state, roster_of_one};
-use collective_core::event::{Effect, Event, Invocation, InvocationId, RequestId, Work};
+use collective_core::event::{Effect, Event, RequestId, Work};
 use collective_db::{Documents, Entity, Put, Requester};
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};

@@ -25,8 +25,8 @@ pub(super) fn send_as_undo(bench: &mut Bench, user: &str, line: &str) -> String 
     let mut requester = Requester { limited, ..Requester::new(user, "attrib") };
     requester.set_undoes("earlier");
     bench.requests += 1;
-    bench.handle(Event::Request {
-        id: RequestId(bench.requests),
+    bench.driver.handle(Event::Request {
+        id: RequestId(bench.driver.requests),
         request: request(line),
         requester: Some(requester),
         within_ms: 10_000,

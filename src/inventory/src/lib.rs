@@ -188,6 +188,10 @@ fn read_bytes_within(
 /// Helpers for the tests of all readers.
 #[cfg(test)]
 mod testing {
+    use std::collections::BTreeSet;
+
+    use collective_nodes::attributes::Owner;
+
     use collective_nodes::attributes::EVERYTHING;
 
     use super::*;
@@ -237,7 +241,10 @@ mod testing {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use collective_nodes::attributes::testing::{Memory, group, node};
+    use collective_nodes::attributes::{Change, GROUPS};
     use collective_nodes::attributes::{NODERANGE, PRESENT, effective};
     use collective_types::name::NodeName;
 

@@ -82,7 +82,7 @@ fn leases_until_power_off(bench: &mut Bench, name: &str) -> Option<u32> {
             event = Event::JobDone { id, result: ActionResult { status, ..ActionResult::new(invocation.node, None) } };
         }
         bench.now.boot = bench.now.boot + roster_of_one().timing.lease() / 10;
-        let mut effects = bench.core.handle(event, bench.now);
+        let mut effects = bench.driver.core.handle(event, bench.driver.now);
         effects.retain(|effect| !matches!(effect, Effect::Save { .. }));
         bench.perform(effects);
     }

@@ -1,5 +1,7 @@
 //! Tests the commands that show, await and change the state of members.
 
+use std::sync::Mutex;
+
 use collective_api::operation::PREFLIGHT_CAPABILITY;
 use collective_api::{ActionResult, Forecast, Health, Invited, QuorumReport, Ran, Show, TokenText};
 use collective_types::roster::Role;

@@ -1,5 +1,7 @@
 //! Tests of the exit codes that scripts rely on, and of long-running commands.
 
+use std::sync::Mutex;
+
 use super::*;
 
 #[test]

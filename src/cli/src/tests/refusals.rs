@@ -137,7 +137,7 @@ hint: specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET
 }
 
 /// Sends `answer` to every client on a socket, and then closes the connection or holds it open.
-fn other_program(dir: &TempDir, answer: &'static [u8], hold: bool) -> PathBuf {
+fn other_program(dir: &tempfile::TempDir, answer: &'static [u8], hold: bool) -> PathBuf {
     use std::io::{Read, Write};
     let path = dir.path().join("other.sock");
     let listener = std::os::unix::net::UnixListener::bind(&path).expect("free");

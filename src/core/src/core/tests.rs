@@ -28,7 +28,6 @@ use collective_db::{Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
 use collective_planner::placement::election;
-use collective_planner::planning::PlanTask;
 use collective_protocols::fitness::Fault;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::record::Record;
@@ -41,7 +40,7 @@ use collective_types::time::{Instant, Now, WallTime};
 use crate::core::Core;
 use crate::core::testing::{Driver, initial_state, roster_of_one};
 use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
-use crate::event::{Effect, Event, InitialState, InvocationId, RequestId, Ticket, Work};
+use crate::event::{Effect, Event, InitialState, RequestId, Work};
 
 /// A single member whose saves wait until the test finishes them.
 type Lone = Driver;

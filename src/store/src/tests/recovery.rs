@@ -64,7 +64,7 @@ fn a_second_damaged_database_does_not_overwrite_the_first() {
         assert!(matches!(Remains::read(dir.path()), Err(StoreError::Damaged { .. })));
         RedbStore::open(dir.path(), OnDamage::SetAside).expect("the copy is intact");
     }
-    assert_eq!(set_aside::aside_in(dir.path()).expect("readable").len(), 2);
+    assert_eq!(aside_in(dir.path()).expect("readable").len(), 2);
 }
 
 #[test]
