@@ -58,3 +58,70 @@ fn a_holder_announces_its_next_command_only_if_another_member_waits() {
         assert_eq!(lone.announcements(), if is_contended { &[true, false][..] } else { &[false] });
     }
 }
+
+#[test]
+fn a_command_that_loses_its_lock_is_indeterminate_only_if_it_has_begun_to_write() {
+    for (is_planning, expected) in [(true, ErrorCode::TryAgain), (false, ErrorCode::Indeterminate)] {
+        let mut lone = Lone::start_migrated();
+        lone.is_planner_stalled = is_planning;
+        lone.define("n1");
+        lone.core.leases.release_collective_locks(&lone.core.cx);
+        for _ in 0..8 {
+            lone.wake_after(TICK);
+        }
+        assert_eq!(lone.last_outcome(), Err(expected));
+    }
+}
+
+#[test]
+fn each_command_of_a_turn_has_its_own_deadline() {
+    for (has_begun, expected) in [(false, ErrorCode::TryAgain), (true, ErrorCode::Indeterminate)] {
+        let mut lone = Lone::start_migrated();
+        lone.define("n1");
+        lone.request_within(Request::DefineNodes { nodes: "n2".into(), assignments: Vec::new() }, 100);
+        lone.define("n3");
+        while has_begun && lone.replies.pop().is_none() {
+            assert!(lone.finish_save());
+        }
+        lone.wake_after(Duration::from_millis(99));
+        assert_eq!(lone.replies, []);
+        lone.wake_after(Duration::from_millis(1));
+        assert!(matches!(&lone.replies[..], [Response::Error(it)] if it.error.code == expected), "{:?}", lone.replies);
+        assert!(lone.last_outcome().is_ok());
+    }
+}
+
+#[test]
+fn a_command_whose_barrier_stalls_frees_the_lock_after_a_minute() {
+    let mut mesh = Mesh::start(&[Voter, Voter], &[]);
+    mesh.define("n1", &[]);
+    mesh.intercepts = Some(|message| matches!(message, Message::Sync(_)));
+    mesh.member(1).request_within(Request::DefineNodes { nodes: "n2".into(), assignments: Vec::new() }, 3_600_000);
+    for _ in 0..3 {
+        assert_eq!(mesh.member(1).replies, []);
+        mesh.pass(Duration::from_secs(20));
+    }
+    assert_eq!(mesh.member(1).last_outcome(), Err(ErrorCode::TryAgain));
+}
+
+#[test]
+fn a_command_waits_for_a_member_without_a_vote_only_on_request() {
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
+    mesh.define("n1", &[]);
+    for wait in [Wait::Majority, Wait::All] {
+        mesh.hung_disks.insert(2);
+        let assignments = vec![format!("custom.list,={wait:?}")];
+        mesh.member(1).request(Request::SetAttributes {
+            target: Target::Nodes("n1".into()),
+            assignments,
+            clear: Vec::new(),
+            wait,
+            dry_run: false,
+            yes: true,
+        });
+        mesh.pass(TICK);
+        assert_eq!(mesh.member(1).replies.is_empty(), wait == Wait::All);
+        mesh.hung_disks.clear();
+        mesh.await_reply();
+    }
+}
