@@ -150,3 +150,17 @@ fn a_renewal_leaves_blank_secrets_and_those_that_it_cannot_open() {
         assert_eq!(core.data.documents.get(&n1, PASSWORD), Some(text));
     }
 }
+
+#[test]
+fn a_site_makes_a_second_pass_for_secrets_that_arrive_late() {
+    let mut core = with_key(with_site(&[1], Active));
+    let n1 = Entity::Node(node("n1"));
+    core.store_old_password(&n1, "hush");
+    core.data.renew_site_secrets(&mut core.cx, true);
+    core.store_old_password(&n1, "hush");
+    core.assert_lasts(LEASE * 2, |core| {
+        core.data.renew_site_secrets(&mut core.cx, true);
+        core.confirm_writes();
+        !has_current_key(core, &n1)
+    });
+}

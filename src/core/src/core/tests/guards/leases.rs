@@ -127,3 +127,56 @@ fn a_member_that_is_stopping_renews_no_lease() {
         assert_eq!(core.take_messages(2).is_empty(), is_stopping);
     }
 }
+
+#[test]
+fn a_grant_proves_that_a_member_is_live_until_it_expires() {
+    let mut core = unlinked(voters(3));
+    core.on_message(id(2), Message::LeaseRequest(request_of(2, &core)));
+    core.assert_lasts(LEASE, |core| core.leases.is_live(&core.cx, &core.peers, id(2)));
+}
+
+#[test]
+fn a_request_says_seated_only_for_a_seated_member_that_may_manage() {
+    for (standing, may_manage, expected) in
+        [(Standing::Seated, true, true), (Standing::Seated, false, false), (Standing::Rejoining, true, false)]
+    {
+        let mut core = linked(with_site(&[1], Active));
+        core.leases.standing = standing;
+        core.leases.site.standing = standing;
+        core.leases.send_requests(&mut core.cx, may_manage);
+        let Some(Message::LeaseRequest(request)) = core.take_messages(2).pop() else { panic!("no request") };
+        assert_eq!((request.seated, request.site_seated), (expected, Some(expected)));
+    }
+}
+
+#[test]
+fn a_voter_vouches_for_its_clock_only_while_it_has_quorum() {
+    let mut core = linked(voters(3));
+    core.granted_by(&[1, 2]);
+    core.leases.standing = Standing::Seated;
+    core.assert_lasts(USABLE, |core| {
+        core.on_message(id(2), Message::LeaseRequest(request_of(2, core)));
+        matches!(core.take_messages(2).pop(), Some(Message::LeaseAck(LeaseAck { seated: Some(true), .. })))
+    });
+}
+
+#[test]
+fn the_logical_clock_resumes_with_the_first_quorum_of_either_kind() {
+    for peer in [2, 4] {
+        let mut core = unlinked(with_site(&[1, 4, 5], Active));
+        for grantor in [1, peer] {
+            assert!(core.leases.clocks.is_resuming());
+            core.granted_by(&[grantor]);
+        }
+        assert!(!core.leases.clocks.is_resuming());
+    }
+}
+
+#[test]
+fn an_answer_reveals_the_counters_of_a_voter_and_that_it_has_a_newer_roster() {
+    let mut core = linked(voters(3));
+    core.answer_lease_requests(&[2], &Verdict::StaleEpoch);
+    let want = EpochMessage::Want { version: core.cx.roster.version };
+    assert_eq!(core.take_messages(2), [Message::Epoch(Box::new(want))]);
+    assert!(core.leases.voter.stamps().any(|seen| seen == (id(2), core.cx.stamp)));
+}

@@ -1,6 +1,6 @@
 //! When the core votes on a roster, proposes one and adopts it (R1, R2, R7, R13).
 
-use collective_protocols::epoch::{Ballot, EpochMessage};
+use collective_protocols::epoch::{Ballot, EpochMessage, Tenure};
 
 use super::*;
 use crate::membership::changes::Origin;
@@ -85,6 +85,7 @@ fn a_vote_or_a_site_moves_only_after_the_data_was_read_and_then_stored_by_the_ne
         (voters(3), Change::Remove { id: id(3) }, &[3][..], &[3, 2][..]),
         (with_site(&[1, 4, 5], Adding), Change::CompleteSite { name: leeds() }, &[2, 4], &[2, 4]),
         (with_site(&[1, 4, 5], Ending), Change::CompleteSite { name: leeds() }, &[4, 2], &[4, 2]),
+        (with_site(&[1, 4, 5], Ending), Change::CompleteSite { name: leeds() }, &[2, 4], &[2, 4]),
     ] {
         for is_read_first in [true, false] {
             let mut core = linked(roster.clone());
@@ -148,5 +149,64 @@ fn a_member_is_not_replaced_if_it_has_returned_in_the_meantime() {
         core.membership.want_change(&core.cx, Change::Remove { id: id(3) }, origin);
         core.proposes();
         assert_eq!(core.membership.is_changing(), stays);
+    }
+}
+
+#[test]
+fn a_roster_is_sent_on_request_only_if_it_is_newer() {
+    let mut core = linked(voters(3));
+    for (version, answers) in [(voters(2).version, 1), (voters(3).version, 0)] {
+        core.hear_from_m2(EpochMessage::Want { version });
+        assert_eq!(core.take_messages(2).len(), answers);
+    }
+}
+
+#[test]
+fn nothing_is_proposed_while_a_decided_roster_is_being_stored() {
+    let mut core = linked(voters(3));
+    core.granted_by(&[1, 2]);
+    core.hear_from_m2(EpochMessage::Decided { roster: without_m3() });
+    core.membership.want_change(&core.cx, add(member(4, Role::Voter), 4), Origin::Housekeeping);
+    assert!(!core.proposes());
+    core.complete_saves();
+    core.granted_by(&[1, 2]);
+    assert!(core.proposes());
+}
+
+#[test]
+fn a_joint_phase_is_completed_only_by_the_site_after_it_has_had_both_quorums_long_enough() {
+    for (name, grantors, tenure, expected) in [
+        ("leeds", &[1, 2, 4][..], QUIET * 2, true),
+        ("leeds", &[1, 2], QUIET * 2, false),
+        ("leeds", &[1, 2, 4], QUIET * 2 - NANOSECOND, false),
+        ("york", &[1, 2, 4], QUIET * 2, false),
+    ] {
+        let york = Change::AddSite { site: site("york", &[6], &["n2"]) };
+        let mut core = linked(changed(&with_site(&[1, 4, 5], Adding), york));
+        core.leases.tenure.on_quorum(Instant::ZERO);
+        core.leases.site.tenure.on_quorum(core.cx.now.boot);
+        core.pass(tenure);
+        core.granted_by(grantors);
+        let change = Change::CompleteSite { name: name.parse().expect("a name") };
+        core.membership.want_change(&core.cx, change, Origin::Housekeeping);
+        core.proposes();
+        (2..=6).for_each(|member| core.data.handover.on_resynced(id(member), u64::MAX, core.cx.now.boot));
+        assert_eq!(core.proposes(), expected, "{name} {grantors:?} {tenure:?}");
+    }
+}
+
+#[test]
+fn data_that_was_read_under_other_voters_or_for_another_change_is_read_again() {
+    let removal = Change::Remove { id: id(3) };
+    for (wait, next) in [(LEASE, removal.clone()), (Duration::ZERO, Change::CompleteSite { name: leeds() })] {
+        let mut core = linked(with_site(&[1], Adding));
+        for change in [&removal, &next] {
+            let mut tenure = Tenure::default();
+            tenure.on_quorum(core.cx.now.boot);
+            assert!(!core.data.is_handed_over(&mut core.cx, tenure, change));
+            core.data.handover.on_resynced(id(2), u64::MAX, core.cx.now.boot);
+            assert!(core.data.is_handed_over(&mut core.cx, tenure, change));
+            core.pass(wait);
+        }
     }
 }

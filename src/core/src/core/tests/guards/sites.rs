@@ -168,3 +168,42 @@ fn a_member_of_a_site_recovers_lost_data_from_both_quorums() {
     core.data.on_old_disk(&core.cx);
     assert_eq!(core.data.refill_lacks(&core.cx), Some(3));
 }
+
+#[test]
+fn a_member_is_seated_in_a_new_site_only_if_it_is_seated_in_the_collective() {
+    for (member, standing, expected) in [
+        (1, Standing::Seated, Standing::Seated),
+        (1, Standing::Rejoining, Standing::Isolated),
+        (4, Standing::Seated, Standing::Isolated),
+    ] {
+        let mut core = unlinked(six_members());
+        core.leases.standing = standing;
+        core.adopt(with_site(&[member], Adding));
+        assert_eq!(core.leases.site.standing, expected);
+    }
+}
+
+#[test]
+fn a_seat_in_a_site_outlasts_changes_of_other_sites_but_not_of_its_own_members() {
+    let mut core = seated_in_site(Active);
+    core.adopt(changed(&core.cx.roster, Change::AddSite { site: site("york", &[6], &["n2"]) }));
+    assert_eq!(core.leases.site.standing, Standing::Seated);
+    assert!(core.cx.is_autonomous && core.leases.site.tenure.since().is_some());
+    assert!(refuses(&core, "n2"));
+
+    let mut core = seated_in_site(Adding);
+    core.adopt(changed(&core.cx.roster, Change::ChangeSite { site: site("leeds", &[1, 6], &["n1"]) }));
+    core.update_site_standing(false);
+    assert_eq!(core.leases.site.standing, Standing::Isolated);
+    assert_eq!(core.leases.site.tenure.since(), None);
+}
+
+#[test]
+fn a_member_that_loses_only_its_site_keeps_its_claims_in_the_collective() {
+    let mut core = seated_in_site(Active);
+    core.leases.standing = Standing::Seated;
+    core.leases.holder.claim(node("n2"), 1, core.cx.now.boot);
+    core.update_site_standing(false);
+    assert!(core.leases.holder.is_claimed(&node("n2")));
+    assert!(!refuses(&core, "n2"));
+}

@@ -306,3 +306,35 @@ fn no_promise_is_sent_unless_the_voter_has_made_it() {
     core.on_message(id(2), Message::SharedLock(SharedLock { is_grant: false, ..promise(&core) }));
     assert_eq!(core.take_messages(2), []);
 }
+
+#[test]
+fn a_member_of_a_site_can_promise_its_lock_to_itself_and_take_the_promise_back() {
+    let mut core = asking(&[1, 4], Active);
+    core.on_message(id(1), Message::SharedLock(SharedLock { is_grant: false, ..promise(&core) }));
+    assert!(core.leases.holds_locks(&core.cx, &held(&core, &[of_leeds()])));
+    assert!(!core.would_confirm_site_lock());
+    core.on_message(id(1), Message::SharedLock(promise(&core)));
+    assert!(core.would_confirm_site_lock());
+}
+
+#[test]
+fn an_expired_promise_need_not_be_returned() {
+    let mut core = linked(with_site(&[1, 4], Active));
+    let returned = SharedLock { session: SessionId([2; 8]), ..promise(&core) };
+    for member in [2, 3] {
+        core.pass(LEASE);
+        core.on_message(id(member), Message::SharedLock(SharedLock { is_grant: false, ..returned }));
+    }
+    core.on_message(id(3), Message::SharedLock(returned));
+    assert!(core.would_confirm_site_lock());
+}
+
+#[test]
+fn a_claim_is_withdrawn_for_an_older_command_that_waits_for_the_same_lock() {
+    let mut core = linked(with_site(&[4], Active));
+    core.on_message(id(2), Message::LockQueue(LockQueue { lock: site_lock(&leeds()), since: Some(LogicalTime(1)) }));
+    assert!(core.claims_lock(WAITING));
+    assert_eq!(core.leases.first_waiter(&of_leeds()), Some(id(2)));
+    core.queue_m2(9);
+    assert!(!core.claims_lock(WAITING));
+}

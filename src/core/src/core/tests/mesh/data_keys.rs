@@ -77,3 +77,15 @@ fn a_member_without_the_data_key_stores_no_secret() {
         assert_eq!(m1.last_outcome().err(), expected);
     }
 }
+
+#[test]
+fn a_renewal_leaves_a_conflict_between_two_administrators_to_them() {
+    let (mut mesh, _) = Mesh::after_first_pass();
+    mesh.define("n2", &[]);
+    let n2 = Entity::Node("n2".parse().expect("a name"));
+    for member in [1, 2] {
+        mesh.member(member).store_unchecked(vec![Put::new(n2.clone(), PASSWORD, Some(format!("hush-{member}")))]);
+    }
+    mesh.until(|mesh| !mesh.is_renewing());
+    assert_eq!(mesh.view(1).documents().all(&n2, PASSWORD).len(), 2);
+}
