@@ -205,7 +205,7 @@ mod tests {
             chmod(&tool, mode);
             assert_eq!(executable(&tool).is_ok(), is_executable);
         }
-        std::fs::write(&tool, "#!/no/such/shell\n").expect("our own file");
+        std::fs::write(&tool, "#!/bin/sh\r\nexit\n").expect("our own file");
         assert!(executable(&tool).is_err());
         for (start, is_lacking) in [("#!/bin/sh", false), ("\x7fELF", false), ("echo", true)] {
             std::fs::write(&tool, start).expect("our own file");

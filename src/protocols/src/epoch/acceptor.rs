@@ -337,4 +337,16 @@ mod tests {
         let bytes = minicbor::to_vec(&state).expect("encodes");
         assert_eq!(minicbor::decode::<AcceptorState>(&bytes).expect("decodes"), state);
     }
+
+    #[test]
+    fn a_higher_ballot_replaces_the_accepted_roster_which_counts_only_for_its_epoch() {
+        let roster = voters(3);
+        let mut acceptor = Acceptor::new(id(1), None, &roster);
+        acceptor.on_message(&roster, id(2), &accept(&roster, 5));
+        let other = roster.next(&add(member(9, Role::Voter), 9), WallTime(0)).expect("possible");
+        let higher = EpochMessage::Accept { target: other.version, ballot: ballot(6), roster: other.clone() };
+        acceptor.on_message(&roster, id(2), &higher);
+        assert_eq!(acceptor.accepted(&roster), Some(&other));
+        assert_eq!(acceptor.accepted(&other), None);
+    }
 }

@@ -661,4 +661,20 @@ mod tests {
         let sent = proposer.tick(&roster, due);
         assert!(matches!(sent[..], [ProposerOut::Send(_, EpochMessage::Prepare { .. }), _, _]), "{sent:?}");
     }
+
+    #[test]
+    fn an_invalid_successor_counts_neither_as_accepted_nor_as_decided() {
+        let roster = voters(1);
+        let (mut proposer, prepares) = started(&roster);
+        let ballot = ballot_of(&prepares);
+        let mut invalid = roster.next(&add_m9(), WallTime(0)).expect("possible");
+        invalid.timing.gossip_interval_ms = 0;
+        let accepted = Some(Accepted { ballot, roster: invalid.clone() });
+        for message in [
+            EpochMessage::Promise { target: invalid.version, ballot, accepted },
+            EpochMessage::Decided { roster: invalid },
+        ] {
+            assert_eq!(proposer.on_message(&roster, id(1), &message, NOW), []);
+        }
+    }
 }

@@ -217,3 +217,17 @@ fn a_salvage_reads_only_the_latest_round_of_the_journal() {
     }
     assert_eq!(crate::journal::latest(&place).expect("a good disk"), [Operation::Delete { key: vec![3] }]);
 }
+
+#[test]
+fn a_truncated_journal_is_replaced_and_a_group_may_fill_it_exactly() {
+    let place = OnDisk(FaultyDisk::default());
+    let mark = Journal::open(&place).expect("a good disk").next_round();
+    assert_eq!(Journal::open(&place).expect("a good disk").next_round(), mark);
+    place.0.set_len(8_192).expect("a good disk");
+    let mut journal = Journal::open(&place).expect("a good disk");
+    journal.begin_next_round();
+    // The file, the frame and the operation each have a header.
+    let room = place.bytes() - 4_096 - 28 - 5;
+    assert!(journal.has_room(&[Operation::Delete { key: vec![0; room] }]));
+    assert!(!journal.has_room(&[Operation::Delete { key: vec![0; room + 1] }]));
+}

@@ -113,3 +113,42 @@ fn a_report_of_damage_stays_if_it_has_grown_during_the_repair() {
     report.resolve(&report.read().expect("the second file is still damaged"));
     assert_eq!(report.read(), None);
 }
+
+#[test]
+fn a_salvage_reads_a_document_from_both_ends_up_to_the_damage() {
+    let dir = stored(&Vec::from_iter((1..=9).map(|seq| change(1, 1, seq.into(), &[seq; 3_000]))));
+    let path = dir.path().join(DATABASE_FILE);
+    let mut bytes = std::fs::read(&path).expect("it exists");
+    let page = bytes.chunks_mut(4_096).find(|page| page[1_000..2_000] == [5; 1_000]).expect("the fifth change");
+    page.fill(0xff);
+    write_private(&path, &bytes);
+    let found = Remains::read(dir.path()).expect("readable").load().changes;
+    assert_eq!(Vec::from_iter(found.iter().map(|change| change.seq)), [1, 2, 3, 4, 6, 7, 8, 9]);
+}
+
+#[test]
+fn a_salvage_restores_no_deleted_record_from_the_journal() {
+    let dir = stored(&[]);
+    for commits in [1..9, 9..10] {
+        let mut store = open(dir.path()).store;
+        for commit in commits {
+            let id = InviteId([1; 8]);
+            let record =
+                if commit < 9 { StoredRecord::Invite { id, bytes: vec![1] } } else { StoredRecord::DropInvite(id) };
+            store.commit(&[record]).expect("a good disk");
+        }
+    }
+    std::fs::remove_file(dir.path().join(COPY_FILE)).expect("it exists");
+    assert!(Remains::read(dir.path()).expect("readable").load().invites.is_empty());
+}
+
+#[test]
+fn the_newest_file_version_is_replayed_after_a_kill() {
+    let dir = stored(&[snapshot(1), StoredRecord::Setting { key: DOCUMENT_FORMAT.into(), value: vec![2] }]);
+    let mut store = open(dir.path()).store;
+    for seq in 1..=6 {
+        store.commit(&[change(1, 1, seq, b"")]).expect("a good disk");
+    }
+    std::mem::forget(store);
+    assert_eq!(open(dir.path()).store.load().expect("readable").changes.len(), 6);
+}

@@ -774,3 +774,51 @@ fn a_rolled_back_member_counts_its_own_vote_only_if_there_is_no_other() {
         assert_eq!(bench.holder.quorum(&bench.roster, at(0)).is_held(), voters == 1);
     }
 }
+
+#[test]
+fn only_the_newest_request_being_outdated_for_two_leases_proves_a_snapshot() {
+    for (is_newest, until, expected) in [(true, 3_999, false), (true, 4_000, true), (false, 4_000, false)] {
+        let mut bench = Bench::new(1);
+        for now in [at(0), at(until)] {
+            let (_, request) = bench.tick(now).remove(0);
+            if !is_newest {
+                bench.holder.renew_now();
+                bench.tick(now);
+            }
+            let ack = LeaseAck { verdict: Verdict::Outdated, ..bench.answer(1, &request, now) };
+            bench.on_ack(1, &ack, now);
+        }
+        assert_eq!(bench.holder.take_later_run(), expected);
+    }
+}
+
+#[test]
+fn the_last_request_before_the_counters_rose_proves_no_rollback() {
+    let mut bench = Bench::new(1);
+    let (_, request) = bench.tick(at(0)).remove(0);
+    bench.holder.on_raised();
+    let ack = LeaseAck { verdict: Verdict::RolledBack, ..bench.answer(1, &request, at(0)) };
+    bench.on_ack(1, &ack, at(0));
+    assert!(!bench.holder.take_later_run());
+}
+
+#[test]
+fn a_voter_is_not_relied_on_right_after_a_gap_in_its_grants() {
+    for (now, reliable) in [(1_899, 3), (1_900, 0)] {
+        let mut bench = Bench::new(3);
+        bench.round(at(0));
+        bench.round(at(now));
+        assert_eq!(bench.holder.carrying(&bench.roster, at(now)).len(), reliable);
+    }
+}
+
+#[test]
+fn a_silent_voter_gets_four_requests_in_each_round() {
+    let mut bench = Bench::new(1);
+    for now in [at(0), at(0) + TIMING.renewal()] {
+        for requests in [1, 1, 1, 1, 0] {
+            bench.holder.renew_now();
+            assert_eq!(bench.tick(now).len(), requests);
+        }
+    }
+}

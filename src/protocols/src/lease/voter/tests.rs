@@ -480,3 +480,35 @@ fn a_restarted_member_needs_a_new_term() {
     request.stamp.incarnation += 1;
     assert_eq!(bench.send(1, &request, at(2_000)), refused(1, "n1", RefusalReason::StaleTerm { at_least: 6 }));
 }
+
+#[test]
+fn a_promoted_member_takes_over_only_valid_claims_whose_slots_are_free_and_have_no_higher_term() {
+    let former = changed(&roster(1), &add(2));
+    let mut only = Voter::new(session(101), at(0), TIMING, true);
+    let mut holder = Holder::new(id(2), session(2));
+    holder.claim(node("n1"), 5, at(1_000));
+    exchange(&mut holder, &former, &mut [(id(1), &mut only)], id(2), at(1_000));
+    // The earlier claim expires at 2,000, and the grant of the promoted member at 2,900.
+    for (earlier, term, now, is_taken) in
+        [(3, 4, 1_999, false), (3, 4, 2_000, true), (3, 6, 2_000, false), (2, 5, 1_999, true), (3, 4, 2_900, false)]
+    {
+        let mut bench = Bench::new();
+        bench.claim(earlier, &["n1"], term, at(0));
+        bench.voter.on_vote(id(2), &holder, &former, at(now));
+        assert_eq!(bench.holder("n1", at(2_899)) == Some(id(2)), is_taken, "member {earlier}, term {term}, at {now}");
+        if earlier == 2 {
+            let repeated = LeaseRequest { seq: 1, ..bench.request(2, delta(0, 0, 0, Vec::new())) };
+            assert_eq!(bench.send(2, &repeated, at(now)), Verdict::Outdated);
+        }
+    }
+}
+
+#[test]
+fn a_renewal_after_the_expiry_confirms_no_earlier_claim() {
+    for (now, applied) in [(1_999, Some(1)), (2_000, None)] {
+        let mut bench = Bench::new();
+        bench.claim(1, &["n1"], 1, at(0));
+        let renewal = bench.request(1, delta(1, 1, 1, Vec::new()));
+        assert_eq!(bench.send(1, &renewal, at(now)), Verdict::Granted { applied, refused: Vec::new() });
+    }
+}
