@@ -203,6 +203,8 @@ fn an_intact_journal_of_another_database_is_not_replayed() {
     Journal::open(&other).expect("a good disk");
     assert!(lacking(&own, mark).expect("a good disk").is_ok());
     assert!(lacking(&other, mark).expect("a good disk").is_err());
+    own.0.write(16, &[!own.0.image()[16]]).expect("a good disk");
+    assert!(lacking(&own, mark).expect("a good disk").is_err(), "the checksum of its header is wrong");
 }
 
 #[test]

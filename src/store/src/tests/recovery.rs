@@ -152,3 +152,16 @@ fn the_newest_file_version_is_replayed_after_a_kill() {
     std::mem::forget(store);
     assert_eq!(open(dir.path()).store.load().expect("readable").changes.len(), 6);
 }
+
+#[test]
+fn a_salvage_fills_a_gap_from_the_previous_commit() {
+    let dir = stored(&[change(1, 1, 1, b"earlier")]);
+    let path = dir.path().join(DATABASE_FILE);
+    let mut store = open(dir.path()).store;
+    store.commit(&[change(1, 1, 2, &[5; 3_000])]).expect("a good disk");
+    std::mem::forget(store);
+    let mut bytes = std::fs::read(&path).expect("it exists");
+    bytes.chunks_mut(4_096).find(|page| page[1_000..2_000] == [5; 1_000]).expect("both changes").fill(0xff);
+    write_private(&path, &bytes);
+    assert_eq!(Remains::read(dir.path()).expect("readable").load(), loaded(&[change(1, 1, 1, b"earlier")]));
+}

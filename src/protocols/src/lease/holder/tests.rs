@@ -822,3 +822,18 @@ fn a_silent_voter_gets_four_requests_in_each_round() {
         }
     }
 }
+
+#[test]
+fn refused_claims_are_repeated_only_as_far_as_they_fit_into_a_message() {
+    let mut bench = Bench::new(1);
+    bench.voters.get_mut(&1).expect("a voter").on_epoch(true, at(0));
+    for number in 0..2_000 {
+        bench.holder.claim(node(&format!("{number:063}")), 1, at(0));
+    }
+    for _ in 0..3 {
+        bench.round(at(1_000));
+    }
+    let (_, request) = bench.tick(at(2_100)).remove(0);
+    let bytes = minicbor::to_vec(request).expect("encodes").len();
+    assert!((90_000..super::super::MESSAGE_BYTES_MAX).contains(&bytes), "{bytes}");
+}

@@ -180,3 +180,21 @@ fn an_answer_reveals_the_counters_of_a_voter_and_that_it_has_a_newer_roster() {
     assert_eq!(core.take_messages(2), [Message::Epoch(Box::new(want))]);
     assert!(core.leases.voter.stamps().any(|seen| seen == (id(2), core.cx.stamp)));
 }
+
+#[test]
+fn the_claims_of_a_site_member_have_no_common_expiry() {
+    for member in [1, 6] {
+        let mut core = unlinked(with_site(&[member, 4, 5], Active));
+        core.granted_by(&[1, 2]);
+        let until = core.leases.holder.under(&core.cx.roster).all_at_once_until(core.cx.now.boot);
+        assert_eq!(until.is_some(), member != 1);
+    }
+}
+
+#[test]
+fn a_refusal_without_quorum_names_only_the_missing_voters() {
+    let mut core = unlinked(six_members());
+    core.link(&[2]);
+    let refusal = core.leases.no_quorum(&core.cx, &core.peers);
+    assert!(refusal.message.ends_with("missing: m3"), "{refusal:?}");
+}

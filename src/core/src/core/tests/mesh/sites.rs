@@ -245,6 +245,21 @@ fn a_member_ends_its_site_before_it_leaves_and_stays_until_others_know_of_its_re
     mesh.until(|mesh| mesh.view(1).roster().member(id(2)).is_none());
     assert!(mesh.view(1).roster().sites().is_empty());
     assert_eq!(mesh.view(2).removed(), None);
+    assert_eq!(mesh.member(2).replies, []);
     mesh.member(2).handle(Event::Removed { notice: "m2 is gone".to_owned() });
     assert_eq!(mesh.await_outcome(2), Ok(()));
+}
+
+#[test]
+fn a_waiting_command_takes_other_locks_if_its_needs_change() {
+    let mut mesh = Mesh::with_leeds();
+    mesh.intercepts = Some(|message| matches!(message, Message::SharedLock(_)));
+    mesh.begin_on(1, set("n1", "custom.list,=a"));
+    mesh.pass(TICK);
+    assert_eq!(mesh.locks_of(1), "for-site.leeds");
+    mesh.member(1).core.cx.incompatible.insert(id(3), "an older release".to_owned());
+    mesh.member(1).is_planner_stalled = true;
+    mesh.intercepts = None;
+    mesh.until(|mesh| !mesh.running[&1].unplanned.is_empty());
+    assert_eq!(mesh.locks_of(1), "for-site.leeds nodes");
 }
