@@ -233,3 +233,19 @@ fn a_truncated_journal_is_replaced_and_a_group_may_fill_it_exactly() {
     assert!(journal.has_room(&[Operation::Delete { key: vec![0; room] }]));
     assert!(!journal.has_room(&[Operation::Delete { key: vec![0; room + 1] }]));
 }
+
+#[test]
+fn the_journal_is_still_replayed_after_a_full_database_was_reopened() {
+    let disks = Disks::default();
+    let mut store = disks.open().expect("a good disk");
+    for incarnation in 1..=6 {
+        store.commit(&[StoredRecord::Incarnation(incarnation)]).expect("room");
+    }
+    disks.database.fill_up_at(Some(disks.database.len_now()));
+    for _ in 0..2 {
+        store.commit(&[change(1, 1, 1, &vec![7; 2 << 20])]).expect_err("no room");
+    }
+    store.commit(&[StoredRecord::Incarnation(7)]).expect("the journal has room");
+    let loaded = disks.after(FaultyDisk::image).open().and_then(|mut store| store.load());
+    assert_eq!(loaded.expect("readable").incarnation, Some(7));
+}

@@ -207,3 +207,11 @@ fn a_member_that_loses_only_its_site_keeps_its_claims_in_the_collective() {
     assert!(core.leases.holder.is_claimed(&node("n2")));
     assert!(!refuses(&core, "n2"));
 }
+
+#[test]
+fn a_site_whose_only_member_has_an_old_disk_has_no_quorum() {
+    let mut core = linked(with_site(&[1], Active));
+    assert!(core.view().unreachable_sites().is_empty());
+    core.leases.on_old_disk(&mut core.cx);
+    assert_eq!(core.view().unreachable_sites()[&leeds()].restored, core.cx.name);
+}

@@ -88,6 +88,8 @@ fn each_command_of_a_turn_has_its_own_deadline() {
         lone.wake_after(Duration::from_millis(1));
         assert!(matches!(&lone.replies[..], [Response::Error(it)] if it.error.code == expected), "{:?}", lone.replies);
         assert!(lone.last_outcome().is_ok());
+        assert_eq!(lone.replies.len(), if has_begun { 1 } else { 2 }, "each command is answered once");
+        assert_eq!(lone.core.view().documents().nodes().any(|node| node.as_str() == "n2"), has_begun);
     }
 }
 
