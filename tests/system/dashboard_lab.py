@@ -4,14 +4,11 @@ import json
 import os
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
+from members import BIN, Daemon, wait_until
 from playwright.sync_api import Browser, Locator, Playwright, expect
 from sandbox import TOP, run, write
-
-sys.path.insert(0, str(TOP / "tests"))
-from members import BIN, Daemon, wait_until
 
 PATIENCE_MS = 60_000
 DESKTOP = {"width": 1400, "height": 900}
