@@ -210,9 +210,20 @@ pub(crate) enum AfterSave {
     /// Show this sequence number to others.
     Sequence(u64),
     /// Reply to an administrator.
-    Reply(RequestId, Box<Response>),
+    Reply(RequestId, Box<Response>, Instant),
     /// Share an invitation or its end, which is durable here, and reply to the administrator.
     Invited(RequestId, Box<Sharing>),
+}
+
+impl AfterSave {
+    /// Returns the request that only this save can answer, with its deadline.
+    fn waiting_request(&self) -> Option<(RequestId, Instant)> {
+        match self {
+            Self::Reply(request, _, until) => Some((*request, *until)),
+            Self::Invited(request, sharing) => Some((*request, sharing.until)),
+            _ => None,
+        }
+    }
 }
 
 /// A change of invitations that the other members must learn of.
@@ -320,6 +331,24 @@ impl Context {
             let message = format!("not confirmed (indeterminate): cannot write to the database: {reason}");
             let hint = "free disk space for the state directory, check `collective invites`, then try again";
             self.reply(request, Refusal::new(ErrorCode::Indeterminate, message, hint));
+        }
+    }
+
+    /// Returns the earliest deadline of the requests that wait for a save.
+    pub(crate) fn saves_due(&self) -> Option<Instant> {
+        self.out.saves.values().flatten().filter_map(AfterSave::waiting_request).map(|(_, until)| until).min()
+    }
+
+    /// Answers the requests whose deadline has passed while they waited for a save. The save may still complete.
+    pub(crate) fn answer_overdue_saves(&mut self) {
+        let now = self.now.boot;
+        let mut overdue = Vec::new();
+        for after in self.out.saves.values_mut() {
+            overdue.extend(after.extract_if(.., |it| it.waiting_request().is_some_and(|(_, until)| until <= now)));
+        }
+        for (request, _) in overdue.iter().filter_map(AfterSave::waiting_request) {
+            let message = "not confirmed (indeterminate): this member's disk did not respond in time";
+            self.reply(request, Refusal::new(ErrorCode::Indeterminate, message, self.fitness.disk_hint()));
         }
     }
 

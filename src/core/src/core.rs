@@ -276,10 +276,11 @@ impl Core {
                     self.log.on_request(&self.cx, id, &request, &requester);
                     self.cx.requesters.insert(id, requester);
                 }
-                if self.found_on_request(id, &request) {
+                let within = Duration::from_millis(within_ms);
+                if self.found_on_request(id, &request, within) {
                     return true;
                 }
-                return self.on_request(id, request, Duration::from_millis(within_ms), entropy);
+                return self.on_request(id, request, within, entropy);
             }
             Event::Planned { id, plan } => self.on_planned(id, *plan.0),
             Event::SnapshotEncoded(encoded) => self.data.on_snapshot_encoded(&mut self.cx, *encoded),

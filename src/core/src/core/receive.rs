@@ -41,7 +41,7 @@ impl Core {
                     self.cx.stamp.sequence = sequence;
                     self.leases.holder.on_raised();
                 }
-                AfterSave::Reply(id, response) => self.cx.reply(id, *response),
+                AfterSave::Reply(id, response, _) => self.cx.reply(id, *response),
                 AfterSave::Invited(id, sharing) => share(&mut self.cx, &self.leases, &mut self.data, id, *sharing),
             }
         }

@@ -1,6 +1,7 @@
 //! The transitions of the [life cycle](crate::life_cycle) that do not follow from a roster.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use collective_api::{Done, Refusal, Request, Response};
 use collective_protocols::record::Record;
@@ -70,7 +71,7 @@ impl Core {
 
     /// Makes a new server the first of a collective if the request is `init` or `invite`, unless it has a token for
     /// another one. Returns whether that answers the request.
-    pub(super) fn found_on_request(&mut self, id: RequestId, request: &Request) -> bool {
+    pub(super) fn found_on_request(&mut self, id: RequestId, request: &Request, within: Duration) -> bool {
         if !matches!(request, Request::Init { .. } | Request::Invite { .. }) {
             return false;
         }
@@ -100,7 +101,7 @@ impl Core {
         if was_waiting && let Response::Done(Done { message, .. }) = &mut response {
             *message = format!("{} is now the first member of a new collective", self.cx.name_of(self.cx.me));
         }
-        self.cx.save(Vec::new(), vec![AfterSave::Reply(id, Box::new(response))]);
+        self.cx.save(Vec::new(), vec![AfterSave::Reply(id, Box::new(response), self.cx.now.boot + within)]);
         true
     }
 }

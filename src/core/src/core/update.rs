@@ -114,6 +114,7 @@ impl Core {
         let is_dispensable =
             cx.fitness.condition().has_disk_fault() && self.peers.have_quorum(cx, &cx.local_scope(), is_sound);
         cx.fitness.update(cx.now.boot, cx.roster.timing.lease(), is_dispensable);
+        cx.answer_overdue_saves();
         if cx.stores_nothing() {
             // Such a write may hold the write lock, for which the other members wait.
             self.data.writes.abort_if(cx, |_| true);

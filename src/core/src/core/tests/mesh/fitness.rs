@@ -281,3 +281,14 @@ fn a_move_to_an_unfit_member_waits_for_its_repair() {
     mesh.report(2, &[]);
     mesh.until(|mesh| mesh.managed_by(2) == 1);
 }
+
+#[test]
+fn an_invitation_that_waits_for_a_disk_ends_at_its_deadline() {
+    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+    mesh.hung_disks.insert(3);
+    mesh.member(3).request(Request::Invite { name: name(4), role: Role::Voter, ttl_ms: 60_000, uses: 1 });
+    mesh.until(|mesh| !mesh.running[&3].replies.is_empty());
+    let Response::Error(refused) = mesh.member(3).replies.remove(0) else { panic!("it was confirmed") };
+    assert_eq!(refused.error.code, ErrorCode::Indeterminate);
+    assert_eq!(mesh.view(3).cx.saves_due(), None);
+}
