@@ -72,7 +72,7 @@ impl Expression {
         let Selection { steps, page: None } = &self.selection else { return None };
         let mut words = Vec::new();
         for step in steps {
-            let Step { operator: Operator::Union, atom: Atom::Names { is_group, pieces }, .. } = step else {
+            let Step { operator: Operator::Union, atom: Atom::Names { is_group, pieces, .. }, .. } = step else {
                 return None;
             };
             let _ = name_ranges::each::<()>(pieces, &mut String::new(), &mut |word| {
@@ -174,6 +174,8 @@ enum Atom {
         /// Whether it started with `@`. Then it selects groups only.
         is_group: bool,
         pieces: Vec<Piece>,
+        /// The exclusions in its brackets that remove nothing, such as the 22 of `n[1-4,-22]`.
+        idle_exclusions: Vec<String>,
     },
     Pattern(Pattern),
     Comparison(Comparison),

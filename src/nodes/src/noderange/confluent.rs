@@ -39,11 +39,11 @@ fn written(selection: &Selection, is_node: Known<'_>, is_group: Known<'_>) -> Op
         });
         match &step.atom {
             Atom::All => text.push_str(EVERYTHING),
-            Atom::Names { is_group: true, pieces } => {
+            Atom::Names { is_group: true, pieces, .. } => {
                 let is_meant = |name: &str| is_group(name) && !is_node(name);
                 text.push_str(&names(pieces, &is_meant)?);
             }
-            Atom::Names { is_group: false, pieces } => {
+            Atom::Names { is_group: false, pieces, .. } => {
                 let is_known = |name: &str| is_node(name) || is_group(name);
                 text.push_str(&names(pieces, &is_known).or_else(|| several(pieces, &is_known))?);
             }

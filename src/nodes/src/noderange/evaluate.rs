@@ -113,7 +113,7 @@ pub fn few(expression: &Expression, universe: &dyn Universe) -> Option<Vec<Strin
     let Selection { steps, page: None } = &expression.selection else { return None };
     let mut left = FEW;
     for step in steps {
-        let Step { operator: Operator::Union, atom: Atom::Names { is_group: false, pieces }, .. } = step else {
+        let Step { operator: Operator::Union, atom: Atom::Names { is_group: false, pieces, .. }, .. } = step else {
             return None;
         };
         left = left.checked_sub(count(pieces))?;
@@ -368,7 +368,7 @@ impl<'u> Evaluation<'u> {
             )
         };
         match atom {
-            Atom::Names { is_group, pieces } => {
+            Atom::Names { is_group, pieces, .. } => {
                 let mut found = Vec::with_capacity(count(pieces));
                 each(pieces, &mut String::new(), &mut |name| self.look_up(name, *is_group, is_added, &mut found))?;
                 Ok(found)

@@ -46,6 +46,9 @@ pub enum Cause {
         /// The most similar name that exists.
         nearest: Option<String>,
     },
+    /// Its brackets exclude this item, which they do not contain.
+    #[display("excludes {_0}, which is not in the range before it")]
+    OutsideBrackets(String),
     /// Its value looks like a range.
     #[display("excludes no node; a value is compared as text, so for several values write NAME=~PATTERN")]
     LiteralValue,
@@ -109,7 +112,7 @@ pub fn unmatched(source: &impl Source, text: &str) -> Vec<Unmatched> {
     }
     let Ok(expression) = parse(text) else { return Vec::new() };
     let nodes = Nodes::new(source);
-    if few(&expression, &nodes).is_some() {
+    if !has_minus(text) && few(&expression, &nodes).is_some() {
         return Vec::new();
     }
     let mut search = Search::new(source, &nodes);
@@ -252,7 +255,8 @@ impl<'a, S: Source> Search<'a, S> {
             self.enqueue(&found.word, is_excluded);
         }
         if !is_excluded {
-            return None;
+            let Atom::Names { idle_exclusions, .. } = atom else { return None };
+            return Some(Cause::OutsideBrackets(idle_exclusions.first()?.chars().take(TERM_CHARS_MAX).collect()));
         }
         match unknown.first() {
             Some(name) => is_in_group.then(|| self.unknown_name(name)),

@@ -246,13 +246,14 @@ fn names(input: &mut Input<'_>) -> Read<Atom> {
     let is_group = opt('@').parse_next(input)?.is_some();
     let start = *input;
     let mut pieces = Vec::new();
+    let mut idle_exclusions = Vec::new();
     loop {
         let literal = take_while(0.., |c: char| is_name(c) || c == '+').parse_next(input)?;
         if !literal.is_empty() {
             pieces.push(Piece::Literal(literal.to_owned()));
         }
         match input.input.chars().next() {
-            Some('[') => pieces.push(Piece::Choice(brackets(input)?)),
+            Some('[') => pieces.push(Piece::Choice(brackets(input, &mut idle_exclusions)?)),
             None | Some(',' | '@' | ')' | '<' | '>') => break,
             Some(c) if c.is_whitespace() => break,
             Some(']') => return refuse(input, "unmatched closing bracket"),
@@ -272,7 +273,7 @@ fn names(input: &mut Input<'_>) -> Read<Atom> {
         }
         Some(_) => {
             charge(input, &start, count(&pieces))?;
-            Ok(Atom::Names { is_group, pieces })
+            Ok(Atom::Names { is_group, pieces, idle_exclusions })
         }
     }
 }
@@ -284,7 +285,8 @@ fn charge(input: &mut Input<'_>, at: &Input<'_>, names: usize) -> Read<()> {
 }
 
 /// Parses `[1-3,5,-2]`. The operator `@` keeps what is also in the following item.
-fn brackets(input: &mut Input<'_>) -> Read<Vec<Choice>> {
+/// The exclusions that remove nothing are added to `idle_exclusions`.
+fn brackets(input: &mut Input<'_>, idle_exclusions: &mut Vec<String>) -> Read<Vec<Choice>> {
     let open = *input;
     any.parse_next(input)?;
     let mut choices: Vec<Choice> = Vec::new();
@@ -316,10 +318,14 @@ fn brackets(input: &mut Input<'_>) -> Read<Vec<Choice>> {
         if operator == Operator::Union {
             choices.push(choice);
         } else {
-            charge(input, &at, count_choices(&choices))?;
+            let count_before = count_choices(&choices);
+            charge(input, &at, count_before)?;
             let named: BTreeSet<String> = choice.texts().into_iter().collect();
             let stays = |text: &String| named.contains(text) == (operator == Operator::Intersect);
             choices = choices.iter().flat_map(Choice::texts).filter(stays).map(Choice::Word).collect();
+            if operator == Operator::Exclude && choices.len() == count_before {
+                idle_exclusions.push(text.to_string());
+            }
         }
         is_first = false;
         operator = if next == Some('@') { Operator::Intersect } else { Operator::Union };

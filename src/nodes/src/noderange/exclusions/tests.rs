@@ -129,3 +129,17 @@ fn a_report_has_the_cause_and_a_near_match() {
     define(&mut memory, node("echo"), "custom.owner=physics").expect("valid");
     assert_eq!(unmatched(&memory, "custom.owner!=physics")[0].cause, Cause::MixedCase(other()));
 }
+
+#[test]
+fn an_exclusion_in_brackets_is_reported_if_it_removes_nothing() {
+    let mut memory = cluster();
+    for name in ["n01", "n02", "n03"] {
+        define(&mut memory, node(name), "groups=compute").expect("valid");
+    }
+    for (text, item) in [("n[01-03,-22]", "22"), ("alpha,n[01-03, -2]", "2"), ("n[01,-02,02-03]", "02")] {
+        assert_eq!(unmatched(&memory, text)[0].cause, Cause::OutsideBrackets(item.to_owned()), "{text}");
+    }
+    for text in ["n[01-03,-02]", "n[01-03,-03-09]", "everything,-n[01-03,-22]"] {
+        assert_eq!(unmatched(&memory, text), [], "{text}");
+    }
+}
