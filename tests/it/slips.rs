@@ -146,3 +146,12 @@ fn messages_about_common_slips_name_the_next_step() {
         assert_eq!(output.stderr.contains("no subcommands"), is_warned, "{output:?}");
     }
 }
+
+#[test]
+fn a_monitor_on_everything_names_the_groups_that_override_it() {
+    let member = start();
+    member.ok(&words("monitor rack1 power --every 1h"));
+    reports(&member, "monitor everything power --off", 0, "repeat the command for rack1");
+    member.ok(&words("monitor rack1 power --off"));
+    succeeds_without_warning(&member, "monitor everything power --off");
+}

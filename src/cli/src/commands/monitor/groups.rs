@@ -1,6 +1,6 @@
 //! Sets monitors on the groups that a noderange names, so that nodes which are added later inherit them.
 
-use collective_api::{Done, Target, call};
+use collective_api::{Done, EntityAttributes, Target, call};
 use collective_nodes::attributes::{EVERYTHING, NODERANGE};
 use collective_nodes::noderange;
 use collective_nodes::schema::MONITOR_OFF;
@@ -45,6 +45,9 @@ pub(super) fn cover_later_nodes(
             Ok(of_group) => {
                 done.changed = done.changed.max(of_group.changed);
                 done.notes.push(format!("nodes that are added to {group} later inherit this setting"));
+                if group.as_str() == EVERYTHING {
+                    done.notes.extend(warn_about_overrides(&groups, names, value));
+                }
             }
             // Rights for some nodes, or the quorum of a site, may not be enough to change a group.
             Err(Failure::Refused(refusal)) => {
@@ -56,6 +59,22 @@ pub(super) fn cover_later_nodes(
         }
     }
     Ok(())
+}
+
+/// Names the groups whose own monitors take precedence over those of `everything` for later nodes.
+fn warn_about_overrides(groups: &[EntityAttributes], names: &[String], value: &str) -> Option<String> {
+    let mut overriding = Vec::new();
+    for group in groups.iter().filter(|group| group.node != EVERYTHING) {
+        let mut monitors = group.attributes.iter().filter(|(name, _)| names.iter().any(|it| it == name.as_str()));
+        if monitors.any(|(_, found)| found.value.as_deref().is_some_and(|own| own != value)) {
+            overriding.push(group.node.as_str());
+        }
+    }
+    if overriding.is_empty() {
+        return None;
+    }
+    let groups = noderange::fold(overriding);
+    Some(format!("! later nodes of {groups} inherit another setting; to change it, repeat the command for {groups}"))
 }
 
 fn set_on_group(
