@@ -15,9 +15,15 @@ use crate::hints::shell_word;
 const DIRECTORIES: [&str; 2] = ["group_vars", "host_vars"];
 /// How many entries of each directory the message names.
 const LISTED_MAX: usize = 5;
+const PIPED_WARNING: &str = "! an inventory from stdin is imported without any group_vars and host_vars; to include \
+    them, import the output of: ansible-inventory -i FILE --list --export";
 
 /// Returns the warning about such files, if there are any. With `--strict`, they are an error.
 pub(super) fn check(args: &ImportArgs, inventory: &Inventory, document: &str) -> Result<Option<String>, Failure> {
+    // The directories may not exist, so this is no error even with `--strict`.
+    if is_piped(args) && inventory.read_as == READ_AS_ANSIBLE && !is_export(document) {
+        return Ok(Some(PIPED_WARNING.to_owned()));
+    }
     // An inventory without groups is just a list of names.
     if is_piped(args) || ![READ_AS_ANSIBLE, READ_AS_NAMES].contains(&inventory.read_as) {
         return Ok(None);
