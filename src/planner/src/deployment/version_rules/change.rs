@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::Artifact;
+use collective_api::revision::is_same_overlay;
 use collective_api::{OVERLAY_FILE, OsProfile, is_same_system};
 use collective_types::safeguards::ROLLBACK_TO_GOOD;
 
@@ -163,11 +164,29 @@ impl<'a> Change<'a> {
         found
     }
 
+    /// Returns the versions of the staged system that a rollback leaves together with the newest one.
+    ///
+    /// After an overlay was given to all versions, a return to one of them would revert that overlay on the canaries
+    /// alone, and the rest of the rollout would spread the old one. That is right only if the new overlay has failed.
+    fn superseded_versions(&self) -> BTreeSet<String> {
+        let Releases { profile, newest, default, log, .. } = &self.releases;
+        let was_given_to_all = is_same_overlay(newest, default)
+            && log.substitutions.iter().any(|it| it.change > log.staged && it.moves_holds && it.to == *default);
+        let has_failed = self.survey.tally(&profile.name, newest).is_some_and(|it| it.bad > 0);
+        if !was_given_to_all || has_failed {
+            return BTreeSet::new();
+        }
+        let staged = self.releases.versions().take_while(|version| *version != default);
+        staged.filter(|version| is_same_system(version, newest)).cloned().collect()
+    }
+
     /// Returns the version that a rollback returns to by default: the last one that worked, or else the last untested
     /// one.
     pub(crate) fn rollback_target(&self) -> Option<String> {
         let Releases { former, default, .. } = &self.releases;
-        let last_with = |verdict| former.iter().find(|(_, stored)| stored.verdict == verdict);
+        let superseded = self.superseded_versions();
+        let last_with =
+            |verdict| former.iter().find(|(version, it)| it.verdict == verdict && !superseded.contains(version));
         let is_back_at_good = self.releases.log.was_newest_good && !self.releases.is_staged();
         let found = match last_with(Verdict::Good) {
             // A repeated rollback must not leave a good version for one that nobody has tried.
@@ -191,6 +210,13 @@ impl<'a> Change<'a> {
 
     /// Returns to a stored version. A version that the user has named becomes the default for all nodes.
     pub(crate) fn roll_back(&mut self, target: OsProfile, is_named: bool) {
+        if !is_named {
+            // Otherwise, the next rollback would release one of them.
+            let superseded = self.superseded_versions();
+            for (_, stored) in self.releases.former.iter_mut().filter(|(version, _)| superseded.contains(version)) {
+                stored.verdict = Verdict::Rejected;
+            }
+        }
         let Releases { former, default, newest, profile, .. } = &self.releases;
         let good = former.iter().filter(|(_, stored)| stored.verdict == Verdict::Good);
         let mut spared: BTreeSet<_> = good.map(|(version, _)| version.clone()).collect();
