@@ -13,7 +13,7 @@ use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGE
 use collective_db::{Entity, Put};
 use collective_types::name::NodeName;
 
-use crate::deployment::plans::versions::{refuse_blocked, store};
+use crate::deployment::plans::versions::{refuse_blocked, store, warn_about_failures};
 use crate::deployment::plans::{Deployer, plan, select};
 use crate::deployment::profiles::{STAGED, StoredVersion, version_key};
 use crate::deployment::releases::Releases;
@@ -69,8 +69,9 @@ impl Deployer<'_> {
             old => {
                 plan.message = format!("{kind} {name} {}", if old.is_some() { "is unchanged" } else { "added" });
                 plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text)));
-                if old.is_some_and(|old| old.is_staged()) {
-                    plan.notes.push(format!("it is still staged; to release it: collective os release {name}"));
+                if let Some(old) = old.filter(|old| old.is_staged()) {
+                    let hint = format!("it is still staged; to release it: collective os release {name}");
+                    plan.notes.push(warn_about_failures(&old, &revisions.survey()).unwrap_or(hint));
                 }
             }
         }

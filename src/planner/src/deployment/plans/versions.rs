@@ -18,6 +18,7 @@ use crate::plans::PlannedWrite;
 
 /// Adds the writes and the notes of a change to a plan.
 pub(super) fn store(change: Change<'_>, revisions: &Revisions<'_>, plan: &mut PlannedWrite) {
+    let survey = change.survey;
     let mut new = change.finish();
     if new.log.rolled_back == new.log.last {
         new.log.rolled_back_ms = revisions.data.now.0;
@@ -33,18 +34,64 @@ pub(super) fn store(change: Change<'_>, revisions: &Revisions<'_>, plan: &mut Pl
         plan.puts.push(Put::setting(version_key(name, version), serde_json::to_string(stored).ok()));
     }
     revisions.assume(new.clone());
-    plan.notes.extend(if new.is_staged() { vec![note_on_staging(&new)] } else { notes_on_holds(revisions, &new) });
+    plan.notes.extend(if new.is_staged() {
+        vec![note_on_staging(&new, survey)]
+    } else {
+        notes_on_holds(revisions, &new)
+    });
 }
 
 /// Explains how to roll out the newest version, which is staged.
-fn note_on_staging(releases: &Releases) -> String {
+fn note_on_staging(releases: &Releases, survey: &Survey) -> String {
     let Releases { profile, newest, default, .. } = releases;
+    if let Some(warning) = warn_about_failures(releases, survey) {
+        return warning;
+    }
     let command = if profile.is_overlay() || is_same_system(newest, default) {
         "os sync NODES".to_owned()
     } else {
         format!("deploy NODES {}", profile.name)
     };
-    format!("version {newest} is staged, so nodes keep their revision; to roll it out: collective {command} --canary 1")
+    format!("version {newest} is staged, and not released; to roll it out: collective {command} --canary 1")
+}
+
+/// Returns a warning if the newest version is blocked, in which case no hint may propose to spread it.
+pub(super) fn warn_about_failures(releases: &Releases, survey: &Survey) -> Option<String> {
+    let Releases { profile, newest, .. } = releases;
+    let failed = survey.blocking_nodes(releases, newest, &[]);
+    if failed.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "{WARNING_PREFIX}version {newest} is staged, and a part of it has failed on {}; see: collective os show {}",
+        some_of(&failed),
+        profile.name
+    ))
+}
+
+/// Warns if a rollback without a version does more, or something else, than to undo the last change.
+fn warn_about_target(releases: &Releases, target: &str) -> Option<String> {
+    let Releases { profile, default, former, log, .. } = releases;
+    if releases.is_staged() && target != default && !releases.is_ahead(target) {
+        return Some(warn_about_reverted_release(releases, "has not worked on any node yet"));
+    }
+    let follows_rollback = log.was_newest_good && log.rolled_back == log.last;
+    if follows_rollback && former.first().is_some_and(|(left, _)| left == target) {
+        return Some(format!(
+            "{WARNING_PREFIX}this undoes the last rollback; to go further back, name a version from: collective os \
+             show {}",
+            profile.name
+        ));
+    }
+    None
+}
+
+fn warn_about_reverted_release(releases: &Releases, reason: &str) -> String {
+    let Releases { profile: OsProfile { name, .. }, default, .. } = releases;
+    format!(
+        "{WARNING_PREFIX}this also reverts the released version of {name}, which {reason}; to get it back: collective \
+         os rollback {name} {default}"
+    )
 }
 
 /// Names the nodes that do not get the newest version, although it is released.
@@ -134,6 +181,9 @@ impl Deployer<'_> {
             let profile = change.releases.find(&target).cloned();
             let profile = profile.ok_or_else(|| missing(format!("version {target} of profile {name} not found")))?;
             self.check_replacement(&profile)?;
+            if version.is_none() {
+                plan.notes.extend(warn_about_target(&releases, &target));
+            }
             if profile.is_image() && !is_same_overlay(&target, &releases.newest) {
                 plan.notes.push(format!(
                     "{WARNING_PREFIX}the overlay of that version returns with it, including any secret that was \
@@ -150,6 +200,9 @@ impl Deployer<'_> {
             store(change, &revisions, &mut plan);
         }
         for (overlay, (mut change, target)) in overlays {
+            if !change.releases.is_staged() {
+                plan.notes.push(warn_about_reverted_release(&change.releases, "a failed node has booted"));
+            }
             plan.message += &format!("; overlay {overlay} is back at version {}", target.version());
             plan.changes.push(format!("{overlay}@{}", target.version()));
             change.roll_back(target, false);

@@ -29,7 +29,7 @@ pub(crate) enum Audience {
 pub(crate) struct Change<'a> {
     pub(crate) releases: Releases,
     /// The nodes before the change.
-    survey: &'a Survey,
+    pub(crate) survey: &'a Survey,
 }
 
 impl<'a> Change<'a> {
