@@ -245,6 +245,10 @@ bugs! {
     RollbackToPrevious = "rollback-to-previous",
     /// R21: a restored sole voter ignores the proof that its collective has continued.
     RestoredGoesOn = "R21-restored",
+    /// The rollback of an image reverts all named overlays of its nodes.
+    RollbackRevertsOverlays = "rollback-reverts-overlays",
+    /// A release reaches only the nodes that have a staged version already.
+    ReleaseStaysStaged = "release-stays-staged",
 }
 
 impl Planted {

@@ -136,6 +136,10 @@ safeguards! {
     POWER_OFF_WINS = OlderJobPowersOn,
     /// I28: a rollback returns to a version that has worked.
     ROLLBACK_TO_GOOD = RollbackToPrevious,
+    /// I32: a named overlay returns with an image only if it is staged or has failed.
+    ROLLBACK_SPARES = RollbackRevertsOverlays,
+    /// I33: a release reaches absent and new nodes.
+    RELEASE_TO_ALL = ReleaseStaysStaged,
     /// I3: a write is acknowledged when a majority has it on disk.
     ACK_BY_MAJORITY = AckedOnOneDisk,
     /// I3: a majority is counted among all voters, linked or not.

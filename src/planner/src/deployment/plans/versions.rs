@@ -7,6 +7,7 @@ use collective_api::{ErrorCode, OsProfile, Refusal, WARNING_PREFIX, is_same_syst
 use collective_db::Put;
 use collective_db::internal_keys::PROFILE_PREFIX;
 use collective_types::name::NodeName;
+use collective_types::safeguards::{RELEASE_TO_ALL, ROLLBACK_SPARES};
 
 use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::profiles::version_key;
@@ -154,7 +155,7 @@ impl Deployer<'_> {
         let mut plan = plan(Vec::new(), format!("version {newest} of {name} is released"));
         plan.changes.push(format!("{name}@{newest}"));
         let mut change = Change::new(&releases, &survey);
-        change.roll_back(profile, true);
+        change.roll_back(profile, RELEASE_TO_ALL.prefers(true, || false));
         store(change, &revisions, &mut plan);
         plan.notes.push(note_on_assignments(&revisions, &survey));
         Ok(plan)
@@ -264,7 +265,7 @@ fn suspect_overlays<'a>(revisions: &Revisions<'_>, survey: &'a Survey, image: &s
     for (name, version) in assigned {
         let Some(releases) = revisions.releases(name).filter(|it| it.newest == *version) else { continue };
         let change = Change::new(&releases, survey);
-        if change.is_suspect()
+        if ROLLBACK_SPARES.requires(change.is_suspect())
             && let Some(target) = change.rollback_target().and_then(|target| releases.find(&target).cloned())
         {
             found.insert(name.clone(), (change, target));
