@@ -52,9 +52,17 @@ pub struct Batch {
     pub(super) ops: Vec<Op>,
     pub(super) time: LogicalTime,
     bytes: usize,
+    /// Whether its request has an audit record.
+    pub(super) is_audited: bool,
 }
 
 impl Batch {
+    /// Makes its change say that the request has an audit record, so that any member can rebuild a lost one.
+    #[doc(hidden)]
+    pub const fn mark_as_audited(&mut self) {
+        self.is_audited = true;
+    }
+
     /// Returns the number of values that it writes.
     pub fn puts(&self) -> usize {
         self.ops.len()
@@ -107,7 +115,7 @@ impl Values {
             puts.reverse();
             puts.sort_by(|a, b| position(a).cmp(&position(b)));
             puts.dedup_by(|a, b| a.entity == b.entity && a.attribute == b.attribute);
-            let mut batch = Batch { shard, ops: Vec::new(), time: options.time, bytes: 0 };
+            let mut batch = Batch { shard, ops: Vec::new(), time: options.time, bytes: 0, is_audited: false };
             for puts in puts.chunk_by_mut(|a, b| a.entity == b.entity) {
                 let (ops, time) = self.ops_of(puts, options, document(shard));
                 // An entity changes atomically, unless it alone needs several changes.
@@ -120,7 +128,7 @@ impl Values {
                 let mut earliest = options.time;
                 while let Some(piece) = ops.as_slice().get(..piece_len) {
                     if !batch.has_room(piece) {
-                        let next = Batch { shard, ops: Vec::new(), time: earliest, bytes: 0 };
+                        let next = Batch { shard, ops: Vec::new(), time: earliest, bytes: 0, is_audited: false };
                         batches.push_back(std::mem::replace(&mut batch, next));
                     }
                     batch.bytes += piece.iter().map(Op::size).sum::<usize>();

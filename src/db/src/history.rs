@@ -68,11 +68,11 @@ impl ReadHistory {
 #[derive(Clone, derive_more::Debug)]
 #[debug("Past {{ documents: {}, .. }}", documents.len())]
 pub struct ChangeHistory {
-    documents: Vec<Arc<Shard>>,
+    pub(super) documents: Vec<Arc<Shard>>,
     /// The values of all documents at that moment.
-    now: Values,
+    pub(super) now: Values,
     /// The reader of changes on disk; `None` if all changes are in memory.
-    read: Option<ReadHistory>,
+    pub(super) read: Option<ReadHistory>,
     /// The rule by which queries hide changes. Backups and peers get all that are stored.
     expiry: Option<HistoryExpiry>,
 }

@@ -20,6 +20,8 @@
 mod aliases;
 mod archive;
 mod attributes;
+#[doc(hidden)]
+pub mod audited;
 mod batch;
 mod chunk;
 mod columns;
@@ -321,6 +323,7 @@ pub struct Documents {
     root: OnceLock<[u8; 8]>,
     /// The size in bytes of new changes at which a snapshot is due.
     snapshot_after: usize,
+    audited: audited::RecentRequests,
 }
 
 impl Default for Documents {
@@ -340,6 +343,7 @@ impl Documents {
             digests: [[0; 8]; SHARDS],
             root: OnceLock::new(),
             snapshot_after: SNAPSHOT_AFTER,
+            audited: audited::RecentRequests::default(),
         };
         ShardId::all().for_each(|shard| documents.update_digest(shard));
         documents
@@ -475,8 +479,10 @@ impl Documents {
     /// visible values changed.
     pub fn durable(&mut self, id: &ChangeId) -> Vec<Touched> {
         let mut touched = Vec::new();
+        let audited = &mut self.audited;
         let read = &mut self.read;
         Arc::make_mut(&mut self.shards[id.shard.index()]).durable(id, |WrittenValue { op, id, time }| {
+            audited.on_durable(op, id.actor);
             read.apply_and_report(op, *id, *time, |changed| touched.push(changed))
         });
         self.update_digest(id.shard);

@@ -15,6 +15,8 @@ use super::precondition::Precondition;
 
 /// The stored form of [`Requester::undoes`]: this prefix, followed by the label of the undone change.
 const UNDO_COMMAND: &str = "attrib undo ";
+/// Precedes the value of [`REQUESTER`] if the request has an audit record. Earlier releases do not read that position.
+const AUDITED: char = 'a';
 
 /// The user who requested a change, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +51,12 @@ impl Requester {
     }
 
     /// Returns the value of [`REQUESTER`]. `change` differs for every change of a document.
-    pub(super) fn text(&self, change: u64) -> String {
+    pub(super) fn text(&self, change: u64, is_audited: bool) -> String {
         let Self { user, command, request, .. } = self;
         let mut value = String::with_capacity(24 + user.len() + command.len());
+        if is_audited {
+            value.push(AUDITED);
+        }
         // Writing to a `String` cannot fail.
         let _ = match request {
             Some(request) => write!(value, "{change}.{request}\t{user}\t{command}"),
@@ -69,6 +74,11 @@ impl Requester {
     fn parse(value: &str) -> Option<Self> {
         let mut parts = value.splitn(3, '\t').skip(1);
         Some(Self { request: Self::request_in(value), ..Self::new(parts.next()?, parts.next()?) })
+    }
+
+    /// Like [`Self::request_in`], but only for a request that has an audit record.
+    pub(super) fn audited_request_in(value: &str) -> Option<u64> {
+        Self::request_in(value.strip_prefix(AUDITED)?)
     }
 
     /// Returns the number of the request in the value of [`REQUESTER`].

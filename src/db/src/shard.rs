@@ -179,7 +179,7 @@ impl Shard {
             ops.push(Op {
                 entity,
                 attribute: REQUESTER.into(),
-                value: Some(requester.text(self.max_op()).into()),
+                value: Some(requester.text(self.max_op(), batch.is_audited).into()),
                 preds,
             });
         }
@@ -377,7 +377,7 @@ impl Shard {
     /// the peer needs a snapshot instead.
     pub(super) fn missing(&self, theirs: &Vector, bytes_max: usize) -> Lacking {
         let has = |actor: &Actor| theirs.get(actor).copied().unwrap_or(0);
-        if self.compacted.iter().any(|(actor, seq)| has(actor) < *seq) {
+        if !self.has_all_after(theirs) {
             return Lacking::Snapshot;
         }
         let mut missing = Missing { changes: Vec::new(), more: false };
@@ -530,6 +530,11 @@ impl Shard {
     pub(super) fn recent(&self) -> impl Iterator<Item = &PastChange> {
         let durable = self.log.iter().filter(|change| self.is_durable(&self.change_id(change.actor, change.seq)));
         self.unsaved_history.iter().chain(durable.map(|change| &change.entry))
+    }
+
+    /// Returns whether [`Self::recent`] has all changes that follow a version vector.
+    pub(super) fn has_all_after(&self, vector: &Vector) -> bool {
+        self.compacted.iter().all(|(actor, seq)| vector.get(actor).copied().unwrap_or(0) >= *seq)
     }
 
     /// Records a new change.
