@@ -2,6 +2,8 @@
 
 mod causes;
 mod changes;
+mod coverage;
+mod line_text;
 mod merge;
 mod search;
 mod summary;
@@ -15,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::responses::LogSchema;
 pub use changes::{ChangeLine, Outcome};
+#[doc(hidden)]
+pub use coverage::RecordedRequests;
 pub use merge::Gathered;
 pub use search::{AuditQuery, AuditSearch, LogFilter};
 pub use summary::{LineKind, LogLine};

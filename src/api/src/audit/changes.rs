@@ -80,6 +80,8 @@ impl ChangeLine {
     pub const OUTAGE: &str = "outage";
     /// The command name in the record of the end of an outage.
     pub const RECOVERY: &str = "recovery";
+    /// The request name in a record that was rebuilt from a change, because that of its author was lost.
+    pub const REBUILT: &str = "rebuilt";
     /// The text with which a roster record describes a member that has left or was deleted.
     pub(super) const GONE: &str = "is no member any more";
 

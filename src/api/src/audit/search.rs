@@ -6,14 +6,14 @@ use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::line_text::{self, RecordKind};
 use super::{AuditRecord, ChangeLine};
 
 /// The request that removes nodes.
 const REMOVE_NODES: &str = "remove-nodes";
-/// How the lines for the start and the end of an action begin. Any other form is parsed.
-const BEGUN: &str = r#"{"receipt":"begun","id":""#;
-const ENDED: &str = r#"{"receipt":"ended","id":""#;
-/// Up to this number of names, searching the text of a line is quicker than parsing it.
+/// The words by which records of managers and states are found, although their lines may lack them.
+const IMPLIED_WORDS: &str = "takeover manager finds";
+/// Up to this number of names, searching a line for each is quicker than looking up each word of the line.
 const NAMES_FEW: usize = 8;
 /// How many nodes that had the same result count as one line.
 const NODES_A_LINE: usize = 10;
@@ -191,34 +191,39 @@ impl<'a> AuditSearch<'a> {
 
     /// Processes the lines of the next older file, which has the oldest first.
     ///
-    /// Most lines are the ends of actions on single nodes. They are not parsed unless their action and node may match.
+    /// A line is parsed only if its text shows that it may match.
     #[doc(hidden)]
     pub fn offer_file(&mut self, lines: &[&str]) {
-        let LogFilter { until_ms, user, words, .. } = &self.query.filter;
+        let mut prefilter = Prefilter::new(self.query);
         let mut unwanted = BTreeSet::new();
-        if until_ms.is_some() || user.is_some() || !words.is_empty() {
-            for line in lines {
-                if let Some(id) = id_after(BEGUN, line)
-                    && self.may_name(line)
-                    && serde_json::from_str(line).is_ok_and(|begun| !self.query.matches(&begun))
-                {
+        let mut last_unwanted = None;
+        let mut candidates = Vec::new();
+        for line in lines {
+            match line_text::kind_and_id(line) {
+                Some((RecordKind::Begun, id)) if !prefilter.may_match(line) => {
+                    self.ends.remove(id);
                     unwanted.insert(id);
+                    last_unwanted = Some(id);
                 }
+                // Most lines are the ends of actions on single nodes, and directly follow their start.
+                Some((RecordKind::Ended, id)) if last_unwanted == Some(id) || unwanted.contains(id) => {}
+                Some((RecordKind::Change, _)) | None if !prefilter.may_match(line) => {}
+                _ => candidates.push(line),
             }
         }
-        for line in lines.iter().rev() {
-            match id_after(ENDED, line).or_else(|| id_after(BEGUN, line)) {
-                Some(id) if unwanted.contains(id) => drop(self.ends.remove(id)),
-                Some(_) if node_of_end(line).is_some_and(|node| !self.query.has(node)) => {}
-                _ => self.offer(line),
-            }
-        }
+        candidates.into_iter().rev().for_each(|line| self.offer(line));
     }
 
     /// Returns false if the text of a line shows that it concerns none of the wanted nodes and groups.
     fn may_name(&self, text: &str) -> bool {
-        let few = self.query.names.as_ref().filter(|names| names.len() <= NAMES_FEW);
-        few.is_none_or(|names| names.iter().any(|name| text.contains(name)))
+        let Some(names) = &self.query.names else { return true };
+        if names.len() <= NAMES_FEW {
+            return names.iter().any(|name| text.contains(name));
+        }
+        if let Some(node) = line_text::node(text) {
+            return names.contains(node);
+        }
+        text.split(['"', ',', '@']).any(|word| !word.is_empty() && names.contains(word))
     }
 
     /// Processes the next older line. Skips lines that a crash truncated or a later release wrote.
@@ -279,14 +284,35 @@ impl<'a> AuditSearch<'a> {
     }
 }
 
-/// Returns the ID of a line that begins with this text.
-fn id_after<'a>(beginning: &str, line: &'a str) -> Option<&'a str> {
-    line.strip_prefix(beginning)?.split('"').next()
+/// Rules out lines by their text, for the time, user and words of a query.
+struct Prefilter<'a> {
+    query: &'a AuditQuery,
+    /// The runs of letters and digits in the wanted user and words, in lower case. JSON does not escape those.
+    fragments: Vec<String>,
+    lower_case: String,
 }
 
-/// Returns the node of a line for the end of an action. It follows the ID and the time.
-fn node_of_end(line: &str) -> Option<&str> {
-    line.strip_prefix(ENDED)?.split(',').nth(2)?.strip_prefix(r#""node":""#)?.split('"').next()
+impl<'a> Prefilter<'a> {
+    fn new(query: &'a AuditQuery) -> Self {
+        let wanted = query.filter.words.iter().chain(&query.filter.user);
+        let runs = wanted.flat_map(|text| text.split(|sign: char| !sign.is_ascii_alphanumeric()));
+        let fragments = runs.map(str::to_ascii_lowercase).filter(|run| !IMPLIED_WORDS.contains(run)).collect();
+        Self { query, fragments, lower_case: String::new() }
+    }
+
+    fn may_match(&mut self, line: &str) -> bool {
+        let Some(at_ms) = line_text::time(line) else { return true };
+        if at_ms < self.query.since_ms || self.query.filter.until_ms.is_some_and(|until_ms| at_ms >= until_ms) {
+            return false;
+        }
+        // The lower case of a few other characters is an ASCII letter.
+        if self.fragments.is_empty() || !line.is_ascii() {
+            return true;
+        }
+        line.clone_into(&mut self.lower_case);
+        self.lower_case.make_ascii_lowercase();
+        self.fragments.iter().all(|fragment| self.lower_case.contains(fragment))
+    }
 }
 
 /// Returns the key by which equal records about different nodes are merged; `None` for a failure.
@@ -340,17 +366,28 @@ mod tests {
                 "manager": "m", "action": "power", "arguments": [id], "nodes": {"0.1.1": ["n1", "n10"]}}));
             records.extend(["n1", "n10"].map(|node| json!({"receipt": "ended", "id": id, "at_ms": 9, "node": node})));
         }
+        records.push(
+            json!({"receipt": "values", "id": "v", "at_ms": 3, "user": "bob", "member": "m", "command": "attrib",
+            "target": "r1,r2", "arguments": ["note=\"Off\""], "nodes": ["n10"]}),
+        );
+        records.push(json!({"receipt": "manager", "at_ms": 1, "node": "n1", "manager": "m"}));
         let records: Vec<AuditRecord> = serde_json::from_value(records.into()).expect("records");
         let texts: Vec<_> = records.iter().map(|record| serde_json::to_string(record).expect("data")).collect();
         let lines: Vec<_> = texts.iter().map(String::as_str).collect();
-        assert_eq!((id_after(BEGUN, lines[0]), node_of_end(lines[2])), (Some("on"), Some("n10")));
-        for filter in [json!({}), json!({"user": "ann"}), json!({"words": ["OFF"]}), json!({"until_ms": 2})] {
-            for names in [json!(null), json!(["n1"])] {
-                let query = json!({"names": names, "last": 99, "filter": filter});
+        assert_eq!((line_text::time(lines[9]), line_text::node(lines[2])), (Some(3), Some("n10")));
+        let words = ["OFF", "take", "r2 note=\"off"].map(|word| json!({"words": [word]}));
+        let others = [json!({}), json!({"user": "ann"}), json!({"user": "bob@m"}), json!({"until_ms": 2})];
+        for filter in words.iter().chain(&others) {
+            for names in [json!(null), json!(["n1"]), json!(["n1", "r2", "a", "b", "c", "d", "e", "f", "g"])] {
+                let query = json!({"names": names, "last": 99, "filter": filter, "collective": ""});
                 let query: AuditQuery = serde_json::from_value(query).expect("a query");
                 let mut parsing = AuditSearch::new(&query);
                 lines.iter().rev().for_each(|line| parsing.offer(line));
                 let expected = parsing.finish();
+                let matching = records.iter().filter_map(|record| query.pick(record.clone()));
+                for record in matching.filter(|record| !matches!(record, AuditRecord::Ended { .. })) {
+                    assert!(expected.contains(&serde_json::to_string(&record).expect("data")), "{query:?}: {record:?}");
+                }
                 for length in 1..=lines.len() {
                     let mut skipping = AuditSearch::new(&query);
                     lines.chunks(length).rev().for_each(|file| skipping.offer_file(file));

@@ -7,7 +7,7 @@ use collective_nodes::schema::bmc_password;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
-use super::super::ChangeLine;
+use super::super::{ChangeLine, RecordedRequests};
 use super::{AuditRecord, LineKind, LogLine, Outcome, RENAME_NODE, fold_for_text};
 
 /// The maximum interval between requests that are attributed to one script, in milliseconds.
@@ -74,10 +74,20 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
 
 /// Joins the lines of each change, from all members. Returns the changes in the order of time.
 fn joined(records: &[AuditRecord]) -> Vec<Change<'_>> {
-    let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
+    let mut lines = Vec::new();
+    let mut recorded = RecordedRequests::default();
     for record in records {
         let (AuditRecord::Change(line) | AuditRecord::Values(line)) = record else { continue };
-        if line.request == ChangeLine::OUTAGE {
+        if line.request != ChangeLine::REBUILT {
+            recorded.add_id(&line.id);
+        }
+        lines.push(line);
+    }
+    let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
+    for line in lines {
+        // A member may have rebuilt a record that others have received from its author.
+        let is_superseded = line.request == ChangeLine::REBUILT && recorded.contains_id(&line.id);
+        if is_superseded || line.request == ChangeLine::OUTAGE {
             continue;
         }
         let change = changes.entry(&line.id).or_insert(Change { line, nodes: BTreeSet::new(), roster: None });
@@ -143,6 +153,9 @@ impl Change<'_> {
             (None, Some(Outcome::Done)) => (Outcome::Done, line.message.clone()),
             (None, Some(Outcome::Failed)) => (Outcome::Failed, format!("failed: {}", line.message)),
             (None, Some(Outcome::Unknown)) => (Outcome::Unknown, format!("unknown: {}", line.message)),
+            (None, None) if line.request == ChangeLine::REBUILT => {
+                (Outcome::Unknown, "unknown: rebuilt from the stored change".to_owned())
+            }
             (None, None) => (Outcome::Unknown, "running or unknown".to_owned()),
         };
         let log_line = LogLine {
@@ -208,6 +221,18 @@ mod tests {
             })));
         }
         records
+    }
+
+    #[test]
+    fn a_rebuilt_record_is_shown_only_without_that_of_its_author() {
+        let record = |numbers: &str, request: &str| {
+            let id = format!("0707070707070707-{numbers}");
+            AuditRecord::Values(Box::new(ChangeLine { id, request: request.to_owned(), ..ChangeLine::default() }))
+        };
+        let mut records = Vec::from(["1", "2", "3", "3", "4"].map(|number| record(number, ChangeLine::REBUILT)));
+        records.extend([record("1", "own"), record("2+2", "shared")]);
+        let shown = Vec::from_iter(lines(&records, false).into_iter().map(|line| line.request));
+        assert_eq!(shown, ["own", "shared", ChangeLine::REBUILT]);
     }
 
     #[test]
