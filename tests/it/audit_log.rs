@@ -138,3 +138,22 @@ fn an_action_keeps_the_state_of_its_node_and_other_files_are_noticed() {
         members.iter().all(|member| finding(member).is_some_and(|found| found.contains("mgt3 has different")))
     });
 }
+
+#[test]
+fn the_records_of_rapid_writes_outlive_their_author() {
+    let mut members = three();
+    members[0].ok(&["node", "define", "n1", "custom.count=0"]);
+    let writes = 70;
+    for count in 1..=writes {
+        let condition = format!("custom.count={}", count - 1);
+        let secret = format!("custom.nodesecret.key=hush-{count}");
+        members[0].ok(&["attrib", "n1", "--if", &condition, &format!("custom.count={count}"), &secret]);
+    }
+    members[0].kill();
+    // Without a noderange, the client adds nothing from the history.
+    let log = members[1].json(&["log", "-v", "--grep", "custom.nodesecret.key"]);
+    let lines = log["lines"].as_array().expect("lines");
+    let requests: u64 = lines.iter().map(|line| 1 + line["repeats"].as_u64().unwrap_or_default()).sum();
+    assert_eq!(requests, writes, "{log}");
+    assert!(!log.to_string().contains("hush"), "{log}");
+}

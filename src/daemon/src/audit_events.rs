@@ -13,6 +13,8 @@ use collective_store::AuditLog;
 use collective_types::roster::Roster;
 use tokio::sync::oneshot;
 
+use crate::maintenance::audit_recovery::Reconciliation;
+
 /// How long a record is buffered.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
@@ -48,11 +50,17 @@ pub(super) struct AuditBuffer {
     queue: Mutex<Queue>,
     /// The roster that was in force last.
     roster: Mutex<Option<Roster>>,
+    pub(crate) reconciliation: Reconciliation,
 }
 
 impl AuditBuffer {
     pub(super) fn new(audit_log: AuditLog) -> Arc<Self> {
-        Arc::new(Self { audit_log: Mutex::new(audit_log), queue: Mutex::default(), roster: Mutex::default() })
+        Arc::new(Self {
+            audit_log: Mutex::new(audit_log),
+            queue: Mutex::default(),
+            roster: Mutex::default(),
+            reconciliation: Reconciliation::default(),
+        })
     }
 
     /// Records the changes of members and votes since the previous roster.
@@ -121,6 +129,7 @@ impl AuditBuffer {
         drop(queue);
         match audit_log.append(&lines) {
             Ok(()) => {
+                self.reconciliation.on_stored(&lines);
                 for waiter in waiters {
                     let _ = waiter.send(());
                 }

@@ -229,9 +229,11 @@ impl EventLoop {
         let timing = roster.timing;
         let interval = timing.gossip_interval();
         let secret = kept.member_secret.context("the database has no encryption key for secrets")?;
+        // The actor contains it, which links each change to its audit record.
+        let session = SessionId(random(machine.as_ref())?);
         let initial = InitialState {
             me,
-            session: SessionId(random(machine.as_ref())?),
+            session,
             stamp: Stamp { incarnation, sequence: kept.sequence },
             fingerprint,
             roster,
@@ -249,7 +251,7 @@ impl EventLoop {
             seed: random(machine.as_ref())?,
             decoy: state::decoy(&identity),
             member_key: MemberKey::new(&secret),
-            actor: Actor::new(me, random(machine.as_ref())?),
+            actor: Actor::new(me, session.0),
             intent: Intent { ideal_voters: config.ideal_voters, volunteer: config.volunteer, timing: config.timing() },
         };
         let seeds = match auto_join::read_token(config, machine.as_ref()) {

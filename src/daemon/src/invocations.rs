@@ -170,7 +170,8 @@ impl Commands {
         else {
             return done(ActionResult { status: Some(1), ..result_of(invocation, member) });
         };
-        tokio::task::spawn_blocking(move || {
+        let reconciled = notes.reconciliation.next_round();
+        let search = move || {
             let _permit = permit;
             let ended = match &invocation.work {
                 Work::ReadReceipts(query) => {
@@ -186,6 +187,11 @@ impl Commands {
             }
             let status = Some(i32::from(ended.is_err()));
             done(ActionResult { status, output: ended.unwrap_or_default(), ..result_of(invocation, member) });
+        };
+        tokio::spawn(async move {
+            // The records of the latest writes may still be in a batch, or need to be rebuilt.
+            reconciled.await;
+            tokio::task::spawn_blocking(search);
         });
     }
 }

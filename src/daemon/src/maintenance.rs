@@ -1,8 +1,9 @@
-//! Background work on the history and the audit log: verification, retention, and copies of the audit log.
+//! Background work on the history and the audit log: verification, retention, copies and recovery of audit records.
 //!
 //! The tasks run on the thread of the event loop, so each access to a file goes through [`Records::access`].
 
 mod audit_backfill;
+pub(crate) mod audit_recovery;
 mod audit_requests;
 mod retention;
 mod verification;
@@ -58,6 +59,7 @@ impl Records {
         tasks.spawn(verification::run(Arc::clone(self)));
         tasks.spawn(verification::report(Arc::clone(self)));
         tasks.spawn(retention::run(Arc::clone(self), event_loop.clone()));
+        tasks.spawn(audit_recovery::run(Arc::clone(self), event_loop.clone()));
         tasks.spawn(audit_backfill::run(Arc::clone(self), event_loop));
         tasks
     }

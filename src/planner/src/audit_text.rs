@@ -27,7 +27,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         rest.map(str::to_owned).reduce(|text, word| format!("{text} {word}")).into_iter().collect()
     };
     let flag = |is_set: bool, flag: &str| Vec::from_iter(is_set.then(|| flag.to_owned()));
-    let (target, mut arguments) = match request {
+    let (target, arguments) = match request {
         Request::SetAttributes { target, assignments, clear, .. } => {
             let cleared = clear.iter().map(|name| format!("--clear {}", schema::canonical(name)));
             (typed(target), assignments.iter().map(|text| shown(text)).chain(cleared).collect())
@@ -217,9 +217,14 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         | Request::Jobs { .. } => (String::new(), Vec::new()),
         _ => (String::new(), Vec::new()),
     };
+    (cut(&target), cut_arguments(arguments))
+}
+
+/// Limits the number and the length of arguments.
+pub(crate) fn cut_arguments(mut arguments: Vec<String>) -> Vec<String> {
     let surplus = arguments.split_off(arguments.len().min(ARGUMENTS_MAX)).len();
     arguments.extend((surplus > 0).then(|| format!("and {surplus} more")));
-    (cut(&target), arguments.iter().map(|text| cut(text)).collect())
+    arguments.iter().map(|text| cut(text)).collect()
 }
 
 /// Truncates a text, and adds an ellipsis if it was too long.

@@ -20,6 +20,7 @@ pub mod placement;
 pub mod planner;
 pub mod planning;
 pub mod plans;
+pub mod rebuilt_records;
 pub mod refusals;
 pub mod retention;
 pub mod rights;

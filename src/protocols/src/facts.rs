@@ -90,7 +90,8 @@ pub enum Capability {
     Rollouts,
     /// It serves each node its assigned revision, and so knows staged overlays.
     Revisions,
-    /// It drives jobs that deploy released versions, leave overlays unpinned, or repeat their canaries.
+    /// It drives jobs that deploy released versions, leave overlays unpinned, or repeat their canaries. It also
+    /// rebuilds audit records.
     Releases,
     /// It considers the fitness of candidates in elections.
     Fitness,

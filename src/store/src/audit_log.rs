@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use collective_api::{AuditQuery, AuditRecord};
+use collective_api::{AuditQuery, AuditRecord, RecordedRequests};
 
 use self::series::{Origin, Series, file_name, number_in, read_number, write_text};
 pub use self::transfer::AuditImport;
@@ -33,6 +33,8 @@ const COPIED_VALUES_DIRECTORY: &str = "receipts-values-copied";
 const COPIED_FROM: &str = "collective";
 /// The file with the configured size limit, which a writer needs before the database is loaded.
 const SIZE_LIMIT: &str = "audit-log.limit";
+/// The file that says which changes are known to have their records.
+const CHECKPOINT: &str = "audit-log.checked";
 const DAMAGE_REPORT: &str = "audit-log.damaged";
 
 /// The retention limits of each directory.
@@ -182,6 +184,27 @@ impl AuditLog {
             series.evict(&series.files.lock()?, bytes)?;
         }
         write_text(&self.state_dir.join(SIZE_LIMIT), &bytes.to_string())
+    }
+
+    /// Returns the requests that have a record from their author: at least those since a time.
+    pub fn recorded_requests(&self, since_ms: u64) -> io::Result<RecordedRequests> {
+        let mut recorded = RecordedRequests::default();
+        for series in self.series() {
+            for number in series.numbers()?.into_iter().filter(|number| !series.is_older(*number, since_ms)) {
+                lines::of(&series.read(number)?).into_iter().for_each(|line| recorded.add_line(line));
+            }
+        }
+        Ok(recorded)
+    }
+
+    /// Returns the text of [`Self::set_checkpoint`].
+    pub fn checkpoint(&self) -> Option<String> {
+        std::fs::read_to_string(self.state_dir.join(CHECKPOINT)).ok()
+    }
+
+    /// Stores which changes are known to have their records.
+    pub fn set_checkpoint(&self, text: &str) -> io::Result<()> {
+        write_text(&self.state_dir.join(CHECKPOINT), text)
     }
 
     /// Returns the report of damage that has not been repaired.

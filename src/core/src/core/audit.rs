@@ -4,17 +4,21 @@
 //!   request ──> draft ── write begins ──> record, here and on the voters ── reply ──> record again, with the outcome
 //! ```
 //! These records are written asynchronously. A request that is rejected before it writes anything leaves none.
-//! Attribute writes in quick succession share a record, so a client that makes thousands per second costs four records
-//! per second.
+//!
+//! The changes of a write are marked, so that each member that stores them can rebuild a record that a crash has lost.
+//! The records of rapid small writes can therefore wait for a batch, in which plain attribute writes share one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::{AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, Request, Response, Target};
-use collective_db::Requester;
+use collective_api::{
+    AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, RecordedRequests, Request, Response, Target,
+};
+use collective_db::{Batch, Requester};
 use collective_planner::audit_text;
 use collective_planner::jobs::record::{Definition, Status};
-use collective_planner::planning::Audited;
+use collective_planner::planning::{Audited, PreparedWrite};
+use collective_protocols::facts::Capability;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
@@ -23,10 +27,11 @@ use crate::calls::encoding::keep;
 use crate::context::Context;
 use crate::core::Core;
 use crate::event::{Effect, RequestId, Work};
+use crate::peers::Peers;
 
 /// The request that clients send by the thousand.
 const SET: &str = "set-attributes";
-/// The burst size and the rate limit for giving such requests their own audit records.
+/// The burst size and the rate limit for storing the audit records of small writes at once.
 const OWN_LINES: (u32, Duration) = (50, Duration::from_secs(1));
 /// A change to more nodes than this always gets its own audit record.
 const SHARING_NODES_MAX: usize = 100;
@@ -34,6 +39,10 @@ const SHARING_NODES_MAX: usize = 100;
 const SHARED_FOR: Duration = Duration::from_millis(500);
 /// Once this many shared records are open, a user's writes share a record even if they set different attributes.
 const SHARED_MAX: usize = 16;
+/// The maximum number of requests that share a record. Its ID lists them.
+const SHARING_REQUESTS_MAX: usize = 2_000;
+/// This many delayed records are stored without waiting for more.
+const DELAYED_MAX: usize = 128;
 /// The maximum number of nodes, and of groups, in one audit record. Each record must fit into a frame.
 const NAMES_PER_LINE: usize = 1_000;
 /// The maximum size of the audit records that are sent in one remote call.
@@ -45,15 +54,24 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct ChangeLog {
     open: BTreeMap<RequestId, (ChangeLine, Stage)>,
-    shared: Vec<ChangeLine>,
-    /// When the shared records are stored; `None` if there are none and none is expected.
+    shared: Vec<SharedRecord>,
+    delayed: Vec<ChangeLine>,
+    /// When the shared and delayed records are stored; `None` if there are none and none is expected.
     due: Option<Instant>,
-    /// The rate limiter of each user: a time that advances with each attribute write that is recorded separately.
-    spent_until: BTreeMap<Option<String>, Instant>,
+    /// The rate limiters of each user, by the stage that they lead to: a time that advances with each small write that
+    /// is recorded at once.
+    spent_until: BTreeMap<(Option<String>, Stage), Instant>,
+}
+
+/// The audit record of several plain attribute writes.
+#[derive(Debug)]
+struct SharedRecord {
+    line: ChangeLine,
+    requests: Vec<u64>,
 }
 
 /// The audit stage of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     /// Nothing has happened yet.
     Asked,
@@ -63,6 +81,8 @@ enum Stage {
     Begun,
     /// The request has started, and will share an audit record with others.
     Sharing,
+    /// The request has started, and will get a single record of its own in a later batch.
+    Delayed,
 }
 
 impl ChangeLog {
@@ -85,9 +105,23 @@ impl ChangeLog {
         }
     }
 
+    /// Marks the changes of a write that will have an audit record.
+    pub(super) fn mark_changes(&self, id: RequestId, write: &mut PreparedWrite) {
+        if write.audited.is_some() && self.open.get(&id).is_some_and(|(_, stage)| *stage != Stage::Unneeded) {
+            write.batches.iter_mut().for_each(Batch::mark_as_audited);
+        }
+    }
+
     /// Records that a write has begun. `audited` describes its changes, and `message` is the response that its user
     /// will get.
-    pub(super) fn on_write(&mut self, cx: &mut Context, id: RequestId, audited: Option<Audited>, message: &str) {
+    pub(super) fn on_write(
+        &mut self,
+        cx: &mut Context,
+        peers: &Peers,
+        id: RequestId,
+        audited: Option<Audited>,
+        message: &str,
+    ) {
         let Some((line, stage)) = self.open.get_mut(&id) else { return };
         if *stage != Stage::Asked {
             return;
@@ -99,10 +133,13 @@ impl ChangeLog {
         (line.nodes, line.groups, line.message) = (nodes, groups, audit_text::cut(message));
         (line.change, line.undo) = undo.unzip();
         let now = cx.now.boot;
-        let is_small = line.request == SET && line.nodes.len() <= SHARING_NODES_MAX;
-        let spent_until = self.spent_until.entry(line.user.clone()).or_insert(now);
+        let batched_stage = if line.request == SET { Stage::Sharing } else { Stage::Delayed };
+        // Only a change of attributes says enough to rebuild its record.
+        let is_small = (line.request == SET || (line.change.is_some() && all_rebuild_records(cx, peers)))
+            && line.nodes.len() <= SHARING_NODES_MAX;
+        let spent_until = self.spent_until.entry((line.user.clone(), batched_stage)).or_insert(now);
         if is_small && spent_until.since(now) >= OWN_LINES.1 * OWN_LINES.0 && cx.stopping.is_none() {
-            *stage = Stage::Sharing;
+            *stage = batched_stage;
             self.due.get_or_insert(now + SHARED_FOR);
             return;
         }
@@ -130,39 +167,58 @@ impl ChangeLog {
         line.after_ms = cx.now.wall.0.saturating_sub(line.at_ms);
         conclude(&mut line, response);
         match stage {
-            Stage::Sharing if cx.stopping.is_none() => self.share(line),
-            Stage::Sharing | Stage::Begun => write(cx, &line),
+            Stage::Sharing if cx.stopping.is_none() => self.share(id, line),
+            Stage::Delayed if cx.stopping.is_none() => self.delay(cx, line),
+            Stage::Sharing | Stage::Delayed | Stage::Begun => write(cx, &line),
             Stage::Asked if matches!(response, Response::Done(done) if !done.dry_run) => write(cx, &line),
             Stage::Asked | Stage::Unneeded => {}
         }
     }
 
-    fn share(&mut self, line: ChangeLine) {
+    fn delay(&mut self, cx: &mut Context, line: ChangeLine) {
+        self.delayed.push(line);
+        if self.delayed.len() >= DELAYED_MAX {
+            self.write_delayed(cx);
+        }
+    }
+
+    fn write_delayed(&mut self, cx: &mut Context) {
+        self.delayed.drain(..).for_each(|line| write(cx, &line));
+    }
+
+    fn share(&mut self, id: RequestId, line: ChangeLine) {
         let is_crowded = self.shared.len() >= SHARED_MAX;
-        let is_alike = |other: &&mut ChangeLine| {
+        let accepts = |record: &&mut SharedRecord| {
+            let other = &record.line;
             (&other.user, &other.command, other.outcome) == (&line.user, &line.command, line.outcome)
                 && (is_crowded || other.has_same_attributes(&line))
+                && record.requests.len() < SHARING_REQUESTS_MAX
         };
-        let Some(other) = self.shared.iter_mut().rev().find(is_alike) else { return self.shared.push(line) };
+        let Some(SharedRecord { line: other, requests }) = self.shared.iter_mut().rev().find(accepts) else {
+            return self.shared.push(SharedRecord { line, requests: vec![id.0] });
+        };
+        requests.push(id.0);
         other.generalize(&line);
         other.repeats += 1;
         other.nodes.extend(line.nodes);
         other.groups.extend(line.groups);
     }
 
-    /// Writes the shared lines when their time is up, or when this member stops.
+    /// Writes the shared and delayed records when their time is up, or when this member stops.
     pub(super) fn update(&mut self, cx: &mut Context) {
         if self.due.is_none_or(|due| due > cx.now.boot && cx.stopping.is_none()) {
             return;
         }
-        for mut line in std::mem::take(&mut self.shared) {
+        self.write_delayed(cx);
+        for SharedRecord { mut line, requests } in std::mem::take(&mut self.shared) {
+            line.id = RecordedRequests::id_of(requests);
             line.nodes.sort_unstable_by(|left, right| left.as_str().cmp(right.as_str()));
             line.nodes.dedup();
             line.groups.sort_unstable();
             line.groups.dedup();
             write(cx, &line);
         }
-        let are_coming = self.open.values().any(|(_, stage)| *stage == Stage::Sharing);
+        let are_coming = self.open.values().any(|(_, stage)| matches!(stage, Stage::Sharing | Stage::Delayed));
         self.due = are_coming.then(|| cx.now.boot + SHARED_FOR);
     }
 
@@ -189,6 +245,11 @@ impl Core {
         write(&mut self.cx, &line);
         send_lines(&mut self.cx);
     }
+}
+
+/// Returns false if a voter runs release 0.7, which rebuilds no records.
+fn all_rebuild_records(cx: &Context, peers: &Peers) -> bool {
+    cx.roster.voters().iter().filter_map(|id| peers.facts.get(id)).all(|(facts, _)| facts.has(Capability::Releases))
 }
 
 /// Records that a job has paused or ended.

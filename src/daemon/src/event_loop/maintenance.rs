@@ -6,10 +6,13 @@ use std::time::Duration;
 use collective_api::{ErrorCode, Refusal, Request, Response};
 use collective_core::core::Answer;
 use collective_core::event::Event;
+use collective_db::audited::AuditedRequest;
 use collective_db::internal_keys::{AUDIT_RESTORED, SITE_MERGED_PREFIX};
 use collective_db::retention::{Retention, retained_period};
-use collective_db::{ChangeHistory, Entity, ShardId};
+use collective_db::{ChangeHistory, Entity, ShardId, Vector};
+use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
+use collective_types::roster::Roster;
 use collective_types::time::WallTime;
 use tokio::sync::{mpsc, oneshot};
 
@@ -33,8 +36,23 @@ pub(crate) struct MemberState {
     pub(crate) audit_sources: BTreeSet<MemberName>,
 }
 
+/// The durable changes of a member at one moment.
+#[derive(Debug)]
+pub(crate) struct StoredChanges {
+    pub(crate) me: MemberId,
+    pub(crate) roster: Roster,
+    pub(crate) has_all_data: bool,
+    /// The version vector of each document.
+    pub(crate) vectors: Vec<Vector>,
+    pub(crate) audited_count: u64,
+    /// The audited requests since the count in the query; none if they are not known.
+    pub(crate) requests: Option<Vec<AuditedRequest>>,
+}
+
 #[derive(Debug)]
 pub(crate) enum MaintenanceQuery {
+    /// It gets no answer if the count of audited changes is still this one.
+    StoredChanges(Option<u64>, oneshot::Sender<StoredChanges>),
     State(oneshot::Sender<MemberState>),
     Documents(oneshot::Sender<ChangeHistory>),
 }
@@ -53,6 +71,13 @@ impl LoopHandle {
     pub(crate) async fn documents(&self) -> Option<ChangeHistory> {
         let (reply, replied) = oneshot::channel();
         self.0.send(LoopEvent::Maintenance(MaintenanceQuery::Documents(reply))).ok()?;
+        replied.await.ok()
+    }
+
+    /// Returns the stored changes, unless no audited one was added since an earlier count.
+    pub(crate) async fn changes_since(&self, audited_count: Option<u64>) -> Option<StoredChanges> {
+        let (reply, replied) = oneshot::channel();
+        self.0.send(LoopEvent::Maintenance(MaintenanceQuery::StoredChanges(audited_count, reply))).ok()?;
         replied.await.ok()
     }
 
@@ -75,9 +100,27 @@ impl EventLoop {
                 self.hide_expired_audit_records();
                 let _ = reply.send(self.member_state());
             }
+            MaintenanceQuery::StoredChanges(since, reply) => {
+                if since != Some(self.core.view().documents().audited_count()) {
+                    drop(reply.send(self.stored_changes(since)));
+                }
+            }
             MaintenanceQuery::Documents(reply) => {
                 drop(reply.send(self.core.view().documents().history(ShardId::all())));
             }
+        }
+    }
+
+    fn stored_changes(&self, since: Option<u64>) -> StoredChanges {
+        let view = self.core.view();
+        let documents = view.documents();
+        StoredChanges {
+            me: view.id(),
+            roster: view.roster().clone(),
+            has_all_data: view.has_all_data(),
+            vectors: ShardId::all().map(|shard| documents.vector(shard).clone()).collect(),
+            audited_count: documents.audited_count(),
+            requests: since.and_then(|count| documents.audited_since(count)),
         }
     }
 

@@ -189,7 +189,7 @@ impl Series {
     }
 
     /// Returns whether a file was last written well before a time. The clock of a line's author may be ahead.
-    fn is_older(&self, number: u64, since_ms: u64) -> bool {
+    pub(super) fn is_older(&self, number: u64, since_ms: u64) -> bool {
         let since = SystemTime::UNIX_EPOCH + Duration::from_millis(since_ms.saturating_sub(CLOCKS_APART_MS));
         let found = self.files.dir.join(file_name(number)).metadata();
         found.and_then(|found| found.modified()).is_ok_and(|written| written < since)
@@ -221,7 +221,8 @@ pub(super) fn read_number(path: &Path) -> Option<u64> {
 
 /// Replaces a small file atomically.
 pub(super) fn write_text(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("new");
+    // Files that differ only in their extension may be replaced at the same time.
+    let temporary = path.with_extension(format!("{}new", path.extension().unwrap_or_default().display()));
     dir::remove(&temporary)?;
     let mut file = dir::open_private(&temporary, Make::New)?;
     file.write_all(text.as_bytes())?;

@@ -260,7 +260,8 @@ impl Core {
     }
 
     /// Begins a plain write, and its audit record. Returns the response for when it is confirmed.
-    fn write_plain(&mut self, command: &Command, plan: PlainPlan) -> Result<Done, Refusal> {
+    fn write_plain(&mut self, command: &Command, mut plan: PlainPlan) -> Result<Done, Refusal> {
+        self.log.mark_changes(command.id, &mut plan.prepared);
         let PreparedWrite { batches, wait, response, audited, .. } = plan.prepared;
         if wait != Wait::Local && audited.is_some() {
             self.view().check_others_store()?;
@@ -275,7 +276,7 @@ impl Core {
             then: OnConfirmed::Continue(command.id),
         };
         self.data.begin_write(&mut self.cx, write).map_err(|failed| failed.0)?;
-        self.log.on_write(&mut self.cx, command.id, audited, &response.message);
+        self.log.on_write(&mut self.cx, &self.peers, command.id, audited, &response.message);
         Ok(response)
     }
 

@@ -140,13 +140,14 @@ impl Core {
     fn add_write(
         &mut self,
         request: RequestId,
-        prepared: PreparedWrite,
+        mut prepared: PreparedWrite,
         write: &mut TurnWrite,
     ) -> Result<PendingReply, Refusal> {
         if prepared.audited.is_some() {
             self.view().check_others_store()?;
         }
         check_own_store(&self.cx)?;
+        self.log.mark_changes(request, &mut prepared);
         write.batches.extend(requested_by(Some(request), prepared.batches));
         write.scope.sites.extend(prepared.awaited_sites);
         write.scope.is_local &= prepared.works_at_site;
@@ -154,7 +155,7 @@ impl Core {
         if prepared.wait == Wait::All {
             write.wait = Wait::All;
         }
-        self.log.on_write(&mut self.cx, request, prepared.audited, &prepared.response.message);
+        self.log.on_write(&mut self.cx, &self.peers, request, prepared.audited, &prepared.response.message);
         let response = match (prepared.shortfall, prepared.output) {
             (Some(shortfall), _) => shortfall.into(),
             (None, Some(output)) => *output,
