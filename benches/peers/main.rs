@@ -140,9 +140,6 @@ async fn measure(mut side: impl Side, nodes: usize) -> anyhow::Result<Vec<Figure
     let seen = visible(&side, leader, [other, third]).await?;
     figures.push(("a write is visible on both other members, p50", seen.percentile(50).as_secs_f64(), seconds));
 
-    let swap = compare_and_set(&side, leader).await?;
-    figures.push(("compare-and-set of one value, p50", swap.percentile(50).as_secs_f64(), seconds));
-
     // Threads that wait for work end after ten seconds, which frees their memory.
     tokio::time::sleep(Duration::from_secs(15)).await;
     let resident = (0..3).map(|member| resident_bytes(side.process(member))).max().unwrap_or_default();
@@ -191,19 +188,6 @@ async fn visible(side: &impl Side, writer: usize, readers: [usize; 2]) -> anyhow
         written?;
         measured.push(times?.into_iter().max().unwrap_or_default());
         tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    Ok(Samples::new(measured))
-}
-
-/// Measures conditional writes of one client, each of which expects the previous one.
-async fn compare_and_set(side: &impl Side, member: usize) -> anyhow::Result<Samples> {
-    let mut client = side.connect(member).await?;
-    client.put(1, "0").await?;
-    let mut measured = Vec::new();
-    for run in 0..1_000 {
-        let start = Instant::now();
-        client.compare_and_set(1, &run.to_string(), &(run + 1).to_string()).await?;
-        measured.push(start.elapsed());
     }
     Ok(Samples::new(measured))
 }

@@ -34,8 +34,10 @@ pub(crate) async fn round(side: &mut impl Side, nodes: usize, round: usize) -> a
         figures.push((what, after.saturating_sub(before).as_secs_f64() / done, seconds));
     }
 
+    let swapped = compare_and_sets(side, leader, &format!("s{round}")).await?;
+    figures.push(("one compare-and-set after the other, p50", swapped.percentile(50).as_secs_f64(), seconds));
     let rate = compare_and_set_rate(side, &[leader], &format!("c{round}")).await?;
-    figures.push(("compare-and-sets a second, 60 under way (target: 0.7)", rate, |rate| format!("{rate:.0}")));
+    figures.push(("compare-and-sets a second, 60 under way", rate, |rate| format!("{rate:.0}")));
     let rate = compare_and_set_rate(side, &[0, 1, 2], &format!("d{round}")).await?;
     figures.push(("  through three members", rate, |rate| format!("{rate:.0}")));
 
@@ -78,6 +80,19 @@ async fn writes(side: &impl Side, member: usize, nodes: usize, mark: &str) -> an
     for run in 0..SINGLE_WRITES {
         let start = Instant::now();
         client.put(run % nodes + 1, &format!("{mark}-{run}")).await?;
+        measured.push(start.elapsed());
+    }
+    Ok(Samples::new(measured))
+}
+
+/// Replaces one value again and again, each time on the condition that it is the previous one.
+async fn compare_and_sets(side: &impl Side, member: usize, mark: &str) -> anyhow::Result<Samples> {
+    let mut client = side.connect(member).await?;
+    client.put(1, &format!("{mark}-0")).await?;
+    let mut measured = Vec::new();
+    for run in 0..SINGLE_WRITES {
+        let start = Instant::now();
+        client.compare_and_set(1, &format!("{mark}-{run}"), &format!("{mark}-{}", run + 1)).await?;
         measured.push(start.elapsed());
     }
     Ok(Samples::new(measured))
