@@ -151,10 +151,20 @@ fn host_for(state: &impl View, member: usize) -> Option<usize> {
     if state.is_on_roster(member)? || !state.may_join(member) || held[member].downs > 0 || held[member].host.is_some() {
         return None;
     }
+    // Its invitation would be refused. Only the scenario may decide to change or end a site, which can lose writes.
+    if is_in_site(state, member) {
+        return None;
+    }
     // A member that will be reinstalled founds a new collective, and must not take others along.
     let stays = |at: usize| state.is_awake(at) && held[at].set_back.is_none();
     let is_host =
         |at: &usize| *at != member && state.is_seated(*at) && stays(*at) && state.active.may_meet(member, *at);
     let wished = state.disturbed.get(&member).map(|(via, _)| *via).filter(is_host);
     wished.or_else(|| (0..state.members()).find(is_host))
+}
+
+/// Returns whether the roster has a member of this name in a site.
+fn is_in_site(state: &impl View, member: usize) -> bool {
+    let Some(roster) = state.newest_roster() else { return false };
+    roster.members().any(|it| it.name.as_str() == name(member) && roster.sites().of_member(it.id).is_some())
 }
