@@ -70,7 +70,9 @@ pub(super) fn of(samples: &Samples<'_>) -> Vec<Notice> {
     }
     for (members, gap) in together(refusals, samples.lease_s()) {
         let names: Vec<_> = members.iter().map(|member| name(*member)).collect();
-        let scope = if members.iter().any(|member| samples.has_site(*member)) { outside } else { "" };
+        let mut probes = samples.probes[gap.from..gap.to].iter();
+        let writes_in_site = probes.any(|probe| members.iter().any(|member| probe.members[*member].writes_in_site));
+        let scope = if writes_in_site { outside } else { "" };
         let what = format!("{} cannot write{scope}", fold_for_people(names.iter().map(String::as_str)));
         notices.push(Notice::new(samples, gap, false, &[], &what));
     }

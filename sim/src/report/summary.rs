@@ -80,8 +80,9 @@ pub(super) fn of_writes(samples: &Samples<'_>) -> Finding {
         }
         let failed = samples.probes.iter().filter(|probe| probe.writes[member] == Some(false));
         let in_site = failed.clone().filter(|probe| probe.members[member].writes_in_site).count();
+        let was_running = failed.clone().all(|probe| probe.members[member].is_awake);
         // A site needs a moment to notice that it is on its own.
-        if in_site > 0 && failed.count() <= in_site + in_site.min(samples.failover_s()) {
+        if in_site > 0 && was_running && failed.count() <= in_site + in_site.min(samples.failover_s()) {
             in_sites.push(member);
         } else if in_site > 0 {
             partly_in_sites.push(member);

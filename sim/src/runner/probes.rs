@@ -18,6 +18,9 @@ use crate::step::set;
 const LONGER: u64 = 30 * SECOND;
 /// In a larger collective, one write stands for all members without a vote that are in the same situation.
 const PROBED_SINGLY_MAX: usize = 16;
+/// How a probe waits for the leases under a new roster.
+const RENEWAL_POLLS: u64 = 10;
+const RENEWAL_POLL_INTERVAL: u64 = 20 * MS;
 
 /// One second of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -122,6 +125,7 @@ impl<P: Platform> Runner<P> {
         for second in 0.. {
             let time = begin + second as u64 * SECOND + Self::PROBE_DELAY;
             self.sleep_until(time).await;
+            self.await_renewals(time).await;
             let mut state = self.lock();
             let has_ended = |played| time > played + LONGER || (time > played + SECOND && is_well(&*state));
             if state.is_over() || state.played.is_some_and(has_ended) {
@@ -156,6 +160,17 @@ impl<P: Platform> Runner<P> {
         self.wait(PROBE_WITHIN.as_secs(), have_ended).await;
     }
 
+    /// Waits briefly while members renew their leases under a new roster. Requests wait for that round trip too, so a
+    /// sample within it would turn milliseconds into an outage of a second.
+    async fn await_renewals(&self, since: u64) {
+        for step in 1..=RENEWAL_POLLS {
+            if !is_any_renewing(&*self.lock()) {
+                return;
+            }
+            self.sleep_until(since + step * RENEWAL_POLL_INTERVAL).await;
+        }
+    }
+
     /// Writes through the first of these members, and records the result for each of them.
     fn probe_write(&self, second: usize, members: Vec<usize>, node: &str, record: fn(&mut Probe, usize, bool)) {
         let runner = self.clone();
@@ -182,6 +197,10 @@ fn is_well(state: &impl View) -> bool {
     let awaits_repair = state.has_admin && state.held.iter().any(|held| held.set_back.is_some() || held.host.is_some());
     let can_act = last.actions.values().all(|action| matches!(action.state, ActionState::Completed(_)));
     can_act && !awaits_repair && last.nodes.values().all(Result::is_ok) && (0..state.members()).all(can_write)
+}
+
+fn is_any_renewing(state: &impl View) -> bool {
+    (0..state.members()).any(|at| state.is_awake(at) && state.is_seated(at) && !state.is_quorate(at))
 }
 
 /// Returns the sets of members that share one write.
