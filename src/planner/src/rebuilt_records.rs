@@ -44,7 +44,7 @@ pub fn rebuild(change: &AuditedChange, history: &ChangeHistory, roster: &Roster)
     let line = Box::new(ChangeLine {
         id: format!("{}-{}", request.session(), request.number),
         collective: roster.cluster.to_string(),
-        // A change has whole seconds. The lost records were the last ones of their author, so they must sort last.
+        // A change has whole seconds. The log moves this time before the author's next record, if there is one.
         at_ms: change.time.0 + 999,
         user: Some(requester.user),
         member: name.cloned(),

@@ -8,6 +8,7 @@ use std::fmt::Write;
 
 use collective_types::identity::SessionId;
 
+use super::ChangeLine;
 use super::line_text::{self, RecordKind};
 
 /// A set of requests that have a record from their author.
@@ -40,7 +41,7 @@ impl RecordedRequests {
         }
     }
 
-    pub(super) fn add_id(&mut self, id: &str) {
+    fn add_id(&mut self, id: &str) {
         for (session, number) in requests_of(id).into_iter().flatten() {
             *self.blocks.entry((session, number / 64)).or_default() |= 1 << (number % 64);
         }
@@ -49,10 +50,37 @@ impl RecordedRequests {
     pub fn contains(&self, session: SessionId, number: u64) -> bool {
         self.blocks.get(&(session, number / 64)).is_some_and(|bits| bits & (1 << (number % 64)) != 0)
     }
+}
 
-    pub(super) fn contains_id(&self, id: &str) -> bool {
-        requests_of(id).into_iter().flatten().any(|(session, number)| self.contains(session, number))
+/// Returns the rebuilt records whose requests have no record from their author, which another member may have received.
+///
+/// Such a record has the end of its second as its time. That is moved before the author's next record.
+pub(super) fn rebuilt_without_original(lines: &[&ChangeLine]) -> Vec<ChangeLine> {
+    let (rebuilt, originals): (Vec<&ChangeLine>, Vec<_>) =
+        lines.iter().partition(|line| line.request == ChangeLine::REBUILT);
+    let mut recorded = RecordedRequests::default();
+    let mut times = BTreeMap::new();
+    for line in originals {
+        recorded.add_id(&line.id);
+        times.extend(first_request_of(&line.id).map(|request| (request, line.at_ms)));
     }
+    let mut found = Vec::new();
+    for line in rebuilt {
+        let Some((session, number)) = first_request_of(&line.id) else { continue };
+        if !recorded.contains(session, number) {
+            let next = times.range((session, number)..=(session, u64::MAX)).next();
+            found.push(ChangeLine {
+                at_ms: next.map_or(line.at_ms, |(_, at_ms)| line.at_ms.min(*at_ms)),
+                ..line.clone()
+            });
+        }
+    }
+    found
+}
+
+/// Returns the first request that the ID of a record names.
+pub(super) fn first_request_of(id: &str) -> Option<(SessionId, u64)> {
+    requests_of(id)?.next()
 }
 
 fn requests_of(id: &str) -> Option<impl Iterator<Item = (SessionId, u64)>> {
@@ -68,7 +96,7 @@ fn requests_of(id: &str) -> Option<impl Iterator<Item = (SessionId, u64)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AuditRecord, ChangeLine};
+    use crate::AuditRecord;
 
     #[test]
     fn a_line_accounts_for_exactly_its_requests_unless_it_is_rebuilt() {

@@ -111,6 +111,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     }
     let table = Table { clock: &clock, is_wide, has_header: cx.header };
     let mut notes = missing(cx.format, &clock, &log, args.limit);
+    if !args.grep.is_empty() && log.lines.as_ref().is_some_and(Vec::is_empty) {
+        notes.push(
+            "the values of rapid attribute writes are not searched; to list them: collective attrib history NODE"
+                .to_owned(),
+        );
+    }
     if args.summary {
         summary::print(cx, table, (&log, since_ms), args.noderange.clone(), notes.len())?;
     } else if is_text {

@@ -7,7 +7,8 @@ use collective_nodes::schema::bmc_password;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
-use super::super::{ChangeLine, RecordedRequests};
+use super::super::ChangeLine;
+use super::super::coverage::{first_request_of, rebuilt_without_original};
 use super::{AuditRecord, LineKind, LogLine, Outcome, RENAME_NODE, fold_for_text};
 
 /// The maximum interval between requests that are attributed to one script, in milliseconds.
@@ -33,10 +34,20 @@ struct Change<'a> {
 }
 
 pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
+    let mut stored = Vec::new();
+    for record in records {
+        if let AuditRecord::Change(line) | AuditRecord::Values(line) = record {
+            stored.push(&**line);
+        }
+    }
+    let rebuilt = rebuilt_without_original(&stored);
+    stored.retain(|line| line.request != ChangeLine::REBUILT && line.request != ChangeLine::OUTAGE);
+    stored.extend(&rebuilt);
+
     let mut runs: Vec<Vec<Change<'_>>> = Vec::new();
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
     let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
-    for change in with_rosters(joined(records)) {
+    for change in with_rosters(joined(stored)) {
         let ChangeLine { user, member, request, command, arguments, outcome, at_ms, .. } = change.line;
         let names: Vec<_> = arguments.iter().filter_map(|argument| Some(argument.split_once('=')?.0)).collect();
         // A folded line names no groups.
@@ -73,23 +84,9 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
 }
 
 /// Joins the lines of each change, from all members. Returns the changes in the order of time.
-fn joined(records: &[AuditRecord]) -> Vec<Change<'_>> {
-    let mut lines = Vec::new();
-    let mut recorded = RecordedRequests::default();
-    for record in records {
-        let (AuditRecord::Change(line) | AuditRecord::Values(line)) = record else { continue };
-        if line.request != ChangeLine::REBUILT {
-            recorded.add_id(&line.id);
-        }
-        lines.push(line);
-    }
+fn joined(lines: Vec<&ChangeLine>) -> Vec<Change<'_>> {
     let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
     for line in lines {
-        // A member may have rebuilt a record that others have received from its author.
-        let is_superseded = line.request == ChangeLine::REBUILT && recorded.contains_id(&line.id);
-        if is_superseded || line.request == ChangeLine::OUTAGE {
-            continue;
-        }
         let change = changes.entry(&line.id).or_insert(Change { line, nodes: BTreeSet::new(), roster: None });
         // Each member records a new roster when it receives it, so the earliest record counts.
         if (line.outcome.is_none(), line.at_ms) < (change.line.outcome.is_none(), change.line.at_ms) {
@@ -98,7 +95,7 @@ fn joined(records: &[AuditRecord]) -> Vec<Change<'_>> {
         change.nodes.extend(&line.nodes);
     }
     let mut changes: Vec<_> = changes.into_values().collect();
-    changes.sort_by_key(|change| change.line.at_ms);
+    changes.sort_by_cached_key(|change| (change.line.at_ms, first_request_of(&change.line.id)));
     changes
 }
 
@@ -224,15 +221,21 @@ mod tests {
     }
 
     #[test]
-    fn a_rebuilt_record_is_shown_only_without_that_of_its_author() {
+    fn a_rebuilt_record_is_shown_in_its_place_unless_that_of_its_author_exists() {
         let record = |numbers: &str, request: &str| {
             let id = format!("0707070707070707-{numbers}");
-            AuditRecord::Values(Box::new(ChangeLine { id, request: request.to_owned(), ..ChangeLine::default() }))
+            let at_ms = if request == ChangeLine::REBUILT { 999 } else { 500 };
+            AuditRecord::Values(Box::new(ChangeLine {
+                id,
+                at_ms,
+                request: request.to_owned(),
+                ..ChangeLine::default()
+            }))
         };
         let mut records = Vec::from(["1", "2", "3", "3", "4"].map(|number| record(number, ChangeLine::REBUILT)));
-        records.extend([record("1", "own"), record("2+2", "shared")]);
+        records.extend([record("1", "own"), record("2+2", "shared"), record("10", "later")]);
         let shown = Vec::from_iter(lines(&records, false).into_iter().map(|line| line.request));
-        assert_eq!(shown, ["own", "shared", ChangeLine::REBUILT]);
+        assert_eq!(shown, ["own", "shared", ChangeLine::REBUILT, "later"]);
     }
 
     #[test]
