@@ -165,8 +165,9 @@ impl From<ClientError> for Refusal {
             }
             ClientError::Hosts(_) => (
                 ErrorCode::Unreachable,
-                "on a member, `collective token hosts` prints the HTTPS addresses and fingerprints; save its output \
-                 here as ~/.config/collective/client.toml",
+                "on a member, `collective check` reports a bad certificate, and `collective token hosts` prints the \
+                 content of ~/.config/collective/client.toml; add --no-fingerprints if an authority signs the \
+                 certificates",
             ),
             ClientError::Indeterminate { .. } => (
                 ErrorCode::Indeterminate,

@@ -75,12 +75,20 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: TokenAction) -> Result<u8, F
 
 fn hosts(cx: &mut Context<'_, '_>, as_pem: bool, has_fingerprints: bool) -> Result<u8, Failure> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
+    let mut has_bad_certificate = false;
     for member in live_members(cx)?.into_iter().flatten() {
         match cx.call(call::At { member: member.clone(), call: call::Endpoint }, ANSWER_TIMEOUT) {
             Ok(endpoint) => endpoints.push(endpoint),
-            Err(Failure::Refused(refusal)) => cx.note(&format!("{member} is not listed: {}", refusal.message))?,
+            Err(Failure::Refused(refusal)) => {
+                has_bad_certificate |= refusal.code == ErrorCode::Configuration;
+                cx.note(&format!("{member} is not listed: {}", refusal.message))?;
+            }
             Err(failure) => return Err(failure),
         }
+    }
+    if endpoints.is_empty() && has_bad_certificate {
+        let hint = "repair the files that `collective check` names";
+        return Err(refuse(ErrorCode::NotFound, "no live member can load its HTTPS certificate", hint));
     }
     if endpoints.is_empty() {
         let hint = "set https = \"0.0.0.0:7464\" in /etc/collective/collective.toml, then restart collectived";
