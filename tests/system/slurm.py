@@ -170,9 +170,9 @@ def image(nodes: list[Node]) -> None:
 
 def foreign(nodes: list[Node]) -> None:
     put_to_sleep(nodes[2])
-    run("scontrol update NodeName=n3 State=DRAIN Reason='bad DIMM'")
+    run("scontrol update NodeName=n3 State=DRAIN Reason='bad DIMM [A1]'")
     run(f"collective jobs watch $(collective -o names power n3 reboot {OPTIONS})")
-    assert "DRAIN" in field("n3", "State") and field("n3", "Reason").startswith("bad DIMM")
+    assert "DRAIN" in field("n3", "State") and field("n3", "Reason").startswith("bad DIMM [A1]")
     run("scontrol update NodeName=n3 State=RESUME")
     check_service()
 
