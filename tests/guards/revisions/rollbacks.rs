@@ -234,3 +234,20 @@ fn a_synced_version_has_not_worked_if_it_has_failed_the_check_of_one_node() {
     play(&["import overlay2; roll-out n[1-2] os-sync; sync n1; sync n2; fail-check n2; import overlay3; rollback; \
          served n3 => original"]);
 }
+
+#[test]
+fn a_rollback_warns_if_it_undoes_a_rollback_or_reverts_a_release() {
+    play_each(&[
+        "import system2; boot n1,n2,n3; rollback !~ undoes; rollback ~ this undoes the last rollback",
+        "stage system2; rollback !~ also reverts",
+        "import system2; stage system3; rollback ~ this also reverts the released version of compute",
+    ]);
+}
+
+#[test]
+fn no_hint_proposes_to_spread_a_failed_version() {
+    play(&[
+        "stage system2 ~ to roll it out; deploy n1 compute; fail-boot n1",
+        "import system2 !~ os release; import system2+overlay2 ~ a part of it has failed on n1",
+    ]);
+}
