@@ -233,7 +233,7 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::OlderJobPowersOn, "operators", 0..60, 8),
     Find::new(PlantedBug::RollbackToPrevious, "operators", 0..60, 1),
     Find::new(PlantedBug::RollbackRevertsOverlays, "operators", 0..60, 0),
-    Find::new(PlantedBug::ReleaseStaysStaged, "operators", 0..60, 0),
+    Find::new(PlantedBug::ReleaseStaysStaged, "operators", 0..60, 5),
     Find::new(PlantedBug::JobChangesVersion, "rollouts", 0..10, 5),
     Find::new(PlantedBug::AssignmentForgotten, "assigned-while-down", 0..10, 0),
     Find::new(PlantedBug::NoTurns, "two-networks", 0..15, 0),
