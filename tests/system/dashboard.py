@@ -238,6 +238,17 @@ def test_rename(lab: Lab) -> None:
     assert calls("f1") + calls("f2") + calls("f3") == []
 
 
+def test_removed_node(lab: Lab) -> None:
+    lab.define("gone[1-2]")
+    tab = lab.sign_in("remover switch", "?filter=gone")
+    for node in "gone1", "gone2":
+        tab.page.get_by_label(f"Select {node}").check()
+    lab.cli("node remove gone2 -y")
+    tab.page.locator("#selection-identify").click()
+    tab.is_refused("No longer a node: gone2")
+    tab.shows("#selection", "1 node selected")
+
+
 def test_jobs(lab: Lab) -> None:
     lab.define("g[1-3]")
     fault = write("machines/g1.error", "broken\n")

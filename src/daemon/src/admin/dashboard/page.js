@@ -107,8 +107,8 @@ async function refresh() {
 
 function schedule() {
   timer = setTimeout(() => {
-    // An update would clear a selection that is about to be copied, but a forgotten one must not freeze the page.
-    const isSelecting = !getSelection().isCollapsed && Date.now() - updatedAt < 2 * REFRESH_MS;
+    // An update would clear selected text or swallow a click, but a forgotten selection must not freeze the page.
+    const isSelecting = (!getSelection().isCollapsed || root.matches(":active")) && Date.now() - updatedAt < 2 * REFRESH_MS;
     if (document.hidden || isSelecting) schedule();
     else refresh();
   }, document.querySelector(".loading") ? LOADING_MS : REFRESH_MS);

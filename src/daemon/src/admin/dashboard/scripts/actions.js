@@ -13,14 +13,30 @@ const DURATIONS = { "1 hour": 1, "4 hours": 4, "1 day": 24, "1 week": 168 };
 const POWER_COMMANDS = { "Power on": "on", "Shut down": "shutdown", "Power off": "off", Reset: "reset", "Power cycle": "cycle" };
 // The time that an action gets for each node, beyond that for the first.
 const NODE_DEADLINE_MS = 300;
+const RETRY_EFFECT =
+  "The job starts again on the nodes that are listed as failed, and continues with the waiting nodes. " +
+  "A failed node may have been power cycled already, so check it first. Nodes that are listed as unknown are left alone.";
 
 // Resolves the names of nodes. The name of a removed node could now mean a group or a range.
 async function expand(subject) {
-  const found = await send({ request: "expand", expression: subject });
-  const existing = new Set(found.nodes);
-  const missing = subject.split(",").filter((node) => !existing.has(node));
-  if (missing.length > 0) throw new ApiError({ message: `No longer a node: ${missing.join(", ")}` });
+  let found;
+  try {
+    found = await send({ request: "expand", expression: subject });
+  } catch (error) {
+    if (error.code === "not_found") requireNodes(subject, await send({ request: "expand", expression: "everything" }));
+    throw error;
+  }
+  requireNodes(subject, found);
   return found;
+}
+
+function requireNodes(subject, { nodes }) {
+  const existing = new Set(nodes);
+  const missing = subject.split(",").filter((node) => !existing.has(node));
+  if (missing.length === 0) return;
+  // They have no checkbox any more.
+  dispatchEvent(new CustomEvent("nodes-gone", { detail: missing }));
+  throw new ApiError({ message: `No longer a node: ${missing.join(", ")}`, hint: "Close this dialog to continue with any other selected nodes." });
 }
 
 function drawDone(done) {
@@ -132,7 +148,7 @@ export const ACTIONS = {
   },
   pause: jobAction("Pause job", "pause", "No further node begins until the job is resumed."),
   resume: jobAction("Resume job", "resume", "The job continues with the waiting nodes."),
-  retry: jobAction("Retry job", "retry", "The job repeats the failed nodes, but not the unknown ones, and continues with the waiting nodes."),
+  retry: jobAction("Retry job", "retry", RETRY_EFFECT),
   cancel: jobAction("Cancel job", "cancel", "The waiting nodes will never begin. Nodes in progress finish."),
   drain: memberAction("Drain", true),
   undrain: memberAction("Undrain", false),

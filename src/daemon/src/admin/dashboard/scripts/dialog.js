@@ -118,7 +118,7 @@ class Confirmation {
   offer(plan, notice) {
     this.terms = termsOf(plan);
     const hasPreview = plan.preview.some(Boolean);
-    fill(this.preview, notice, hasPreview && element("div.preview", element("h3", "Preview: not sent yet"), plan.preview));
+    fill(this.preview, notice, hasPreview && element("div.preview", element("h3", "Not sent yet. If you confirm, the result will be"), plan.preview));
     fill(this.confirmButton, titleOf(plan.label ?? this.action.label, this.state.subject));
     this.confirmButton.disabled = false;
   }

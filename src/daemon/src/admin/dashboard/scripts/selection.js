@@ -69,5 +69,6 @@ function onClick({ target }) {
 export function startSelection() {
   addEventListener("click", onClick);
   addEventListener("refreshed", draw);
+  addEventListener("nodes-gone", (event) => setSelected(event.detail, false));
   draw();
 }
