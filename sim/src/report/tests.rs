@@ -33,6 +33,7 @@ fn evaluate(scenario: &str, writes: &[&str], managers: &[&str]) -> Availability 
             probe.writes.push((!"?-".contains(letter)).then_some("wS".contains(letter)));
             probe.members.push(MemberSample {
                 is_member: letter != "-",
+                is_awake: "sS".contains(letter),
                 obstacle: if letter == "-" { Cause::DiskLost } else { Cause::Down },
                 site_node: "sS".contains(letter).then(|| nodes[0].0.clone()),
                 writes_in_site: "sS".contains(letter),

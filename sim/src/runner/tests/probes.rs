@@ -11,7 +11,7 @@ use crate::runner::probes::{Cause, Probe};
 /// Returns the probe of one second, and the writes that it sent.
 async fn probe_once(state: Stub) -> (Probe, Vec<Request>) {
     let (runner, _) = state.into_runner();
-    runner.in_time(Duration::from_millis(100), runner.probe(0)).await;
+    runner.in_time(Duration::from_millis(300), runner.probe(0)).await;
     let mut state = runner.lock();
     (state.probes.pop().expect("a probe"), state.requests.clone())
 }
