@@ -158,6 +158,7 @@ class Tab:
         """Confirms the dialog, waits for these texts in its result, and closes it."""
         self.confirm.click()
         expect(self.confirm).to_have_count(0)
+        expect(self.page.locator("dialog")).not_to_contain_text("Waiting for the result")
         self.shows("dialog", *texts)
         self.click("Close")
 
