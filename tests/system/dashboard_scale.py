@@ -12,13 +12,14 @@ import ssl
 import time
 from functools import partial
 from pathlib import Path
-from statistics import median
+from statistics import mean
 
 from dashboard_lab import Lab, launch, wait_until
 from playwright.sync_api import expect, sync_playwright
 from sandbox import enter
 
-ROUNDS = 7
+# The samples of one page follow each other, so that periodic work of the members falls on all pages alike.
+SAMPLES = 8
 INTERVAL_SECONDS = 5
 RATIO_MAX = 2
 
@@ -56,14 +57,16 @@ def sample(lab: Lab, token: str | None) -> dict[str, float]:
 
 
 def measure(lab: Lab) -> None:
-    tokens = {"idle": None, "open": "", "all nodes": lab.token("all switch"), "one rack": lab.token("rack switch --nodes rack1")}
-    rounds = [{name: wait_until(name, partial(sample, lab, token)) for name, token in tokens.items()} for _ in range(ROUNDS)]
+    tokens = {"open": "", "idle": None, "all nodes": lab.token("all switch"), "one rack": lab.token("rack switch --nodes rack1")}
+    wait_until("the page is complete", partial(sample, lab, ""))
+    samples = {name: [wait_until(name, partial(sample, lab, token)) for _ in range(SAMPLES)] for name, token in tokens.items()}
     ratios = []
     for unit in "processor ms", "response ms", "kB":
-        medians = {name: median(one[name][unit] for one in rounds) for name in tokens}
-        idle = medians.pop("idle")
-        print(f"{unit}: " + ", ".join(f"{name} {value - idle:.0f}" for name, value in medians.items()))
-        ratios.append((max(medians.values()) - idle) / (medians["open"] - idle))
+        means = {name: mean(one[unit] for one in samples[name]) for name in tokens}
+        idle = means.pop("idle")
+        print(f"{unit}: " + ", ".join(f"{name} {value - idle:.0f}" for name, value in means.items()))
+        assert min(means.values()) > idle, "the background work varies too much for a measurement"
+        ratios.append((max(means.values()) - idle) / (means["open"] - idle))
     assert max(ratios) <= RATIO_MAX, ratios
 
 
