@@ -1,8 +1,7 @@
 //! Plays the histories in `stories.txt`, in which several changes overlap, with real jobs.
 //!
-//! The nodes n1 to n3 begin with the image `compute` and the overlays `slurm` and `users`. A version is written as
-//! `SYSTEM.OVERLAY`, and inherits a half that is omitted. A half with `!` fails boots and checks. `gets` and `runs`
-//! list the assigned and the running version of each node. `work N` lets the last job finish N batches.
+//! The nodes n1 to n3 begin with the first versions of the image `compute` and of the overlays `slurm` and `users`.
+//! An image that is stored without a system or an overlay inherits it. A broken one fails boots and checks.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +42,7 @@ impl Story {
             ["release", name] => self.send(&format!("release-profile {}", json!({"profile": name})))?,
             ["rollback"] => self.send(ROLL_BACK)?,
             ["rollback", name, version] => {
-                let version = version_of(&version.replace('.', ""));
+                let version = version_of(&numbers_in(version));
                 self.send(&format!("roll-back-profile {}", json!({"profile": name, "version": version})))?;
             }
             ["boot", names] => self.boot(names),
@@ -59,18 +58,22 @@ impl Story {
                 self.submit(names, kind == ["sync"]);
                 self.work(3);
             }
-            ["work"] => self.work(3),
-            ["work", batches] => self.work(batches.parse().expect("a number")),
+            ["finish", "the", "job"] => self.work(3),
+            ["finish", "one", "batch"] => self.work(1),
             ["cancel"] => drop(self.bench.control(&self.job, "cancel")),
             ["retry"] => {
                 let order = if self.bench.node_states(&self.job).contains("failed") { "retry" } else { "resume" };
                 self.send(&format!("control-job {}", json!({"job": self.job, "order": order})))?;
             }
-            ["refused", ref step @ ..] => {
+            ["expect", "refused", ref step @ ..] => {
                 assert_eq!(self.step(step).map_err(|refusal| refusal.code), Err(ErrorCode::ConditionFailed));
             }
-            ["gets", name, ref expected @ ..] => self.expect("assigned", name, expected),
-            ["runs", name, ref expected @ ..] => self.expect("running", name, expected),
+            ["expect", key, name, version, "on", nodes] => {
+                for node in nodes.split(',') {
+                    let found = digits_of(&self.bench.revision(node, key));
+                    assert_eq!(found[places_of(name)], numbers_in(version), "{key} {name} on {node}");
+                }
+            }
             _ => panic!("unknown step {words:?}"),
         }
         Ok(())
@@ -79,12 +82,13 @@ impl Story {
     fn store(&mut self, request: &str, name: &str, version: &str) -> Result<(), Refusal> {
         let listed = self.bench.ask(ADMIN, "profile-versions {}");
         let inherited = digits_of(listed["nodes"][0]["node"].as_str().expect("the newest version of compute"));
-        let halves = version.split('.').skip(usize::from(name != "compute"));
         let mut digits = String::new();
-        for (place, half) in places_of(name).zip(halves) {
-            let digit = half.chars().next().or(inherited.chars().nth(place)).expect("a digit");
+        for place in places_of(name) {
+            let kind = if place == 0 { "system" } else { "overlay" };
+            let half = version.split('+').find(|half| half.contains(kind)).unwrap_or_default();
+            let digit = half.chars().last().or(inherited.chars().nth(place)).expect("a digit");
             digits.push(digit);
-            if half.ends_with('!') {
+            if half.starts_with("broken-") {
                 self.bad.insert((place, digit));
             }
         }
@@ -138,12 +142,11 @@ impl Story {
             self.bench.work_with(&Vec::from_iter(outcomes.iter().map(|(action, outcome)| (action.as_str(), *outcome))));
         }
     }
+}
 
-    fn expect(&mut self, key: &str, name: &str, expected: &[&str]) {
-        let found =
-            self.nodes.iter().map(|node| digits_of(&self.bench.revision(node, key))[places_of(name)].to_owned());
-        assert_eq!(Vec::from_iter(found).join(" "), expected.join(" ").replace(['.', '!'], ""), "{key} {name}");
-    }
+/// Returns the digits of a version such as `system2+overlay1`.
+fn numbers_in(version: &str) -> String {
+    version.chars().filter(char::is_ascii_digit).collect()
 }
 
 /// Returns the places of a part in the digits of a revision.
@@ -154,15 +157,21 @@ fn places_of(name: &str) -> std::ops::Range<usize> {
     }
 }
 
+fn play_story(steps: &str) {
+    let mut story = Story::new();
+    for step in steps.lines() {
+        story.step(&Vec::from_iter(step.split(' '))).expect(step);
+    }
+}
+
 #[test]
 fn overlapping_changes_do_not_disturb_each_other() {
-    let holds = |line: &str| {
-        let mut story = Story::new();
-        for step in line.split("; ") {
-            story.step(&Vec::from_iter(step.split(' '))).expect(step);
+    let mut failed = Vec::new();
+    for story in include_str!("stories.txt").split("\n\n") {
+        let (title, steps) = story.split_once('\n').expect("a title and steps");
+        if std::panic::catch_unwind(|| play_story(steps)).is_err() {
+            failed.push(title);
         }
-    };
-    let stories = include_str!("stories.txt").lines().filter(|line| !line.starts_with('#'));
-    let broken: Vec<_> = stories.filter(|line| std::panic::catch_unwind(|| holds(line)).is_err()).collect();
-    assert!(broken.is_empty(), "{broken:#?}");
+    }
+    assert!(failed.is_empty(), "{failed:#?}");
 }
