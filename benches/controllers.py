@@ -4,12 +4,14 @@
 usage: BIN=target/release benches/controllers.py [SECONDS]
 Needs openssl. The exit code is 0 when every answer was complete; it does not depend on a time.
 """
-import contextlib, hashlib, json, os, ssl, subprocess, sys, tempfile, threading, time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+import contextlib, hashlib, os, ssl, subprocess, sys, tempfile, threading, time
+
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../tests/system"))
+from redfish_server import ROOT, RedfishServer
 
 BMC = os.path.join(os.environ.get("BIN", "target/release"), "bmc")
 DELAY = float(sys.argv[1]) if len(sys.argv) > 1 else 0.3
-ROOT, WELL = "/redfish/v1", {"State": "Enabled", "Health": "OK"}
+WELL = {"State": "Enabled", "Health": "OK"}
 SENSORS, BOARDS, EVENTS, PAGE = 160, 8, 1000, 50
 # Each command, its goal in seconds, and the lines of a complete answer.
 COMMANDS = [("power", 1.5, 1), ("health", 5, 1), ("sensors", 5, SENSORS), ("inventory", 10, 14), ("events", 10, EVENTS)]
@@ -59,35 +61,15 @@ def documents(has_lists, expands):
 def serve(context, tree, expands, side_by_side):
     turn = contextlib.nullcontext() if side_by_side else threading.Lock()
 
-    class Handler(BaseHTTPRequestHandler):
-        protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+    def respond(request):
+        document = tree.get(ROOT + request.path)
+        if document and expands and "$expand" in request.query:
+            document = {**document, "Members": [tree[member["@odata.id"]] for member in document["Members"]]}
+        with turn:
+            time.sleep(DELAY)
+        return document
 
-        def log_message(self, *_):
-            pass
-
-        def do_GET(self):
-            path, _, query = self.path.partition("?")
-            document = tree.get(path.rstrip("/"))
-            if document and expands and "$expand" in query:
-                document = {**document, "Members": [tree[member["@odata.id"]] for member in document["Members"]]}
-            with turn:
-                time.sleep(DELAY)
-            body = json.dumps(document).encode()
-            self.send_response(200 if document else 404)
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
-
-    class Server(ThreadingHTTPServer):
-        daemon_threads, request_queue_size = True, 64
-
-        def finish_request(self, request, address):
-            with contextlib.suppress(OSError), context.wrap_socket(request, server_side=True) as encrypted:
-                Handler(encrypted, address, self)
-
-    server = Server(("127.0.0.1", 0), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return server
+    return RedfishServer(("127.0.0.1", 0), context, respond)
 
 
 def main():

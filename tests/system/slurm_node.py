@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import json
 import os
 import re
 import ssl
@@ -10,17 +9,12 @@ import subprocess
 import threading
 import time
 from http.client import HTTPConnection
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
+
+from redfish_server import ROOT, Document, RedfishServer, Request, link
 
 NETWORK = "10.0.0"
-ROOT = "/redfish/v1"
 BOOT_SECONDS = 3
-
-
-def link(path: str) -> dict[str, str]:
-    return {"@odata.id": ROOT + path}
 
 
 class Node:
@@ -41,9 +35,12 @@ class Node:
         self.boot_override = {"BootSourceOverrideTarget": "None", "BootSourceOverrideEnabled": "Disabled"}
         self.slurmd: subprocess.Popen[bytes] | None = None
         subprocess.run(["ip", "address", "add", f"{self.address}/32", "dev", "lo"], check=True)
-        server = ThreadingHTTPServer((self.bmc, 443), type("Handler", (Redfish,), {"node": self}))
-        server.socket = tls.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        RedfishServer((self.bmc, 443), tls, self.respond)
+
+    def respond(self, request: Request) -> Document | None:
+        if request.method == "GET":
+            return self.resources().get(request.path)
+        return self.change(request.path, request.body)
 
     def reset(self, kind: str) -> None:
         if (kind == "On" and self.is_on) or (kind == "GracefulShutdown" and self.ignores_shutdown):
@@ -87,7 +84,7 @@ class Node:
             connection.request("GET" if body is None else "POST", path, body)
             return connection.getresponse().read().decode()
 
-    def resources(self) -> dict[str, dict[str, Any]]:
+    def resources(self) -> dict[str, Document]:
         return {
             "": {name: link(f"/{name}") for name in ("Systems", "Managers", "UpdateService")},
             "/Systems": {"Members": [link("/Systems/1")]},
@@ -111,7 +108,7 @@ class Node:
             "/Task": {"TaskState": "Completed"},
         }
 
-    def change(self, path: str, body: dict[str, Any]) -> dict[str, Any] | None:
+    def change(self, path: str, body: Document) -> Document | None:
         if path == "/Update":
             self.firmware = Path(body["ImageURI"]).stem
             return {"TaskState": "Running", **link("/Task")}
@@ -124,31 +121,3 @@ class Node:
         elif path != "/Managers/1/Reset":
             return None
         return {}
-
-
-class Redfish(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    node: Node
-
-    def handle(self) -> None:
-        # The client does not close its TLS session.
-        with contextlib.suppress(OSError):
-            super().handle()
-
-    def resource(self) -> str:
-        return self.path.partition("?")[0].removeprefix(ROOT).rstrip("/")
-
-    def do_GET(self) -> None:
-        self.respond(self.node.resources().get(self.resource()))
-
-    def do_POST(self) -> None:
-        self.respond(self.node.change(self.resource(), json.loads(self.rfile.read(int(self.headers["Content-Length"])))))
-
-    do_PATCH = do_POST
-
-    def respond(self, document: dict[str, Any] | None) -> None:
-        body = json.dumps(document or {}).encode()
-        self.send_response_only(404 if document is None else 200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
