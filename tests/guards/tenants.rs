@@ -160,6 +160,8 @@ fn a_cancelled_job_counts_against_the_size_for_ten_minutes() {
     bench.expect("ann", &[(&job_of(9), USAGE)]);
     let id = bench.ask("ann", &job_of(5))["jobs"][0]["id"].clone();
     bench.ask("ann", &format!("abort-job {}", json!({ "job": id })));
+    // A job counts as unfinished until its running steps have ended.
+    bench.work();
     bench.expect("ann", &[(&job_of(5), Some(ErrorCode::TryAgain)), (&slow_job("rack1"), OK)]);
     bench.expect(ADMIN, &[(&job_of(9), OK)]);
     let refusal = bench.send(ADMIN, request(&job_of(24))).expect_err("more than 32 MiB");

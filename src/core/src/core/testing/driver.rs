@@ -56,7 +56,7 @@ pub struct Driver {
     pub services: usize,
     /// The invocation of the last one.
     pub last_service: InvocationId,
-    /// Whether snapshots and other work that is not for a node end at once. The next three fields select the results.
+    /// Whether work that is not for a node ends at once. The next three fields select the results.
     pub answers_internal_work: bool,
     /// The exit status of BMC pings.
     pub ping_status: i32,
@@ -163,9 +163,7 @@ impl Driver {
             Effect::Send { .. } | Effect::Publish(_) => self.sent.push(effect),
             Effect::Plan { job, .. } if self.is_planner_stalled => self.unplanned.push(job),
             Effect::Plan { id, job } => return job.run().map(|plan| Event::Planned { id, plan }),
-            Effect::EncodeSnapshot(draft) if self.answers_internal_work => {
-                return Some(Event::SnapshotEncoded(Box::new(draft.encode())));
-            }
+            Effect::EncodeSnapshot(draft) => return Some(Event::SnapshotEncoded(Box::new(draft.encode()))),
             Effect::SwitchIdentity { fingerprint } => self.switched_to.push(fingerprint),
             Effect::AnswerJoin { answer, .. } => self.join_answers.push(*answer),
             Effect::Reply { response, .. } => self.replies.push(response),
