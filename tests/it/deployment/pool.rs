@@ -52,6 +52,7 @@ impl Relay {
 
 #[test]
 fn the_pool_offers_no_address_that_is_known_or_in_use() {
+    test_support::require!("ip", "curl", "mksquashfs");
     if !test_support::runs_apart("deployment::pool::the_pool_offers_no_address_that_is_known_or_in_use", &["--net"]) {
         return;
     }
