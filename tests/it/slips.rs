@@ -95,6 +95,17 @@ fn an_ansible_import_names_the_variable_files_that_it_leaves_out() {
 }
 
 #[test]
+fn a_piped_ansible_inventory_gets_a_warning_unless_it_is_an_export() {
+    let member = start();
+    let export = r#"{"_meta": {"hostvars": {}}, "web": {"hosts": ["web1"]}}"#;
+    for (inventory, warns) in [("[web]\nweb1\n", true), (export, false)] {
+        let output = member.run_with(&["import", "-", "--strict"], inventory);
+        assert_eq!(output.code, 0, "{output:?}");
+        assert_eq!(output.stderr.contains("group_vars"), warns, "{output:?}");
+    }
+}
+
+#[test]
 fn a_monitor_on_a_group_covers_its_present_and_later_nodes() {
     let member = start();
     member.ok(&words("monitor n1 power --off"));
