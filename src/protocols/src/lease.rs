@@ -571,4 +571,13 @@ mod tests {
         assert_eq!(millis(Duration::from_millis(3)), 3);
         assert_eq!(millis(Duration::from_secs(u64::MAX)), u32::MAX);
     }
+
+    #[test]
+    fn an_old_disk_forbids_votes_only_in_its_generation_and_among_more_than_two_voters() {
+        for (generation, voters, expected) in
+            [(Some(0), 3, true), (Some(0), 2, false), (Some(1), 3, false), (None, 3, false)]
+        {
+            assert_eq!(OldDisk::in_generation(generation).forbids_votes(&fixture::roster(voters)), expected);
+        }
+    }
 }

@@ -1,5 +1,8 @@
 //! Tests of the lease holder: whether and for how long it may act, depending on the voters' replies.
 
+mod quorums;
+mod retransmission;
+
 use collective_types::roster::Change;
 use collective_types::roster::testing::site;
 use collective_types::time::WallTime;
@@ -68,6 +71,13 @@ impl Bench {
 
 fn confirmed(term: u64) -> ClaimEvent {
     ClaimEvent::Confirmed { node: node("n1"), term }
+}
+
+/// Returns more than [`OPS_MAX`] names, so short that this limit is reached before the one in bytes.
+fn shortest_names() -> impl Iterator<Item = String> {
+    let letters = || ('0'..='z').filter(char::is_ascii_alphanumeric);
+    let pairs = letters().flat_map(move |first| letters().map(move |second| format!("{first}{second}")));
+    pairs.chain((100..400).map(|number| number.to_string()))
 }
 
 #[test]
@@ -731,9 +741,7 @@ fn a_voter_outside_a_site_cannot_refuse_a_claim_that_the_site_decides() {
 #[test]
 fn a_request_has_a_limited_number_of_claims_however_short_their_names_are() {
     let mut bench = Bench::new(1);
-    let letters = || ('0'..='z').filter(char::is_ascii_alphanumeric);
-    let pairs = letters().flat_map(|first| letters().map(move |second| format!("{first}{second}")));
-    for name in pairs.chain((100..400).map(|number| number.to_string())) {
+    for name in shortest_names() {
         bench.holder.claim(node(&name), 1, at(0));
     }
     let part = bench.holder.ledger.oldest_holds();

@@ -1,5 +1,7 @@
 //! Tests of the lease voter: what it grants, confirms and rejects.
 
+mod releases;
+
 use collective_types::roster::Change;
 
 use super::super::fixture::{TIMING, add, at, changed, id, node, roster, session, stamp};
