@@ -130,6 +130,7 @@ fn encode(value: &impl Encode<()>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use collective_db::{Actor, Documents};
     use collective_types::roster::testing::{add, member, voters};
     use collective_types::roster::{Change, Role};
     use collective_types::time::WallTime;
@@ -202,5 +203,20 @@ mod tests {
         let mut diverged = voters(1);
         diverged.version.epoch += 100;
         assert!(verify(&key(1), &diverged, &frame_of(proof_about(&voters(2))), &EXPORTER));
+    }
+
+    #[test]
+    fn a_stored_proof_is_found_for_its_author_and_counts_among_those_of_others() {
+        let author = MemberId([1; 16]);
+        let mut documents = Documents::new();
+        let puts = [proof_about(&voters(2)).put(author)];
+        for change in documents.write(&puts, Actor::new(author, [0; 8]), WallTime(0)).expect("a setting").changes {
+            documents.durable(&change.id);
+        }
+        assert!(Proof::stored(documents.values(), SECOND).is_none());
+        let own = Proof::stored(documents.values(), author).expect("it was stored");
+        let foreign = Proof::new(own.statement, &key(2), voters(1).cluster);
+        let probe = RestoreProbe { address: SocketAddr::from(([127, 0, 0, 1], 1)), proofs: vec![foreign, own] };
+        assert!(verify(&key(1), &voters(1), &probe.frame(&EXPORTER), &EXPORTER));
     }
 }

@@ -349,4 +349,14 @@ mod tests {
         assert_eq!(acceptor.accepted(&roster), Some(&other));
         assert_eq!(acceptor.accepted(&other), None);
     }
+
+    #[test]
+    fn a_message_under_a_newer_roster_is_answered_for_the_new_epoch() {
+        let old = voters(3);
+        let roster = next(&old);
+        let mut acceptor = Acceptor::new(id(1), None, &old);
+        acceptor.on_message(&old, id(2), &accept(&old, 7));
+        let promise = EpochMessage::Promise { target: roster.version.next(), ballot: ballot(1), accepted: None };
+        assert_eq!(acceptor.on_message(&roster, id(2), &prepare(&roster, 1)).reply, Some(promise));
+    }
 }

@@ -677,4 +677,36 @@ mod tests {
             assert_eq!(proposer.on_message(&roster, id(1), &message, NOW), []);
         }
     }
+
+    #[test]
+    fn a_decision_is_sent_to_the_voters_of_both_epochs() {
+        let roster = voters(3).next(&add_m9(), WallTime(0)).expect("possible");
+        for (change, recipients) in [
+            (Change::Promote { id: id(9) }, vec![2, 3, 9]),
+            (Change::SetRole { id: id(3), role: Role::Nonvoting }, vec![2, 3]),
+        ] {
+            let mut acceptors = acceptors(&roster);
+            let mut proposer = Proposer::new(id(1), 1);
+            let prepares = proposer.propose(&roster, change, WallTime(0), NOW).expect("can be proposed");
+            let accepts = round_trip(&roster, &mut proposer, &mut acceptors, &prepares);
+            let out = round_trip(&roster, &mut proposer, &mut acceptors, &accepts);
+            let message = EpochMessage::Decided { roster: decided(&out).expect("decided").0 };
+            let expected: Vec<_> = recipients.into_iter().map(|n| ProposerOut::Send(id(n), message.clone())).collect();
+            assert_eq!(out[1..], expected);
+        }
+    }
+
+    #[test]
+    fn a_majority_of_promises_cancels_the_backoff_after_a_rejection() {
+        let roster = voters(3);
+        let (mut proposer, prepares) = started(&roster);
+        let resend = proposer.next_due().expect("something is due");
+        let ballot = ballot_of(&prepares);
+        let reject =
+            EpochMessage::Reject { target: roster.version.next(), ballot, promised: Ballot { round: 9, ..ballot } };
+        proposer.on_message(&roster, id(3), &reject, NOW);
+        assert_ne!(proposer.next_due(), Some(resend), "competing proposers must not retry in step");
+        let accepts = round_trip(&roster, &mut proposer, &mut acceptors(&roster)[..2], &prepares);
+        assert_eq!(proposer.tick(&roster, resend), accepts);
+    }
 }
