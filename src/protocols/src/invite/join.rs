@@ -384,6 +384,7 @@ mod tests {
         assert_eq!(enrolled(&roster, INVITE, joiner), Some(id));
         assert_eq!(enrolled(&roster, InviteId([6; 8]), joiner), None);
         assert_eq!(enrolled(&roster, INVITE, Fingerprint([41; 32])), None);
+        assert_eq!(enrolled(&roster, INVITE, Fingerprint([1; 32])), None, "a member that did not use this invitation");
         let other = MemberName::new("mgt3").expect("valid");
         let renamed = roster.next(&Change::Rename { id, name: other }, WallTime(0)).expect("possible");
         assert_eq!(enrolled(&renamed, INVITE, joiner), Some(id));
@@ -414,6 +415,7 @@ mod tests {
             (JoinRefusal::Busy, 75),
             (JoinRefusal::Undecided, 109),
             (JoinRefusal::Full, 1),
+            (JoinRefusal::from(RosterError::Full), 1),
             (JoinRefusal::from(RosterError::InviteUsed), 110),
             (JoinRefusal::from(RosterError::KeyInUse(transcript().name)), 108),
             (JoinRefusal::from(RosterError::ReplacesVoter), 108),
@@ -470,6 +472,7 @@ mod tests {
         };
         assert!(proof(ADDRESSES_MAX, "0.1.0"));
         assert!(!proof(ADDRESSES_MAX + 1, "0.1.0"));
+        assert!(proof(0, &"x".repeat(TEXT_BYTES_MAX)));
         assert!(!proof(0, &"x".repeat(TEXT_BYTES_MAX + 1)));
         assert!(!proof(0, "an escape \u{1b}[2J"));
         let welcome = |members, each| {
@@ -479,6 +482,7 @@ mod tests {
         };
         assert!(welcome(MEMBERS_MAX, 1));
         assert!(!welcome(MEMBERS_MAX + 1, 1));
+        assert!(welcome(1, ADDRESSES_MAX));
         assert!(!welcome(1, ADDRESSES_MAX + 1));
     }
 

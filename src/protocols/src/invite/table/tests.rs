@@ -316,3 +316,65 @@ fn replacing_shared_invitations_preserves_those_of_an_older_release() {
     assert_eq!(join(&mut table, &new.token, "mgt3", NOW), Err(JoinRefusal::Invalid));
     assert!(join(&mut table, &old.token, "mgt2", NOW).is_ok());
 }
+
+#[test]
+fn replication_revocation_and_expiry_need_a_save_only_if_they_change_the_table() {
+    let invite = create(&mut table(), "mgt2", 1, 1).invite;
+    let removals: [fn(&mut Invites); 3] = [
+        |table| table.take_shared(BTreeMap::new()),
+        |table| _ = table.revoke(&name("mgt2"), NOW),
+        |table| table.forget(NOW.plus(TTL_DEFAULT + REMEMBERED)),
+    ];
+    for remove in removals {
+        let mut table = table();
+        for is_first in [true, false] {
+            table.take_shared([(invite.id, invite.clone())].into());
+            assert_eq!(table.take_changed(), is_first);
+        }
+        for is_first in [true, false] {
+            remove(&mut table);
+            assert_eq!(table.take_changed(), is_first);
+        }
+    }
+}
+
+#[test]
+fn wrong_proofs_cause_no_saves_after_the_lockout() {
+    let mut table = table();
+    let token = wrong(&create(&mut table, "mgt2", 1, 1).token);
+    for attempt in 0..=ATTEMPTS_MAX {
+        assert_eq!(join(&mut table, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
+        assert_eq!(table.take_changed(), attempt < ATTEMPTS_MAX);
+    }
+}
+
+#[test]
+fn a_burnt_invitation_can_be_revoked_while_other_members_may_accept_it() {
+    let invite = create(&mut table(), "mgt2", 1, 1).invite;
+    for (shared_by, wall, is_revoked) in
+        [(Some(MAKER), NOW, true), (Some(MAKER), invite.expires, false), (None, NOW, false)]
+    {
+        let burnt = Invite { attempts_left: 0, shared_by, ..invite.clone() };
+        let mut table = Invites::restore(Seed::new([9; 32]), vec![burnt]);
+        assert_eq!(table.revoke(&invite.name, wall).is_some(), is_revoked);
+    }
+}
+
+#[test]
+fn invitations_are_listed_by_name_without_those_that_expired_long_ago() {
+    let mut table = table();
+    table.create(terms("old", 1), [9; 40], (MAKER, INVITER), &[], WallTime(0)).expect("can be made");
+    let last = create(&mut table, "mgt3", 1, 1).invite;
+    let first = create(&mut table, "mgt2", 1, 2).invite;
+    assert_eq!(table.list(), [&first, &last]);
+}
+
+#[test]
+fn the_roles_of_unknown_invitations_cannot_be_predicted_without_the_secret() {
+    let roles = |secret| {
+        let table = Invites::restore(Seed::new([secret; 32]), Vec::new());
+        (0..50).map(|n| table.decoy_role(InviteId([n; 8]))).collect::<Vec<_>>()
+    };
+    assert_eq!(roles(1), roles(1));
+    assert_ne!(roles(1), roles(2));
+}
