@@ -132,5 +132,7 @@ mod tests {
         let mut held: Vector = vector(&[(2, 5), (3, 5), (4, 5), (6, 5)]);
         take_higher(&mut held, &vector(&[(1, 1), (2, 4), (4, 6), (5, 1), (7, 1)]));
         assert_eq!(held, vector(&[(1, 1), (2, 5), (3, 5), (4, 6), (5, 1), (6, 5), (7, 1)]));
+        take_higher(&mut held, &vector(&[(6, 1)]));
+        assert_eq!(held[&Actor([6; 16])], 5);
     }
 }

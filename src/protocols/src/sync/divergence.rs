@@ -168,4 +168,27 @@ mod tests {
         watch.on_root(ONE, [0; 8], at(0));
         assert_eq!(watch.due(), Some(at(500)));
     }
+
+    #[test]
+    fn a_difference_lasts_until_the_roots_match_and_is_compared_once_the_member_is_ready() {
+        let mut watch = Watch::default();
+        (1..=3).for_each(|round| watch.observe(ONE, [1; 8], [0; 8], at(round * 1_000)));
+        assert_eq!(watch.apart(|member| member == TWO), None);
+        assert_eq!(watch.apart(|member| member == ONE), Some(ONE));
+        assert_eq!(watch.differs_for(ONE, at(4_000)), Duration::from_secs(3));
+        watch.observe(ONE, [1; 8], [1; 8], at(4_000));
+        assert_eq!(watch.differs_for(ONE, at(5_000)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_member_is_not_ahead_once_its_first_root_was_reached_or_it_publishes_a_known_one() {
+        let mut watch = Watch::default();
+        watch.on_root(ONE, [1; 8], at(0));
+        watch.on_root(ONE, [2; 8], at(100));
+        watch.on_root(TWO, [3; 8], at(200));
+        assert_eq!(watch.due(), Some(at(500)));
+        watch.have([1; 8]);
+        watch.on_root(TWO, [1; 8], at(300));
+        assert_eq!(watch.ahead(at(9_999)), None);
+    }
 }

@@ -318,3 +318,36 @@ fn inflate(bytes: &[u8]) -> Result<Vec<u8>, SyncError> {
     decoder.read_to_end(&mut inflated).map_err(|_| SyncError::Inflate)?;
     if inflated.len() > INFLATED_BYTES_MAX { Err(SyncError::Inflate) } else { Ok(inflated) }
 }
+
+#[cfg(test)]
+mod tests {
+    use collective_db::Actor;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_holds_the_changes_that_fit_but_at_least_one_and_announces_the_rest() {
+        let half = SENT_BYTES / 2 - 4;
+        for (sizes, count) in [([half, half], 2), ([half, half + 1], 1), ([SENT_BYTES, 1], 1)] {
+            let changes = sizes.map(|size| vec![7; size]);
+            let missing = Missing { changes: changes.to_vec(), more: false };
+            let frame = Changes::of_pull(1, ShardId::SETTINGS, Generation::default(), missing);
+            assert_eq!((frame.encoding, frame.more), (Encoding::Deflate, count < 2), "{sizes:?}");
+            assert_eq!(frame.unpack(&mut Vec::new()).expect("a frame"), changes[..count], "{sizes:?}");
+        }
+    }
+
+    #[test]
+    fn a_body_is_inflated_up_to_the_size_limit() {
+        for (size, is_valid) in [(INFLATED_BYTES_MAX, true), (INFLATED_BYTES_MAX + 1, false)] {
+            assert_eq!(inflate(&deflate(&vec![0; size])).is_ok(), is_valid);
+        }
+    }
+
+    #[test]
+    fn a_report_names_the_last_change_of_each_actor() {
+        let id = |actor, seq| ChangeId::new(ShardId::SETTINGS, Actor([actor; 16]), seq);
+        let report = SyncMessage::durable([id(1, 2), id(2, 1), id(1, 3), id(1, 1)]);
+        assert_eq!(report, [SyncMessage::Durable { entries: vec![id(1, 3), id(2, 1)] }]);
+    }
+}

@@ -1,5 +1,7 @@
 //! Tests of the sync protocol, with members connected by in-memory queues. Every message is encoded as a real frame.
 
+mod guards;
+
 use std::collections::VecDeque;
 
 use collective_db::{Entity, Missing, PRESENT, Put, Vector};
