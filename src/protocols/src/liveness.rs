@@ -331,4 +331,15 @@ mod tests {
         }
         assert!(belief.loss_permille <= 10, "{}", belief.loss_permille);
     }
+
+    #[test]
+    fn changes_of_a_state_and_of_the_roster_are_counted() {
+        let mut view = view(&[1, 2]);
+        let before = view.changes();
+        view.set_state(id(9), Liveness::Down, NOW);
+        assert_eq!(view.changes(), before);
+        view.set_state(id(1), Liveness::Down, NOW);
+        view.retain(&BTreeSet::from([id(1)]), NOW);
+        assert_eq!(view.changes(), before + 2);
+    }
 }

@@ -1,5 +1,8 @@
 //! Unit tests of the SWIM failure detector.
 
+mod probes;
+mod suspicions;
+
 use super::*;
 
 const T0: Instant = Instant::from_nanos(10_000_000_000);
@@ -21,6 +24,25 @@ fn prober(others: u8) -> Swim {
         swim.on_frame(id(n), SwimFrame::Ack { seq: 0, incarnation: 1 }, T0);
     }
     swim
+}
+
+/// Like [`prober`], but without the regular round of probes.
+fn idle_prober(others: u8) -> Swim {
+    let mut swim = prober(others);
+    swim.next_period = at(3_600_000);
+    swim.tick(T0);
+    swim
+}
+
+/// Starts a probe of a member and returns its number.
+fn probe(swim: &mut Swim, n: u8, is_scheduled: bool, now: Instant) -> u32 {
+    let mut out = Vec::new();
+    swim.start_probe(id(n), is_scheduled, now, &mut out);
+    ping_seq(&out)
+}
+
+fn ack(seq: u32) -> SwimFrame {
+    SwimFrame::Ack { seq, incarnation: 1 }
 }
 
 /// Ticks whenever something is due until `end`, and returns all outputs.
@@ -45,8 +67,19 @@ fn run_with_traffic(swim: &mut Swim, from: u64, to: u64, senders: &[u8]) -> Vec<
     out
 }
 
+/// Returns when a silent member is declared down, while those with lower numbers continue to send.
+fn verdict_time(swim: &mut Swim, n: u8, from: u64) -> Instant {
+    run_with_traffic(swim, from, 15_000, &Vec::from_iter(1..n));
+    assert_eq!(state(swim, n), Liveness::Down);
+    belief(swim, n).since
+}
+
+fn belief(swim: &Swim, n: u8) -> Belief {
+    *swim.view().get(id(n)).expect("on the roster")
+}
+
 fn state(swim: &Swim, n: u8) -> Liveness {
-    swim.view().get(id(n)).expect("on the roster").state
+    belief(swim, n).state
 }
 
 fn sent(out: &[SwimOut]) -> Vec<(MemberId, SwimFrame, bool)> {
@@ -55,6 +88,18 @@ fn sent(out: &[SwimOut]) -> Vec<(MemberId, SwimFrame, bool)> {
         _ => None,
     };
     out.iter().filter_map(send).collect()
+}
+
+/// Returns the number of the only frame, which must be a ping.
+fn ping_seq(out: &[SwimOut]) -> u32 {
+    let [(_, SwimFrame::Ping { seq, .. }, _)] = sent(out)[..] else { panic!("not one ping: {out:?}") };
+    seq
+}
+
+/// Returns the members that got the first ping of a probe.
+fn probed(out: &[SwimOut]) -> Vec<u8> {
+    let pings = sent(out).into_iter().filter(|(_, frame, _)| matches!(frame, SwimFrame::Ping { reliable: false, .. }));
+    pings.map(|(to, ..)| to.0[0]).collect()
 }
 
 fn changes(out: &[SwimOut]) -> Vec<(MemberId, Liveness)> {
