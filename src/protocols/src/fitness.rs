@@ -226,4 +226,35 @@ mod tests {
         assert!(condition.has(Fault::DiskFull) && condition.fitness == Fitness::Unfit);
         assert_eq!(Condition::of(&Facts::default()), Condition::HEALTHY);
     }
+
+    #[test]
+    fn a_disk_is_slow_from_five_seconds_and_hung_from_twenty() {
+        let faults = [4_999, 5_000, 19_999, 20_000].map(|ms| Fault::of_disk_latency(Duration::from_millis(ms)));
+        assert_eq!(faults, [None, Some(Fault::DiskSlow), Some(Fault::DiskSlow), Some(Fault::DiskHung)]);
+    }
+
+    #[test]
+    fn only_faults_of_the_disk_and_of_starting_programs_disable_a_member() {
+        let disabling: Vec<_> = FAULTS.iter().map(|(fault, _)| *fault).filter(|fault| fault.is_disabling()).collect();
+        assert_eq!(disabling, [Fault::DiskFull, Fault::DiskHung, Fault::DiskSlow, Fault::CannotStartPrograms]);
+    }
+
+    #[test]
+    fn the_published_fitness_decides_who_takes_over_and_who_counts_as_a_standby() {
+        for (fitness, can_relieve, is_dependable) in [
+            (Fitness::Fit, true, true),
+            (Fitness::BackingOff, true, true),
+            (Fitness::LacksBmcs, true, false),
+            (Fitness::Unsettled, false, true),
+            (Fitness::Unfit, false, false),
+        ] {
+            let mut facts = Facts::default();
+            Condition { fitness, ..Condition::HEALTHY }.announce(&mut facts);
+            let received = Condition::of(&facts).fitness;
+            assert_eq!(
+                (received, received.can_relieve(), received.is_dependable()),
+                (fitness, can_relieve, is_dependable)
+            );
+        }
+    }
 }
