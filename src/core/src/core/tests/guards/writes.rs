@@ -1,13 +1,21 @@
 //! When a write is acknowledged, and when a read barrier is passed (R14, R17, R20).
 
-use collective_db::ShardId;
-use collective_protocols::sync::{SyncMessage, Tips};
+mod anti_entropy;
+mod barriers;
+mod progress;
+mod replication;
+
+use collective_db::{Actor, ChangeId, NewChange, ShardId};
+use collective_protocols::facts::Facts;
+use collective_protocols::sync::{self, SyncMessage, Tips};
 
 use super::write_locks::{held, holding_nodes};
 use super::*;
 use crate::context::Scope;
 use crate::data::writes::NewWrite;
 use crate::leases::write_lock::LockName;
+
+pub(super) const RENEWAL: Duration = Timing::LAN.renewal();
 
 /// Returns a member with quorum that has begun a write to n1.
 fn writing(roster: Roster, wait: Wait) -> Core {
@@ -17,6 +25,87 @@ fn writing(roster: Roster, wait: Wait) -> Core {
     core.data.write(&mut core.cx, vec![put], wait, LEASE * 9, OnConfirmed::Nothing).expect("a valid write");
     core.complete_saves();
     core
+}
+
+fn put_on_n1(attribute: &str) -> Put {
+    Put::new(Entity::Node(node("n1")), attribute, Some("1".to_owned()))
+}
+
+/// Stores a change in the documents of another member.
+fn write_as(author: u8, documents: &mut Documents, put: Put) -> NewChange {
+    let change = documents.write(&[put], Actor::new(id(author), [9; 8]), WallTime(0)).expect("valid").changes.remove(0);
+    documents.durable(&change.id);
+    change
+}
+
+fn change_by(author: u8) -> NewChange {
+    write_as(author, &mut Documents::new(), put_on_n1("custom.b"))
+}
+
+fn receive(core: &mut Core, from: u8, message: SyncMessage) {
+    core.on_message(id(from), Message::Sync(message));
+}
+
+/// Lets m2 push a change, which is then being saved.
+fn push(core: &mut Core, change: NewChange) -> ChangeId {
+    let id = change.id;
+    receive(core, 2, sync::push(&[change]).remove(0));
+    id
+}
+
+/// Discards the effects so far, and returns the sync messages among them that go to a member.
+fn sent_to(core: &mut Core, member: u8) -> Vec<SyncMessage> {
+    let of_sync = |message| if let Message::Sync(message) = message { Some(message) } else { None };
+    core.take_messages(member).into_iter().filter_map(of_sync).collect()
+}
+
+fn has_asked(core: &mut Core, member: u8) -> bool {
+    sent_to(core, member).iter().any(|message| matches!(message, SyncMessage::Ask { .. }))
+}
+
+fn has_pulled(core: &mut Core, member: u8) -> bool {
+    sent_to(core, member).iter().any(|message| matches!(message, SyncMessage::Pull { .. }))
+}
+
+fn has_begun_comparison(core: &mut Core, member: u8) -> bool {
+    sent_to(core, member).iter().any(|message| matches!(message, SyncMessage::Compare { .. }))
+}
+
+/// Ends the comparison with a member that has nothing new, and acknowledges nothing.
+fn finish_comparison(core: &mut Core, member: u8) {
+    let round = core.data.comparisons.with[&id(member)].resync.round();
+    receive(core, member, SyncMessage::Digests { round, root: [0; 8], digests: Vec::new() });
+    core.data.finish_comparisons(&mut core.cx);
+}
+
+fn publish_root(core: &mut Core, member: u8, root: [u8; 8]) {
+    core.peers.facts.insert(id(member), (Facts { root, ..Facts::default() }, core.cx.now.boot));
+}
+
+fn set_disk_full(core: &mut Core, is_full: bool) {
+    core.cx.fitness.set(Fault::DiskFull, is_full.then(|| "no space left on device".to_owned()));
+}
+
+/// Returns the time until the next work on the data, apart from the periodic check of the roots.
+pub(super) fn data_due_in(core: &mut Core) -> Option<Duration> {
+    let never = core.cx.now.boot + Duration::from_secs(3_600);
+    core.data.comparisons.watch_at = never;
+    core.data.next_due(&core.cx).filter(|due| *due < never).map(|due| due.since(core.cx.now.boot))
+}
+
+/// Discards the effects so far, and returns the records that they save.
+pub(super) fn saved_records(core: &mut Core) -> Vec<Record> {
+    let records = |effect| if let Effect::Save { records, .. } = effect { records } else { Vec::new() };
+    core.cx.out.take().into_iter().flat_map(records).collect()
+}
+
+/// Discards the effects so far, and returns the outcome of the request that they answer.
+pub(super) fn replied(core: &mut Core) -> Option<Result<(), ErrorCode>> {
+    core.cx.out.take().into_iter().find_map(|effect| match effect {
+        Effect::Reply { response: Response::Error(refused), .. } => Some(Err(refused.error.code)),
+        Effect::Reply { .. } => Some(Ok(())),
+        _ => None,
+    })
 }
 
 impl Core {
