@@ -1,5 +1,8 @@
 //! When the core votes on a roster, proposes one and adopts it (R1, R2, R7, R13).
 
+mod housekeeping;
+mod queue;
+
 use collective_protocols::epoch::{Ballot, EpochMessage, Tenure};
 
 use super::*;
