@@ -1,5 +1,6 @@
 //! Tests of the guards of the life cycle: waiting, joining, replacing a member, and stopping after a restore.
 
+mod admission;
 mod joins;
 mod replacement;
 mod seeds;
@@ -92,19 +93,23 @@ impl Lone {
 
     /// Lets another server prove that it has a token.
     pub(super) fn present(&mut self, token: &InviteToken) {
-        let id = JoinId(1);
+        let proof = self.prepare_proof(token, JoinId(1), JOINER, "test");
+        self.handle(proof);
+    }
+
+    /// Sends the hello of a joiner, and returns the event with its proof.
+    fn prepare_proof(&mut self, token: &InviteToken, id: JoinId, peer: Fingerprint, software: &str) -> Event {
         let name = token.name.clone();
         let hello =
             JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: token.id, name: name.clone(), invited: None };
         self.handle(Event::JoinHello { id, hello });
         let Some(JoinAnswer::Challenge { cluster, role, .. }) = self.join_answers.pop() else { panic!("no challenge") };
-        let peer = JOINER;
         let exporter = [0; 32];
         let transcript =
             Transcript { cluster, invite: token.id, name, role, exporter, server: token.inviter, joiner: peer };
         let proof =
-            JoinProof { proof: prove(&token.seed, &transcript), addresses: Vec::new(), software: "test".into() };
-        self.handle(Event::JoinProof { id, proof, peer, exporter, address: address() });
+            JoinProof { proof: prove(&token.seed, &transcript), addresses: Vec::new(), software: software.into() };
+        Event::JoinProof { id, proof, peer, exporter, address: address() }
     }
 
     fn stage_with(&mut self, seeds: SeedIntent) -> Stage {
