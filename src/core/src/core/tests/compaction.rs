@@ -1,5 +1,6 @@
 //! Tests of compaction: when a member snapshots its documents and drops old changes.
 
+use collective_db::{EncodedSnapshot, Lacking, ShardId};
 use collective_types::roster::testing::{add, member};
 
 use super::*;
@@ -68,5 +69,60 @@ fn only_the_first_large_write_to_a_document_postpones_its_snapshot() {
         assert_eq!(lone.core.view().documents().is_snapshot_due(entity.shard()), is_postponed, "{node}");
         // No event comes between the writes, which could begin the snapshot.
         lone.now.boot = lone.now.boot + Timing::LAN.lease() / 2;
+    }
+}
+
+/// Returns a member whose settings are due for a snapshot, which has not begun.
+fn with_snapshot_due() -> Core {
+    let mut core = Lone::start().core;
+    core.data.documents.snapshot_after(100);
+    grow_settings(&mut core, 200);
+    core
+}
+
+fn grow_settings(core: &mut Core, bytes: usize) {
+    core.write_unchecked(vec![Put::setting("custom.a", Some("x".repeat(bytes)))]);
+    while let Some(ticket) = core.cx.out.saves.keys().next().copied() {
+        core.on_saved(ticket);
+    }
+}
+
+/// Continues the compaction, and encodes the snapshot that it begins.
+fn next_snapshot(core: &mut Core) -> Option<EncodedSnapshot> {
+    core.data.compact(&mut core.cx);
+    let encode = |effect| if let Effect::EncodeSnapshot(draft) = effect { Some(draft.encode()) } else { None };
+    core.cx.out.take().into_iter().find_map(encode)
+}
+
+#[test]
+fn snapshots_are_made_one_at_a_time_and_not_on_a_full_disk() {
+    let mut core = with_snapshot_due();
+    for is_full in [true, false] {
+        let snapshot = next_snapshot(&mut core).expect("a snapshot");
+        assert!(next_snapshot(&mut core).is_none());
+        core.cx.fitness.set(Fault::DiskFull, is_full.then(String::new));
+        core.data.on_snapshot_encoded(&mut core.cx, snapshot);
+        assert_eq!(core.cx.out.saves.is_empty(), is_full);
+        assert!(next_snapshot(&mut core).is_none());
+        core.cx.fitness.set(Fault::DiskFull, None);
+    }
+}
+
+#[test]
+fn compacted_changes_remain_available_for_four_leases_unless_the_log_is_full() {
+    let kept_for = Timing::LAN.lease() * 4;
+    for (bytes, wait, is_kept) in
+        [(4_000, kept_for - Duration::from_nanos(1), true), (1, kept_for, false), (40_000, Duration::ZERO, false)]
+    {
+        let mut core = with_snapshot_due();
+        let first = next_snapshot(&mut core).expect("a snapshot");
+        core.data.on_snapshot_encoded(&mut core.cx, first);
+        grow_settings(&mut core, bytes);
+        core.cx.now.boot = core.cx.now.boot + wait;
+        if let Some(second) = next_snapshot(&mut core) {
+            core.data.on_snapshot_encoded(&mut core.cx, second);
+        }
+        let lacking = core.data.documents.missing(ShardId::SETTINGS, &Default::default(), 1 << 20);
+        assert_eq!(matches!(lacking, Lacking::Changes(_)), is_kept, "{bytes} bytes");
     }
 }

@@ -5,6 +5,7 @@ use collective_db::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
 use collective_nodes::secrets::sealed_with;
 use collective_protocols::facts::Facts;
 
+use super::writes::data_due_in;
 use super::*;
 
 const PASSWORD: &str = "secret.hardwaremanagementpassword";
@@ -163,4 +164,60 @@ fn a_site_makes_a_second_pass_for_secrets_that_arrive_late() {
         core.confirm_writes();
         !has_current_key(core, &n1)
     });
+}
+
+#[test]
+fn a_renewal_continues_only_when_earlier_writes_are_confirmed() {
+    let mut core = with_key(six_members());
+    let n1 = Entity::Node(node("n1"));
+    core.store_old_password(&n1, "hush");
+    core.write_unchecked(vec![Put::setting("custom.a", Some("1".to_owned()))]);
+    for (is_renewed, due_in) in [(false, Duration::ZERO), (true, LEASE * 2)] {
+        core.data.distribute_data_keys(&mut core.cx, &core.peers);
+        assert_eq!(core.data.renewal_due(), None);
+        core.confirm_writes();
+        assert_eq!(has_current_key(&core, &n1), is_renewed);
+        assert_eq!(data_due_in(&mut core), Some(due_in));
+    }
+}
+
+#[test]
+fn a_member_checks_the_secrets_of_its_site_again_when_it_becomes_responsible_again() {
+    let mut core = with_key(with_site(&[1], Active));
+    let n1 = Entity::Node(node("n1"));
+    core.data.renew_site_secrets(&mut core.cx, true);
+    assert!(!core.data.writes.are_waiting());
+    core.store_old_password(&n1, "hush");
+    for (is_responsible, is_renewed) in [(true, false), (false, false), (true, true)] {
+        core.data.renew_site_secrets(&mut core.cx, is_responsible);
+        core.confirm_writes();
+        assert_eq!(has_current_key(&core, &n1), is_renewed);
+    }
+}
+
+#[test]
+fn the_leader_writes_only_missing_keys_and_retries_when_it_leads_again() {
+    let mut core = with_key(six_members());
+    core.data.distribute_data_keys(&mut core.cx, &core.peers);
+    assert!(!core.data.writes.are_waiting());
+
+    core.learn_public_key(3);
+    let copy_of_m3 = format!("{DATA_KEY}/{}/{}", setting(&core, DATA_KEY).expect("a key"), id(3));
+    for is_full in [true, false] {
+        core.cx.fitness.set(Fault::DiskFull, is_full.then(String::new));
+        core.act_as_leader();
+        assert_eq!(setting(&core, &copy_of_m3).is_none(), is_full);
+        core.data.leave_keys();
+    }
+}
+
+#[test]
+fn a_renewal_seals_only_secrets() {
+    let mut core = with_key(six_members());
+    let n1 = Entity::Node(node("n1"));
+    core.write_unchecked(vec![Put::new(n1.clone(), "custom.a", Some("plain".to_owned()))]);
+    core.store_old_password(&n1, "hush");
+    core.act_as_leader();
+    assert!(has_current_key(&core, &n1));
+    assert_eq!(core.data.documents.get(&n1, "custom.a"), Some("plain"));
 }
