@@ -354,6 +354,7 @@ mod tests {
             let error = StateDir::open(temporary.path()).expect_err("too open");
             assert!(matches!(&error, DirError::TooOpen { mode, .. } if *mode == open), "{error}");
             assert!(error.to_string().contains("chmod 700"), "{error}");
+            assert_eq!(StateDir::open_for_owner(temporary.path()).err(), Some(error));
         }
     }
 
@@ -376,6 +377,9 @@ mod tests {
         let file = temporary.path().join("file");
         std::fs::write(&file, "").expect("can be made");
         assert!(matches!(make_dir(&file, 0), Err(DirError::WrongKind { .. })));
+        let pipe = temporary.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, FILE_MODE.into()).expect("can be made");
+        assert!(matches!(open_private(&pipe, Make::Never), Err(DirError::WrongKind { .. })));
         // Not even a link to a file that could be ours.
         chmod(&file, FILE_MODE);
         let link = temporary.path().join("to-file");
@@ -452,5 +456,12 @@ mod tests {
             assert_eq!(check_private(file.path(), &metadata, metadata.uid(), FILE_MODE).is_ok(), extra == 0);
             assert!(check_private(file.path(), &metadata, metadata.uid() + 1, FILE_MODE).is_err());
         }
+    }
+
+    #[test]
+    fn a_failed_removal_is_an_error_unless_the_file_is_gone() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        assert_eq!(remove(&temporary.path().join("gone")), Ok(()));
+        assert!(matches!(remove(temporary.path()), Err(DirError::Io { .. })));
     }
 }

@@ -480,7 +480,7 @@ mod tests {
 
     #[test]
     fn keys_of_the_wrong_shape_are_damage_and_never_a_panic() {
-        let keys: [&[u8]; 8] = [&[], &[1, 1], &[5, 1], &[6], &[7, 0xff], &[8, 1], &[9, 1, 2], &[200]];
+        let keys: [&[u8]; 9] = [&[], &[1, 1], &[5, 1], &[6], &[7, 0xff], &[8, 1], &[8; 11], &[9, 1, 2], &[200]];
         for key in keys {
             let mut loaded = Loaded::default();
             assert_eq!(absorb(&mut loaded, key, &frame(key, &[0; 8])), Ok(()));
@@ -495,5 +495,11 @@ mod tests {
         for record in [long, large] {
             assert!(matches!(operations(&record, &mut Vec::new()), Err(StoreError::Refused(_))));
         }
+    }
+
+    #[test]
+    fn a_setting_may_have_a_key_of_the_maximum_length() {
+        let record = StoredRecord::Setting { key: "k".repeat(SETTING_KEY_BYTES_MAX), value: Vec::new() };
+        assert_eq!(operations(&record, &mut Vec::new()), Ok(()));
     }
 }

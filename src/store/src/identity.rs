@@ -204,4 +204,15 @@ mod tests {
     fn a_key_is_never_printed() {
         assert_eq!(format!("{:?}", identity()), "Identity { .. }");
     }
+
+    #[test]
+    fn loading_completes_an_interrupted_rotation_durably() {
+        let dir = temporary();
+        let new = identity();
+        write(&dir.path().join(KEY_FILE), &new.key).expect("can be written");
+        write(&staged(&dir.path().join(CERTIFICATE_FILE)), &new.certificate).expect("can be written");
+        let (_, cuts) = power_loss::cuts_during(dir.path(), || load_identity(dir.path()).expect("they match"));
+        // The next rotation overwrites the staged file.
+        assert_eq!(cuts.last().and_then(|files| files.get(CERTIFICATE_FILE)), Some(&new.certificate));
+    }
 }

@@ -766,4 +766,18 @@ mod tests {
             assert_eq!(store.file_version(), Ok(Some(version)));
         }
     }
+
+    #[test]
+    fn later_writes_and_restarts_never_lower_the_file_version() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut store = new_store(&dir);
+        store.commit(&[StoredRecord::Setting { key: crate::DOCUMENT_FORMAT.into(), value: vec![2] }]).expect("room");
+        for _ in 0..=JOURNAL_AFTER {
+            store.commit(&[StoredRecord::Sequence(1)]).expect("a good disk");
+        }
+        assert_eq!(store.file_version(), Ok(Some(6)), "with the journal");
+        drop(store);
+        let path = dir.path().join(DATABASE_FILE);
+        assert_eq!(RedbStore::on_backend(&path, backend::disk(&path)).expect("intact").file_version(), Ok(Some(5)));
+    }
 }

@@ -2,8 +2,11 @@
 
 mod damage;
 mod durable;
+mod history;
 mod journal;
+mod opening;
 mod recovery;
+mod save_queue;
 
 use std::path::Path;
 

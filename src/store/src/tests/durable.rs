@@ -4,8 +4,17 @@
 use test_support::runs_apart;
 
 use super::damage::{loaded, small};
+use super::history::{history, past};
+use super::recovery::snapshot;
 use super::*;
 use crate::power_loss::{cuts_during, fail_next_sync, put};
+
+/// Runs a command with a path as its last argument.
+fn run_on(path: &Path, command: &str) {
+    let mut words = command.split(' ');
+    let mut command = std::process::Command::new(words.next().expect("a program"));
+    assert!(command.args(words).arg(path).status().is_ok_and(|status| status.success()));
+}
 
 #[test]
 fn a_new_store_outlives_a_power_cut_with_all_that_was_acknowledged_and_its_copy() {
@@ -56,12 +65,7 @@ fn a_disk_that_is_full_of_documents_takes_promises_and_can_be_opened_again() {
         return;
     }
     let disk = tempfile::tempdir().expect("a temporary directory");
-    let run = |words: &str| {
-        let mut words = words.split(' ');
-        let mut command = std::process::Command::new(words.next().expect("a program"));
-        assert!(command.args(words).arg(disk.path()).status().is_ok_and(|status| status.success()));
-    };
-    run("mount -t tmpfs -o size=6m,mode=700 small");
+    run_on(disk.path(), "mount -t tmpfs -o size=6m,mode=700 small");
     let dir = disk.path().join("state");
     std::fs::create_dir(&dir).expect("there is room");
 
@@ -79,7 +83,7 @@ fn a_disk_that_is_full_of_documents_takes_promises_and_can_be_opened_again() {
     assert_eq!(again.load().expect("whole").sequence, Some(49));
     assert_eq!(again.commit(&[StoredRecord::Incarnation(2)]), Ok(()), "a start needs room for its incarnation");
     drop(again);
-    run("umount");
+    run_on(disk.path(), "umount");
 }
 
 #[test]
@@ -111,4 +115,55 @@ fn the_metadata_copy_is_written_after_the_database() {
     // The copy would be emptied and the save succeed, if its own sync failed.
     fail_next_sync();
     assert!(store.commit(&[StoredRecord::Sequence(10)]).is_err(), "the first sync is that of the database");
+}
+
+#[test]
+fn the_history_is_given_up_before_documents_when_space_runs_out() {
+    if !runs_apart("tests::durable::the_history_is_given_up_before_documents_when_space_runs_out", &["--mount"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    // A tmpfs of size 0 has no limit, and reports no free space.
+    for (size, has_room) in [("6m", false), ("16m", true), ("0", true)] {
+        run_on(dir.path(), &format!("mount -t tmpfs -o size={size},mode=700 small"));
+        assert_eq!(open(dir.path()).store.commit(&[past(), snapshot(1)]), Ok(()), "{size}");
+        assert_eq!(history(dir.path()).is_whole(1), has_room, "{size}");
+        assert_eq!(history(dir.path()).bytes() > 0, has_room, "{size}");
+        run_on(dir.path(), "umount");
+    }
+}
+
+#[test]
+fn an_unmounted_state_directory_gets_no_new_database() {
+    if !runs_apart("tests::durable::an_unmounted_state_directory_gets_no_new_database", &["--mount"]) {
+        return;
+    }
+    let parent = tempfile::tempdir().expect("a temporary directory");
+    let dir = parent.path().join("state");
+    std::fs::create_dir(&dir).expect("there is room");
+    run_on(&dir, "mount -t tmpfs -o mode=700 state");
+    assert!(open(&dir).created);
+    assert!(!open(&dir).created);
+    run_on(&dir, "umount");
+    assert!(matches!(RedbStore::open(&dir, OnDamage::SetAside), Err(StoreError::Unopened { .. })));
+}
+
+#[test]
+fn even_a_small_change_leaves_the_spare_room_to_promises() {
+    const NAME: &str = "tests::durable::even_a_small_change_leaves_the_spare_room_to_promises";
+    if !runs_apart(NAME, &["--mount"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    run_on(dir.path(), "mount -t tmpfs -o size=6m,mode=700 small");
+    let mut store = open(dir.path()).store;
+    let system = rustix::fs::statvfs(dir.path()).expect("it is mounted");
+    let filler = dir.path().join("filler");
+    write_private(&filler, &vec![0; (system.f_bavail * system.f_frsize) as usize - 400_000]);
+    assert!(matches!(store.commit(&[change(1, 1, 1, b"")]), Err(StoreError::Full { .. })));
+    assert_eq!(store.commit(&small()), Ok(()));
+    std::fs::remove_file(filler).expect("it exists");
+    assert_eq!(store.commit(&[change(1, 1, 1, b"")]), Ok(()));
+    drop(store);
+    run_on(dir.path(), "umount");
 }

@@ -5,9 +5,11 @@ use std::io;
 use ::redb::StorageBackend;
 
 use super::damage::{loaded, small};
+use super::recovery::snapshot;
 use super::*;
 use crate::format::Operation;
-use crate::journal::{Journal, Place, lacking};
+use crate::journal::{Directory, JOURNAL_FILE, Journal, Place, lacking};
+use crate::power_loss::{cuts_during, fail_next_sync};
 
 /// A small journal on a disk of its own, so that it is full soon.
 struct OnDisk(FaultyDisk);
@@ -42,6 +44,16 @@ impl Disks {
         let place = OnDisk(self.journal.clone());
         let backends = Box::new(move || Ok(Box::new(database.clone()) as _));
         RedbStore::on_backends(Path::new("test.redb"), backends, Some(Box::new(place)))
+    }
+
+    /// Opens a store, and uses it until its next group is the first in the journal.
+    fn open_with_journal(&self) -> RedbStore {
+        let mut store = self.open().expect("a good disk");
+        for sequence in 1..=4 {
+            assert_eq!(self.journal.len_now(), 0, "a short run needs no journal");
+            store.commit(&[StoredRecord::Sequence(sequence)]).expect("a good disk");
+        }
+        store
     }
 
     /// Returns the disks as they are after a crash, of which `image` returns what remains of each.
@@ -248,4 +260,107 @@ fn the_journal_is_still_replayed_after_a_full_database_was_reopened() {
     store.commit(&[StoredRecord::Incarnation(7)]).expect("the journal has room");
     let loaded = disks.after(FaultyDisk::image).open().and_then(|mut store| store.load());
     assert_eq!(loaded.expect("readable").incarnation, Some(7));
+}
+
+#[test]
+fn a_failed_write_or_sync_of_the_journal_is_fatal() {
+    for fail in [FaultyDisk::die_after, FaultyDisk::fail_sync] {
+        let disks = Disks::default();
+        let mut store = disks.open_with_journal();
+        fail(&disks.journal, 0);
+        let error = store.commit(&[StoredRecord::Sequence(5)]).expect_err("the disk failed");
+        assert!(error.is_fatal(), "{error}");
+        assert_eq!(store.commit(&[StoredRecord::Sequence(6)]), Err(error));
+    }
+}
+
+#[test]
+fn a_load_includes_journaled_groups_and_only_then_needs_a_checkpoint() {
+    let disks = Disks::default();
+    let mut store = disks.open_with_journal();
+    let steps = disks.database.steps();
+    assert_eq!(store.load().expect("readable").sequence, Some(4));
+    store.commit(&[StoredRecord::Sequence(5)]).expect("a good disk");
+    assert_eq!(disks.database.steps(), steps);
+    assert_eq!(store.load().expect("readable").sequence, Some(5));
+}
+
+#[test]
+fn an_idle_store_makes_a_checkpoint_after_64_groups_or_a_snapshot() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut store = open(dir.path()).store;
+    let database = || std::fs::read(dir.path().join(DATABASE_FILE)).expect("it exists");
+    let small = change(1, 1, 1, b"");
+    // The first four groups bypass the journal.
+    for (groups, record, is_due) in
+        [(4, &small, false), (63, &small, false), (1, &small, true), (1, &snapshot(1), true)]
+    {
+        for _ in 0..groups {
+            store.commit(std::slice::from_ref(record)).expect("a good disk");
+        }
+        let before = database();
+        store.tidy();
+        assert_eq!(database() != before, is_due, "{groups} of {record:?}");
+    }
+}
+
+#[test]
+fn a_store_works_without_a_journal_that_it_cannot_create_and_tries_only_once() {
+    let disks = Disks::default();
+    disks.journal.fail_sync(0);
+    let mut store = disks.open_with_journal();
+    for sequence in 5..=7 {
+        store.commit(&[StoredRecord::Sequence(sequence)]).expect("the database takes it");
+    }
+    let alone = on_disk(&FaultyDisk::with(disks.database.image())).and_then(|mut store| store.load());
+    assert_eq!(alone.expect("complete").sequence, Some(7));
+}
+
+#[test]
+fn a_journal_is_created_durably_or_not_at_all() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let place = Directory(dir.path().to_owned());
+    fail_next_sync();
+    assert!(place.create(b"header").is_err());
+    assert_eq!(std::fs::read_dir(dir.path()).expect("readable").count(), 0);
+
+    write_private(&dir.path().join("collective.journal.new"), b"interrupted");
+    let (_journal, cuts) = cuts_during(dir.path(), || place.create(b"header").expect("a good disk"));
+    assert_eq!(cuts.last(), Some(&BTreeMap::from([(JOURNAL_FILE.to_owned(), b"header".to_vec())])));
+}
+
+#[test]
+fn the_groups_of_one_round_take_at_most_a_mebibyte() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut journal = Journal::open(&Directory(dir.path().to_owned())).expect("a good disk");
+    // The header of an operation has five bytes.
+    let group = |bytes: usize| [Operation::Delete { key: vec![0; bytes - 5] }];
+    for _ in 0..2 {
+        journal.begin_next_round();
+        journal.append(&group(100)).expect("a good disk");
+        assert!(journal.has_room(&group((1 << 20) - 100)));
+        assert!(!journal.has_room(&group((1 << 20) - 99)));
+    }
+}
+
+#[test]
+fn an_intact_frame_of_another_journal_is_not_replayed() {
+    let [own, other] = [(); 2].map(|()| OnDisk(FaultyDisk::default()));
+    let mark = Journal::open(&own).expect("a good disk").next_round();
+    let mut journal = Journal::open(&other).expect("a good disk");
+    journal.begin_next_round();
+    journal.append(&[Operation::Delete { key: vec![1] }]).expect("a good disk");
+    own.0.write(4_096, &other.0.image()[4_096..]).expect("a good disk");
+    assert_eq!(lacking(&own, mark).expect("a good disk"), Ok(Vec::new()));
+}
+
+#[test]
+fn a_journal_of_an_unknown_format_is_not_replayed() {
+    let place = OnDisk(FaultyDisk::default());
+    let mark = Journal::open(&place).expect("a good disk").next_round();
+    for (magic, is_known) in [(b"journal2", false), (b"journal1", true)] {
+        place.0.write(0, magic).expect("a good disk");
+        place.0.write(16, &crc32c::crc32c(&place.0.image()[..16]).to_be_bytes()).expect("a good disk");
+        assert_eq!(lacking(&place, mark).expect("a good disk").is_ok(), is_known);
+    }
 }

@@ -7,7 +7,7 @@ use super::*;
 use crate::damage_report::DamageReport;
 use crate::metadata_copy::COPY_FILE;
 
-fn stored(records: &[StoredRecord]) -> tempfile::TempDir {
+pub(super) fn stored(records: &[StoredRecord]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     open(dir.path()).store.commit(records).expect("a good disk");
     dir
@@ -20,7 +20,7 @@ fn diverged(database: &[StoredRecord], copy: &[StoredRecord]) -> tempfile::TempD
     dir
 }
 
-fn snapshot(shard: u8) -> StoredRecord {
+pub(super) fn snapshot(shard: u8) -> StoredRecord {
     StoredRecord::Snapshot { shard, generation: 0, bytes: vec![1], covers: Vec::new() }
 }
 
@@ -164,4 +164,15 @@ fn a_salvage_fills_a_gap_from_the_previous_commit() {
     bytes.chunks_mut(4_096).find(|page| page[1_000..2_000] == [5; 1_000]).expect("both changes").fill(0xff);
     write_private(&path, &bytes);
     assert_eq!(Remains::read(dir.path()).expect("readable").load(), loaded(&[change(1, 1, 1, b"earlier")]));
+}
+
+#[test]
+fn a_salvage_skips_a_record_of_a_newer_version() {
+    let known = [StoredRecord::Sequence(1), change(1, 1, 1, b"known")];
+    let dir = stored(&known);
+    let key = format::change_key(1, 0, &[1; 16], 2);
+    open(dir.path()).store.write_raw(&key, &format::frame_of(2, &key, b"?")).expect("a good disk");
+    assert!(matches!(open(dir.path()).store.load(), Err(StoreError::NewerVersion { .. })));
+    Remains::read(dir.path()).and_then(Remains::store).expect("a good disk");
+    assert_eq!(open(dir.path()).store.load(), Ok(loaded(&known)));
 }
