@@ -104,4 +104,14 @@ mod tests {
         assert!(behind.tick(at(60)) < behind.tick(at(60)));
         assert!(behind.read(at(60)) > ahead.read(at(60)));
     }
+
+    #[test]
+    fn logical_time_follows_the_wall_clock_but_stays_within_its_bounds() {
+        let second = Duration::from_secs(1);
+        let time = LogicalTime::from_wall(WallTime(2_000));
+        assert_eq!([time.minus(second), time.plus(second)], [1_000, 3_000].map(WallTime).map(LogicalTime::from_wall));
+        assert_eq!(time.minus(3 * second), LogicalTime::EARLIEST);
+        let last = LogicalTime::from_wall(WallTime(u64::MAX));
+        assert!(last.next() > last);
+    }
 }

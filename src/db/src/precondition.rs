@@ -139,4 +139,43 @@ mod tests {
             assert_eq!([whole, part, name].map(|it| it.holds(&values)), expected, "{attribute}={value:?}");
         }
     }
+
+    #[test]
+    fn a_joining_node_breaks_the_precondition_of_a_group_but_keeps_the_digest_of_its_attributes() {
+        let group = Entity::Group("rack1".parse().expect("a name"));
+        let mut documents = Documents::new();
+        for (attribute, holds, keeps_digest) in
+            [(PRESENT, false, false), ("custom.a", false, false), (MOVED, false, true), ("!state/power", true, true)]
+        {
+            let whole = Precondition::parse(&Precondition::text_for(documents.values(), &group)).expect("valid");
+            let part = Precondition::new(documents.values(), vec![(group.clone(), vec!["custom.b".to_owned()])]);
+            let digest = Precondition::digest_of_attributes(documents.values(), &group);
+            let put = Put::new(group.clone(), attribute, Some("1".to_owned()));
+            let written = documents.write(&[put], Actor([1; 16]), WallTime(0)).expect("valid");
+            documents.durable(&written.changes[0].id);
+            let values = documents.values();
+            assert_eq!((whole.holds(values), part.holds(values)), (holds, attribute != PRESENT), "{attribute}");
+            assert_eq!(Precondition::digest_of_attributes(values, &group) == digest, keeps_digest, "{attribute}");
+        }
+    }
+
+    #[test]
+    fn a_precondition_holds_only_on_members_that_have_the_same_version() {
+        let node = Entity::Node("n1".parse().expect("a name"));
+        let member = |author: u8, attribute: &str, values: &[&str]| {
+            let mut documents = Documents::new();
+            for (attribute, value) in [(PRESENT, "1")].into_iter().chain(values.iter().map(|value| (attribute, *value)))
+            {
+                let put = Put::new(node.clone(), attribute, Some(value.to_owned()));
+                let written = documents.write(&[put], Actor([author; 16]), WallTime(0)).expect("valid");
+                documents.durable(&written.changes[0].id);
+            }
+            documents.values().clone()
+        };
+        let precondition = Precondition::new(&member(1, "custom.a", &["1"]), vec![(node.clone(), Vec::new())]);
+        assert!(precondition.holds(&member(1, "custom.a", &["1"])));
+        assert!(!precondition.holds(&member(2, "custom.a", &["1"])));
+        assert!(!precondition.holds(&member(1, "custom.b", &["1"])));
+        assert!(!precondition.holds(&member(1, "custom.a", &["1", "2", "1"])));
+    }
 }

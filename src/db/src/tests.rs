@@ -7,10 +7,13 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod backups;
 mod convergence;
 mod late_writes;
 mod migration;
 mod names;
+mod pending;
+mod snapshots;
 
 fn node(name: &str) -> Entity {
     Entity::Node(NodeName::new(name).expect("a valid name"))
@@ -577,4 +580,12 @@ fn the_last_put_of_an_attribute_in_one_write_wins() {
         write(&mut documents, &[put(&n1, "custom.a", "first"), put(&n1, PRESENT, "1"), last], actor(1));
         assert_eq!(documents.all(&n1, "custom.a"), expected);
     }
+}
+
+#[test]
+fn a_valid_change_is_rejected_by_another_document() {
+    let change = write(&mut Documents::new(), &[put(&node("n1"), PRESENT, "1")], actor(1)).remove(0);
+    let mut documents = Documents::new();
+    assert!(matches!(offer(&mut documents, &change.bytes), Err(Rejected::Malformed(_))));
+    take(&mut documents, &change);
 }

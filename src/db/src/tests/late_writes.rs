@@ -1,6 +1,9 @@
 //! Tests that a write which arrives late never overrules one with a later logical time.
 
+use collective_types::manager_record::ManagerRecord;
+
 use super::*;
+use crate::internal_keys::{GONE, REMOVING};
 
 /// Writes puts as a request at a logical time, and makes them durable at once.
 pub(super) fn write_at(documents: &mut Documents, puts: &[Put], actor: Actor, time: u64) -> Vec<NewChange> {
@@ -113,4 +116,29 @@ fn a_definition_that_needs_several_changes_hides_none_of_its_values() {
     let puts: Vec<_> = values.chain([put(&n1, PRESENT, "1")]).collect();
     assert_eq!(write_at(&mut documents, &puts, actor(1), 50).len(), 3);
     assert_eq!(documents.entity(&n1).expect("defined").count(), puts.len());
+}
+
+#[test]
+fn only_the_removal_of_an_existing_node_is_announced() {
+    let mut documents = Documents::new();
+    let n1 = node("n1");
+    write(&mut documents, &[put(&n1, PRESENT, "1")], actor(1));
+    let others = [put(&n1, PRESENT, "1"), delete(&n1, "custom.a"), delete(&node("n2"), PRESENT)];
+    assert_eq!(documents.values().announce_removals(&others, "first"), []);
+    assert_eq!(documents.values().announce_removals(&[delete(&n1, PRESENT)], "first"), [put(&n1, REMOVING, "first")]);
+}
+
+#[test]
+fn canceling_a_removal_rewrites_only_what_the_removal_would_delete() {
+    let mut documents = Documents::new();
+    let n1 = node("n1");
+    let puts = [PRESENT, "id.serial", GONE, ManagerRecord::ATTRIBUTE].map(|attribute| put(&n1, attribute, "1"));
+    write(&mut documents, &puts, actor(1));
+    let later = [delete(&n1, "custom.a")];
+    assert_eq!(documents.values().cancel_removals(later.iter()), []);
+
+    write(&mut documents, &[put(&n1, REMOVING, "first")], actor(1));
+    let expected = [put(&n1, PRESENT, "1"), delete(&n1, REMOVING), put(&n1, "id.serial", "1")];
+    assert_eq!(documents.values().cancel_removals(later.iter()), expected);
+    assert_eq!(documents.values().cancel_removals([put(&n1, GONE, "2")].iter()), [], "it belongs to the name");
 }

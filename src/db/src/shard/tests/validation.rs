@@ -116,3 +116,57 @@ fn a_value_from_before_the_definition_of_its_node_is_hidden_whichever_arrives_fi
         assert_eq!(read.get(&entity, attribute), expected, "{writes:?}");
     }
 }
+
+/// Returns why a copy of the shard rejects a change in the answer to a pull, if it does.
+fn rejection(shard: &Shard, change: &Parsed) -> Option<Rejected> {
+    shard.clone().receive(&change.bytes(), &|_| true, true).err()
+}
+
+/// Returns a valid change that follows all changes of the shard.
+fn next_change(shard: &Shard, actor: Actor) -> Parsed {
+    decode::read(&set(&mut shard.clone(), actor, "a").bytes).expect("a change")
+}
+
+#[test]
+fn a_change_needs_a_dependency_and_may_delete_only_a_version_that_was_written() {
+    let mut here = shard();
+    set(&mut here, ANN, "a");
+    let next = next_change(&here, ANN);
+    assert!(matches!(rejection(&here, &Parsed { deps: Vec::new(), ..next.clone() }), Some(Rejected::StartOp { .. })));
+    let written = u32::from(BUCKETS) + 1;
+    for (counter, is_valid) in [(Some(written), true), (Some(written + 1), false), (None, false)] {
+        let preds = counter.into_iter().map(|counter| OpId { counter, actor: ANN }).collect();
+        let deletion = Parsed { ops: vec![Op { value: None, preds, ..op("a", "") }], ..next.clone() };
+        assert_eq!(rejection(&here, &deletion).is_none(), is_valid, "{counter:?}");
+    }
+}
+
+#[test]
+fn a_change_with_a_compacted_dependency_must_start_within_the_counters_in_use() {
+    let mut here = shard();
+    let mut read = Values::default();
+    set(&mut here, ANN, "a");
+    let next = next_change(&here, ANN);
+    let concurrent = set(&mut here, BOB, "b");
+    assert!(rejection(&here, &Parsed { start_op: next.start_op + 1, ..next.clone() }).is_some());
+
+    save(&mut here, &concurrent, &mut read);
+    here.take_snapshot(&read);
+    here.forget_stored();
+    for (start_op, is_valid) in (next.start_op - 1..).zip([false, true, true, false]) {
+        assert_eq!(rejection(&here, &Parsed { start_op, ..next.clone() }).is_none(), is_valid, "{start_op}");
+    }
+}
+
+#[test]
+fn neither_a_write_nor_a_peer_may_exceed_the_last_operation_counter() {
+    let read = Values::default();
+    let batches = read.cut(vec![put("custom.a", "1")], WriteOptions::default()).expect("valid");
+    for (max_op, has_room) in [(COUNTER_MAX - 1, true), (COUNTER_MAX, false)] {
+        let mut here = shard();
+        let change = Parsed { seq: 2, start_op: max_op + 1, ..next_change(&here, ANN) };
+        here.applied.insert(ANN, Reach { seq: 1, max_op });
+        assert_eq!(rejection(&here, &change).is_none(), has_room);
+        assert_eq!(here.write(&batches[0], ANN, WallTime(0), None, &read).is_ok(), has_room);
+    }
+}
