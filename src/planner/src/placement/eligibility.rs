@@ -86,3 +86,6 @@ fn belongs_to(roster: &Roster, owner: Option<&Site>, name: &MemberName) -> bool 
     let site = roster.by_name(name).and_then(|member| roster.sites().of_member(member.id));
     site.map(|site| &site.name) == owner.map(|site| &site.name)
 }
+
+#[cfg(test)]
+mod tests;

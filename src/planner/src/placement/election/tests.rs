@@ -1,5 +1,7 @@
 //! Tests of the manager election: its rules, rankings and failback.
 
+mod moves;
+
 use super::*;
 
 const CLUSTER: ClusterId =
@@ -276,4 +278,12 @@ fn policies_are_parsed_from_attributes() {
     assert_eq!(Policy::from_attribute(""), Policy::Spread);
     assert_eq!(FailBack::from_attribute("prefer"), FailBack::Prefer);
     assert_eq!(FailBack::from_attribute("none"), FailBack::None);
+}
+
+#[test]
+fn a_pinned_candidate_is_ranked_first_and_only_once() {
+    let n1 = node("n1");
+    let result = run(&ElectionInput { pinned: Some("mgt2"), candidates: Some("mgt[1-3]"), ..contest(&n1) }, "123");
+    assert_eq!(Vec::from_iter(result.ranked.iter().map(|ranked| ranked.member.as_str())), ["mgt2", "mgt1", "mgt3"]);
+    assert!(result.unknown.is_empty());
 }
