@@ -88,3 +88,25 @@ pub fn age(ms: u64) -> String {
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arithmetic_stops_at_the_ends_of_a_clock() {
+        let second = Duration::from_secs(1);
+        let later = Instant::ZERO + second;
+        assert_eq!((later.since(Instant::ZERO), Instant::ZERO.since(later)), (second, Duration::ZERO));
+        assert_eq!(later + Duration::MAX, Instant::from_nanos(u64::MAX));
+        assert_eq!(time_text(WallTime(999).plus(second)), "1970-01-01T00:00:01Z");
+        assert_eq!(time_text(WallTime(999).plus(Duration::MAX)), "9999-12-31T23:59:59Z");
+    }
+
+    #[test]
+    fn an_age_has_its_largest_unit_and_the_next_one_unless_that_is_zero() {
+        for (seconds, text) in [(0, "0s"), (59, "59s"), (60, "1m"), (252, "4m12s"), (3_601, "1h"), (691_200, "1w1d")] {
+            assert_eq!(age(seconds * 1_000), text);
+        }
+    }
+}

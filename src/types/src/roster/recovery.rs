@@ -104,4 +104,20 @@ mod tests {
         assert_eq!(*after.voters(), ids(&[4]));
         assert_eq!(after.member(MemberId([5; 16])).map(|member| member.role), Some(Role::Nonvoting));
     }
+
+    #[test]
+    fn a_learner_that_recovers_keeps_its_role_and_gets_a_vote_only_if_no_voter_is_kept() {
+        let grown = voters(3).next(&add(member(4, Role::Witness), 4), NOW).expect("can join");
+        assert_eq!(*recovered(&grown, 4, &[1, 4]).expect("possible").voters(), ids(&[1]));
+        let alone = recovered(&grown, 4, &[4]).expect("possible");
+        assert_eq!(Vec::from_iter(alone.members()), [&member(4, Role::Witness)]);
+    }
+
+    #[test]
+    fn a_second_recovery_raises_the_generation_even_if_the_clock_has_not_advanced() {
+        let first = recovered(&voters(5), 1, &[1, 2]).expect("possible");
+        let second = recovered(&first, 1, &[1]).expect("possible");
+        assert_eq!(second.version.generation, first.version.generation + 1);
+        assert!(second.version > Version { epoch: u64::MAX, ..first.version });
+    }
 }

@@ -1,5 +1,8 @@
 //! Tests of each kind of roster change and its errors.
 
+mod sites;
+mod timing;
+
 use snapbox::{assert_data_eq, str};
 
 use super::testing::{add, member, name, voters};
@@ -241,6 +244,11 @@ fn a_full_roster_rejects_joins_and_evicts_the_oldest_removal_first() {
         id[8..].copy_from_slice(&(u64::MAX - epoch).to_be_bytes());
         roster.removed.insert(MemberId(id), Removed { name: name(2), epoch, fingerprints: vec![] });
     }
+    assert_eq!(roster.check(), Ok(()));
+    let mut oversized = [roster.clone(), roster.clone()];
+    oversized[0].members.insert(id(2), member(2, Role::Voter));
+    oversized[1].removed.insert(id(2), Removed { name: name(2), epoch: 1, fingerprints: vec![] });
+    assert!(oversized.iter().all(|roster| roster.check().is_err()));
     let first = MemberId([0; 16]);
     let next = after(&roster, &Change::Remove { id: first });
     assert!(next.removed(first).is_some());
@@ -371,4 +379,44 @@ fn the_indexes_of_a_roster_follow_every_change() {
     assert_eq!((names(&without), without.by_name(&name(1))), (vec!["m0".into(), "m2".into()], None));
     assert_eq!(without.by_prefix([1; 8]), Some(id(1)), "who was removed is still the author of its changes");
     assert_eq!(without.by_prefix([3; 8]), None);
+}
+
+#[test]
+fn the_hash_follows_each_public_field() {
+    let edits: [fn(&mut Roster); 3] =
+        [|roster| roster.cluster.0[0] ^= 1, |roster| roster.version.epoch += 1, |roster| roster.timing = Timing::WAN];
+    for edit in edits {
+        let mut roster = voters(1);
+        let before = roster.hash();
+        edit(&mut roster);
+        assert_ne!(roster.hash(), before);
+    }
+}
+
+#[test]
+fn a_learner_comes_and_goes_without_a_change_of_voters() {
+    let founder = Member { learner: true, ..member(1, Role::Nonvoting) };
+    let alone = Roster::genesis(ClusterId([9; 16]), Timing::LAN, founder);
+    let joined = after(&alone, &add(member(2, Role::Voter), 2));
+    assert!(joined.same_voters(&alone));
+    assert!(after(&joined, &replace(enrolment(40, 2, 40), 2)).same_voters(&alone));
+    assert!(!after(&joined, &Change::Promote { id: id(2) }).same_voters(&alone));
+    assert_eq!(refusal(&alone, &Change::Remove { id: id(2) }), RosterError::NoSuchMember);
+}
+
+#[test]
+fn a_member_may_change_the_case_of_its_own_name_but_not_take_that_of_another() {
+    let roster = voters(2);
+    for (to, rival) in [("M1", None), ("m3", None), ("m2", Some(id(2))), ("M2", Some(id(2)))] {
+        assert_eq!(roster.rival(&name(1), &to.parse().expect("valid")).map(|member| member.id), rival, "{to}");
+    }
+}
+
+#[test]
+fn a_removed_member_is_not_listed_and_has_at_most_two_keys() {
+    for (n, keys, is_valid) in [(2, 2, true), (2, 3, false), (1, 1, false)] {
+        let mut roster = voters(1);
+        roster.removed.insert(id(n), Removed { name: name(n), epoch: 1, fingerprints: vec![key(n); keys] });
+        assert_eq!(roster.check().is_ok(), is_valid, "m{n} with {keys} keys");
+    }
 }
