@@ -4,6 +4,7 @@
 mod claims;
 mod data_keys;
 mod leases;
+mod managers;
 mod paxos;
 mod sites;
 mod write_locks;
