@@ -3,6 +3,7 @@
 
 mod claims;
 mod data_keys;
+mod job_leases;
 mod leases;
 mod managers;
 mod paxos;
