@@ -2,10 +2,13 @@
 
 use collective_api::{JobAction, JobSpec};
 use collective_db::Requester;
+use collective_planner::jobs::holds::{Hold, held_nodes};
 
+use super::guards::actions::{on_nodes, order, step};
 use super::*;
+use crate::calls::encoding::ActionRequest;
 
-fn with_managed_nodes() -> Lone {
+pub(super) fn with_managed_nodes() -> Lone {
     let mut lone = Lone::start();
     let assignments = vec!["collective.managercandidates=mgt1".to_owned()];
     lone.request(Request::DefineNodes { nodes: "n[1-2]".into(), assignments });
@@ -141,4 +144,127 @@ fn a_power_off_reports_that_it_has_withdrawn_its_node_from_a_job() {
     lone.end_action();
     let Ok(Response::Ran(ran)) = lone.last_outcome() else { panic!("no result") };
     assert!(ran.results[0].output.concat().contains("withdrawn from job"), "{ran:?}");
+}
+
+/// Returns the holds of a job that has n1 in progress.
+fn job_holds() -> BTreeMap<NodeName, Hold> {
+    let Core { cx, data, .. } = with_job(false).core;
+    held_nodes(data.documents.values(), cx.roster.version.generation, None)
+}
+
+/// Returns a member that keeps the holds which the test sets, because it has read its jobs and none of them changes.
+fn with_holds(holds: &BTreeMap<NodeName, Hold>) -> Lone {
+    let mut lone = with_managed_nodes();
+    assert_eq!(outcome_of(&mut lone, order("tick")), Ok(()));
+    lone.core.actions.set_job_holds(holds.clone());
+    lone
+}
+
+/// Requests an action, and lets it succeed if it starts.
+fn outcome_of(lone: &mut Lone, request: ActionRequest) -> Result<(), ErrorCode> {
+    let index = lone.ran.len();
+    lone.begin_order(request);
+    lone.wake_after(Duration::from_millis(1));
+    if lone.ran.len() > index {
+        lone.end_invocation(index, None);
+    }
+    lone.take_action_outcomes().pop().expect("a result")
+}
+
+fn forced(mut request: ActionRequest) -> ActionRequest {
+    request.by.anyway = true;
+    request
+}
+
+fn nested(mut request: ActionRequest) -> ActionRequest {
+    request.by.part_of = request.nodes.first().cloned();
+    request
+}
+
+#[test]
+fn a_power_off_or_force_overrides_a_job_and_only_both_override_a_firmware_update() {
+    let mut holds = job_holds();
+    for is_firmware_update in [false, true] {
+        holds.values_mut().for_each(|hold| hold.is_firmware_update = is_firmware_update);
+        let mut lone = with_holds(&holds);
+        lone.begin_order(step("tick", 1));
+        for (request, begins) in [
+            (order("power reset"), false),
+            (order("console"), true),
+            (nested(order("power reset")), !is_firmware_update),
+            (forced(order("power reset")), !is_firmware_update),
+            (order("power off"), !is_firmware_update),
+            (forced(order("power off")), true),
+        ] {
+            assert_eq!(outcome_of(&mut lone, request.clone()).is_ok(), begins, "{is_firmware_update} {request:?}");
+        }
+    }
+}
+
+#[test]
+fn a_sync_passes_the_running_step_of_a_job_only_during_a_drain() {
+    let mut holds = job_holds();
+    let mut lone = with_holds(&holds);
+    for (is_draining, running, request, expected) in [
+        (true, step("drain", 1), order("os-sync"), Ok(())),
+        (false, order("console"), order("os-sync"), Ok(())),
+        (false, step("tick", 2), order("os-sync"), Err(ErrorCode::NeedsForce)),
+        (true, forced(order("tick")), order("os-sync"), Err(ErrorCode::NeedsForce)),
+        (true, step("drain", 3), step("os-sync", 4), Err(ErrorCode::NodeBusy)),
+    ] {
+        holds.values_mut().for_each(|hold| hold.is_draining = is_draining);
+        lone.core.actions.set_job_holds(holds.clone());
+        let index = lone.ran.len();
+        lone.begin_order(running.clone());
+        assert_eq!(outcome_of(&mut lone, request), expected, "{running:?}");
+        lone.end_invocation(index, None);
+    }
+}
+
+#[test]
+fn only_the_power_off_of_a_user_interrupts_a_step_and_it_interrupts_nothing_else() {
+    for (running, request, expected) in [
+        (step("tick", 1), order("power off"), Ok(())),
+        (step("tick", 1), step("power off", 2), Err(ErrorCode::NodeBusy)),
+        (order("tick"), order("power off"), Err(ErrorCode::NeedsForce)),
+    ] {
+        let mut lone = with_managed_nodes();
+        lone.begin_order(order("console"));
+        lone.begin_order(running);
+        assert_eq!(outcome_of(&mut lone, request), expected);
+        assert_eq!(lone.withdrawn.len(), usize::from(expected.is_ok()));
+    }
+}
+
+#[test]
+fn after_a_power_off_by_a_user_no_step_starts_until_the_hold_of_the_job_changes() {
+    let mut holds = job_holds();
+    let mut lone = with_holds(&holds);
+    for harmless in [forced(order("power reset")), nested(order("power off")), step("power off", 1)] {
+        assert_eq!(outcome_of(&mut lone, harmless), Ok(()));
+        assert_eq!(outcome_of(&mut lone, step("power on", 2)), Ok(()));
+    }
+    for (name, expected) in [("n2", Ok(())), ("n1", Err(ErrorCode::ConditionFailed))] {
+        assert_eq!(outcome_of(&mut lone, on_nodes(&[name], order("power off"))), Ok(()));
+        assert_eq!(outcome_of(&mut lone, on_nodes(&[name], step("power on", 3))), expected);
+    }
+    assert_eq!(outcome_of(&mut lone, forced(order("power on"))), Ok(()));
+    for has_changed in [false, true] {
+        assert!(lone.core.actions.needs_job_holds());
+        holds.values_mut().for_each(|hold| hold.is_firmware_update = has_changed);
+        lone.core.actions.set_job_holds(holds.clone());
+        assert_eq!(outcome_of(&mut lone, step("power on", 4)).is_ok(), has_changed);
+    }
+}
+
+#[test]
+fn a_reservation_blocks_only_the_changes_of_other_users() {
+    let mut lone = with_managed_nodes();
+    // `does` sends its requests as ann.
+    lone.does(Request::Reserve { nodes: "n1".into(), for_ms: 600_000, reason: "repair".into() });
+    for (user, command, begins) in [("ann", "tick", true), ("ben", "tick", false), ("ben", "console", true)] {
+        let mut request = order(command);
+        request.by.user = Some(user.to_owned());
+        assert_eq!(outcome_of(&mut lone, request).is_ok(), begins, "{user} {command}");
+    }
 }

@@ -1,6 +1,7 @@
 //! Direct tests of the guards in the components of m1. They call a component without an event, so that no other guard
 //! can hide a mistake, and the test speaks for all voters.
 
+pub(super) mod actions;
 mod claims;
 mod data_keys;
 mod job_leases;
