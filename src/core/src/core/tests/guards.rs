@@ -4,6 +4,7 @@
 pub(super) mod actions;
 mod claims;
 mod data_keys;
+mod fencing;
 mod job_leases;
 mod leases;
 mod managers;
