@@ -13,6 +13,7 @@ mod promotions;
 mod read_barrier;
 mod restore_proofs;
 mod roles;
+mod routing;
 mod sites;
 
 use std::collections::BTreeSet;
