@@ -14,6 +14,7 @@ mod read_barrier;
 mod restore_proofs;
 mod roles;
 mod routing;
+mod site_jobs;
 mod sites;
 
 use std::collections::BTreeSet;
