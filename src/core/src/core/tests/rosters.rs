@@ -1,4 +1,4 @@
-//! Tests that the candidate managers of all nodes stay known while elections are repeated after a roster change.
+//! Tests that nodes keep their candidate managers across roster changes.
 
 use collective_planner::placement::coverage::Allowed;
 
@@ -31,4 +31,19 @@ fn candidate_sets_stay_complete_during_reelection() {
     lone.set("n3000", "collective.managercandidates=");
     settle(&mut lone);
     assert_eq!(choices(&lone), [Allowed::NotYet, Allowed::Parked]);
+}
+
+#[test]
+fn a_renamed_member_uses_its_new_name_and_keeps_its_nodes() {
+    let mut lone = Lone::start();
+    lone.define("n1");
+    lone.set("n1", "collective.managercandidates=mgt1");
+    lone.finish_saves();
+    let [member, to] = ["mgt1", "head"].map(|name| MemberName::new(name).expect("a name"));
+    lone.request(Request::RenameMember { member, to: to.clone() });
+    lone.pass_seconds(1);
+    assert_eq!(lone.core.cx.name, Some(to));
+    let n1 = Entity::Node(NodeName::new("n1").expect("a name"));
+    assert_eq!(lone.core.view().documents().get(&n1, "collective.managercandidates"), Some("head"));
+    assert_eq!(lone.core.view().acting().count(), 1);
 }

@@ -1,7 +1,13 @@
 //! Who gets a lease, and whose grants a claim needs (R3 to R9, R20).
 
+mod adoption;
+mod connections;
+mod messages;
+mod votes;
+
 use collective_db::{JOB_PREFIX, LOCK_PREFIX};
 use collective_protocols::epoch::EpochMessage;
+use collective_protocols::facts::Facts;
 use collective_protocols::lease::{Holder, LeaseRelease, LeaseRequest, site_lock};
 
 use super::*;
@@ -9,6 +15,46 @@ use super::*;
 fn request_of(member: u8, core: &Core) -> LeaseRequest {
     let mut holder = Holder::new(id(member), SessionId([member; 8]));
     holder.tick(&core.cx.roster, core.cx.stamp, true, core.cx.now.boot).remove(0).1
+}
+
+fn answer_to(core: &mut Core, member: u8, request: LeaseRequest) -> LeaseAck {
+    core.on_message(id(member), Message::LeaseRequest(request));
+    let Some(Message::LeaseAck(ack)) = core.take_messages(member).pop() else { panic!("no answer") };
+    ack
+}
+
+fn key(member: u8) -> Fingerprint {
+    Fingerprint([member; 32])
+}
+
+/// Returns the facts of a healthy member.
+fn facts() -> Facts {
+    Facts { software: "test".into(), incarnation: 1, ..Facts::default() }
+}
+
+fn gossip(core: &mut Core, member: u8, facts: Facts) {
+    core.on_gossip(key(member), facts);
+}
+
+fn saved_records(effects: Vec<Effect>) -> Vec<Record> {
+    effects
+        .into_iter()
+        .flat_map(|it| if let Effect::Save { records, .. } = it { records } else { Vec::new() })
+        .collect()
+}
+
+fn is_renewal_due(core: &Core) -> bool {
+    core.leases.holder.next_due(&core.cx.roster) <= core.cx.now.boot
+}
+
+/// Returns a member whose three voters have granted its lease for long enough that one of them may stop.
+fn with_reliable_voters() -> Core {
+    let mut core = linked(voters(3));
+    for _ in 0..3 {
+        core.pass(LEASE / 2);
+        core.granted_by(&[1, 2, 3]);
+    }
+    core
 }
 
 fn is_confirmed(roster: &Roster, claim: &NodeName, grantors: &[u8]) -> bool {
@@ -153,6 +199,8 @@ fn a_request_says_seated_only_for_a_seated_member_that_may_manage() {
 fn a_voter_vouches_for_its_clock_only_while_it_has_quorum() {
     let mut core = linked(voters(3));
     core.granted_by(&[1, 2]);
+    let request = request_of(2, &core);
+    assert_eq!(answer_to(&mut core, 2, request).seated, Some(false), "it has not resynced yet");
     core.leases.standing = Standing::Seated;
     core.assert_lasts(USABLE, |core| {
         core.on_message(id(2), Message::LeaseRequest(request_of(2, core)));
@@ -197,4 +245,17 @@ fn a_refusal_without_quorum_names_only_the_missing_voters() {
     core.link(&[2]);
     let refusal = core.leases.no_quorum(&core.cx, &core.peers);
     assert!(refusal.message.ends_with("missing: m3"), "{refusal:?}");
+}
+
+#[test]
+fn a_voter_grants_at_its_start_only_if_it_has_never_had_a_peer_and_lacks_no_data() {
+    let shrunk = changed(&voters(2), Change::Remove { id: id(2) });
+    for (roster, is_refilling, has_quorum) in
+        [(voters(1), false, true), (shrunk, false, false), (voters(3), true, false)]
+    {
+        let initial = InitialState { is_refilling, ..initial_state(roster, Documents::new(), 1) };
+        let core = Lone::start_from(initial, Duration::ZERO).core;
+        assert_eq!(core.leases.is_quorate(&core.cx, core.cx.now.boot), has_quorum);
+        assert_eq!(core.leases.voter.abstains(&core.cx.roster), is_refilling);
+    }
 }

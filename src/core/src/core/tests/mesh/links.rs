@@ -234,3 +234,12 @@ fn links_over_a_bmc_network_raise_an_alert_unless_an_administrator_has_chosen_it
         assert_eq!(mesh.alert(1, "controller-network").is_none(), are_chosen);
     }
 }
+
+#[test]
+fn concurrent_calls_over_one_link_are_each_answered() {
+    let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
+    mesh.member(1).request(Request::Ping { member: name(2) });
+    mesh.member(1).request(Request::Running { member: name(2) });
+    mesh.deliver();
+    assert!(matches!(mesh.member(1).replies[..], [Response::Ping(_), Response::Ran(_)]));
+}
