@@ -203,6 +203,13 @@ fn a_claim_at_the_voters_does_not_serve_a_command_that_needs_one_at_the_site() {
     assert!(!core.leases.may_use_lock(&core.cx, &of_leeds(), true));
     core.demand(of_leeds(), AT_SITE);
     assert!(!core.leases.is_granted(&of_leeds()));
+
+    core.pass(next_wake_up(&core).filter(|wait| *wait < Timing::LAN.renewal()).expect("the next claim is due soon"));
+    core.demand(of_leeds(), AT_SITE);
+    core.granted_by(&[1, 4]);
+    core.demand(of_leeds(), AT_SITE);
+    assert!(core.leases.may_use_lock(&core.cx, &of_leeds(), true));
+    assert_eq!(core.leases.shared_locks_due(), None, "it needs no promises");
 }
 
 #[test]
@@ -337,4 +344,76 @@ fn a_claim_is_withdrawn_for_an_older_command_that_waits_for_the_same_lock() {
     assert_eq!(core.leases.first_waiter(&of_leeds()), Some(id(2)));
     core.queue_m2(9);
     assert!(!core.claims_lock(WAITING));
+}
+
+fn next_wake_up(core: &Core) -> Option<Duration> {
+    core.leases.locks_due(&core.cx).map(|due| due.since(core.cx.now.boot))
+}
+
+#[test]
+fn a_holder_wakes_up_to_renew_its_place_to_end_a_pause_and_to_release_an_idle_lock() {
+    let mut core = holding_nodes();
+    assert_eq!(next_wake_up(&core), Some(LEASE / 2));
+    core.leases.pause_lock(&core.cx, &Nodes);
+    assert_eq!(next_wake_up(&core), Some(LEASE / 4));
+    core.pass(LEASE / 4);
+    core.demand(Nodes, RUNNING);
+    for expected in [Some(Duration::from_millis(20)), None] {
+        assert_eq!(core.keeps_idle_lock(), expected.is_some());
+        assert_eq!(next_wake_up(&core), expected);
+        core.pass(Duration::from_millis(20));
+    }
+    assert_eq!(next_wake_up(&asking(&[4], Active)), Some(Timing::LAN.renewal() / 2));
+}
+
+#[test]
+fn a_member_wakes_up_for_the_expiry_of_a_waiter_only_if_it_waits_too() {
+    let mut core = linked(voters(3));
+    core.queue_m2(9);
+    assert_eq!(next_wake_up(&core), None);
+    core.pass(LEASE * 3 / 4);
+    core.demand(Nodes, WAITING);
+    assert_eq!(next_wake_up(&core), Some(LEASE / 4));
+}
+
+#[test]
+fn the_backoff_grows_with_each_failed_claim_up_to_a_round_and_starts_over_after_a_success() {
+    let mut core = linked(voters(3));
+    let fail = |core: &mut Core| {
+        assert!(core.claims_lock(WAITING));
+        core.pass(LEASE / 2);
+        assert!(!core.claims_lock(WAITING));
+        let backoff = next_wake_up(core).expect("a retry");
+        core.pass(backoff);
+        backoff
+    };
+    let waits = Vec::from_iter((0..40).map(|_| fail(&mut core)));
+    let round = Timing::LAN.renewal();
+    assert!(waits[0] < Duration::from_millis(3) && waits[1] >= waits[0] * 2, "{waits:?}");
+    assert!(waits[8..].iter().all(|wait| (round..round * 3 / 2).contains(wait)), "{waits:?}");
+
+    core.demand(Nodes, WAITING);
+    core.granted_by(&[1, 2]);
+    core.leases.release_collective_locks(&core.cx);
+    assert_eq!(fail(&mut core), waits[0]);
+}
+
+#[test]
+fn a_lock_is_not_claimed_while_the_own_voter_has_granted_it_to_another_member() {
+    for member in [1, 2] {
+        let mut core = linked(voters(3));
+        let mut holder = collective_protocols::lease::Holder::new(id(member), SessionId([member; 8]));
+        holder.claim(lock_of_nodes(), 1, core.cx.now.boot);
+        let request = holder.tick(&core.cx.roster, core.cx.stamp, true, core.cx.now.boot).remove(0).1;
+        core.on_message(id(member), Message::LeaseRequest(request));
+        assert_eq!(core.claims_lock(WAITING), member == 1);
+    }
+}
+
+#[test]
+fn a_promise_advances_the_logical_clock_beyond_the_commands_of_its_site() {
+    let mut core = asking(&[4], Active);
+    let clock = LogicalTime(1 << 60);
+    core.on_message(id(4), Message::SharedLock(SharedLock { clock, ..promise(&core) }));
+    assert_eq!(core.cx.clock.read(core.cx.now.boot), clock);
 }
