@@ -1,5 +1,7 @@
 //! When a site has quorum, works alone, and may be ended (R20).
 
+mod changes;
+
 use super::*;
 use crate::context::Scope;
 
@@ -190,6 +192,7 @@ fn a_seat_in_a_site_outlasts_changes_of_other_sites_but_not_of_its_own_members()
     assert_eq!(core.leases.site.standing, Standing::Seated);
     assert!(core.cx.is_autonomous && core.leases.site.tenure.since().is_some());
     assert!(refuses(&core, "n2"));
+    assert_eq!(core.leases.standing_for(&core.cx, &node("n2")), Standing::Isolated);
 
     let mut core = seated_in_site(Adding);
     core.adopt(changed(&core.cx.roster, Change::ChangeSite { site: site("leeds", &[1, 6], &["n1"]) }));
