@@ -1,5 +1,8 @@
 //! Tests of group commit: which writes in one event batch share a save.
 
+mod saves;
+mod updates;
+
 use collective_api::EventKind;
 
 use super::*;
