@@ -1,5 +1,7 @@
 //! Tests of the commands that share a turn of the write lock, and of the address cache that their reviews use.
 
+mod scheduling;
+
 use collective_api::{ErrorCode, Response};
 use collective_db::{Entity, MOVED};
 

@@ -1,5 +1,7 @@
 //! Tests of the order in which members take the write lock, and of when they announce their place in its queue.
 
+mod barriers;
+
 use collective_db::{LOCK_PREFIX, LogicalTime};
 use collective_protocols::lease::LockQueue;
 
