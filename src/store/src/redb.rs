@@ -284,7 +284,9 @@ impl RedbStore {
 
     /// Creates a new database under another name, and renames it once it is complete. An empty file with the final
     /// name, or one without a version, is therefore always damaged and never new.
-    pub(super) fn create(path: &Path, records: Records) -> Result<Self, StoreError> {
+    pub(super) fn create(path: &Path, mut records: Records) -> Result<Self, StoreError> {
+        // The version follows from the content. That of a salvaged file may demand a journal, which the new one lacks.
+        records.remove(format::FILE_VERSION_KEY);
         let new = path.with_extension("redb.new");
         dir::remove(&new)?;
         drop(dir::open_private(&new, Make::New)?);
@@ -297,6 +299,7 @@ impl RedbStore {
         dir::sync_dir(path.parent().unwrap_or(path))?;
         let mut store =
             Self::open_file(path)?.ok_or_else(|| DirError::io(path, io::Error::from(io::ErrorKind::NotFound)))?;
+        records.retain(|key, _| format::is_small(key));
         store.metadata_copy = Some(MetadataCopy::of(path.parent().unwrap_or(path), records)?);
         Ok(store)
     }

@@ -176,3 +176,20 @@ fn a_salvage_skips_a_record_of_a_newer_version() {
     Remains::read(dir.path()).and_then(Remains::store).expect("a good disk");
     assert_eq!(open(dir.path()).store.load(), Ok(loaded(&known)));
 }
+
+#[test]
+fn a_database_that_is_salvaged_after_a_kill_needs_no_journal() {
+    let dir = stored(&small());
+    let mut store = open(dir.path()).store;
+    (1..=6).for_each(|seq| store.commit(&[change(1, 1, seq, b"")]).expect("a good disk"));
+    std::mem::forget(store);
+    Remains::read(dir.path()).expect("readable").store().expect("a good disk");
+    assert_eq!(open(dir.path()).store.load().expect("intact").changes.len(), 6);
+}
+
+#[test]
+fn a_salvaged_database_opens_if_only_documents_are_left() {
+    let dir = stored(&[snapshot(1)]);
+    Remains::read(dir.path()).expect("readable").store().expect("a good disk");
+    assert_eq!(open(dir.path()).store.load().expect("intact").snapshots.len(), 1);
+}
