@@ -184,6 +184,28 @@ mod tests {
     }
 
     #[test]
+    fn the_owner_of_a_directory_must_be_trusted_too() {
+        let dir = tempfile::tempdir().expect("a directory");
+        // Root is always trusted.
+        if rustix::process::geteuid().is_root() {
+            std::os::unix::fs::chown(&dir, Some(7), None).expect("root may");
+        }
+        let metadata = dir.path().metadata().expect("it exists");
+        assert!(check("", &metadata, false, metadata.uid()).is_ok());
+        assert!(check("", &metadata, false, metadata.uid() + 1).is_err());
+    }
+
+    #[test]
+    fn a_program_that_is_found_by_its_name_is_checked_too() {
+        let beside_daemon = std::env::current_exe().expect("a path").with_file_name("");
+        let tool = tempfile::NamedTempFile::new_in(beside_daemon).expect("writable");
+        chmod(tool.path(), 0o775);
+        let name = tool.path().file_name().expect("a name").to_string_lossy();
+        assert_eq!(program(&name), Err(executable(tool.path()).expect_err("the group may write")));
+        assert!(program("sh").is_ok());
+    }
+
+    #[test]
     fn a_link_is_judged_by_its_target_and_keeps_its_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let tool = tool_in(&dir);
