@@ -67,3 +67,12 @@ fn a_file_of_an_earlier_release_gets_checksums_and_keeps_its_damage_until_that_i
     let content = files.read(NAME).expect("readable");
     assert!(content.records() == RECORDS[1..] && content.is_appendable() && !appender.is_current());
 }
+
+#[test]
+fn nothing_is_appended_behind_a_torn_record() {
+    let dir = tempfile::tempdir().expect("writable");
+    let files = written(dir.path());
+    assert!(files.read(NAME).expect("readable").is_appendable());
+    fs::write(files.dir.join(NAME), [&RECORDS.concat()[..], b"four"].concat()).expect("writable");
+    assert!(!files.read(NAME).expect("readable").is_appendable());
+}
