@@ -2,10 +2,12 @@
 
 use collective_db::PRESENT;
 use collective_nodes::schema::CANDIDATES;
+use collective_protocols::fitness::Fault;
 use collective_protocols::lease::{ClaimSet, Holder, LeaseRequest, RefusalReason};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 
 use super::*;
+use crate::core::tests::conflicting_actions::with_managed_nodes;
 
 pub(super) const RENEWAL: Duration = Timing::LAN.renewal();
 
@@ -313,4 +315,23 @@ fn after_a_loss_of_quorum_a_member_claims_its_own_nodes_first_and_later_if_quoru
             !core.leases.holder.is_claimed(&node("n2"))
         });
     }
+}
+
+#[test]
+fn a_member_claims_no_node_while_it_cannot_store_the_manager_record() {
+    let mut core = candidate(voters(3));
+    core.cx.fitness.set(Fault::DiskFull, Some(String::new()));
+    assert_eq!(update_claim(&mut core), None);
+    core.cx.fitness.set(Fault::DiskFull, None);
+    assert_claims_after(&mut core, LEASE / 4);
+}
+
+#[test]
+fn a_renamed_node_is_released_under_its_id() {
+    let mut lone = with_managed_nodes();
+    assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
+    let core = &mut lone.core;
+    assert!(core.leases.holder.claims().any(|claim| claim.node.as_str() == "n1"));
+    core.ownership.give_up(&mut core.cx, &mut core.leases, &node("web"));
+    assert!(core.leases.holder.claims().all(|claim| claim.node.as_str() != "n1"));
 }
