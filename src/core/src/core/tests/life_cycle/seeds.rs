@@ -153,3 +153,19 @@ fn a_founder_saves_and_publishes_its_new_stage_even_if_the_invitation_fails() {
     let is_seated = |effect: &Effect| matches!(effect, Effect::Publish(facts) if facts.standing == Standing::Seated);
     assert!(lone.sent.iter().any(is_seated));
 }
+
+#[test]
+fn an_invitation_founds_no_collective_on_a_reinstalled_member() {
+    let caller = KeyMismatch { address: address(), direction: Direction::Incoming(None), rejected: RejectedKey::Ours };
+    for (callers, milestone) in [(vec![], Milestone::Founded), (vec![caller], Milestone::Created)] {
+        let mut lone = Lone::start().with_seeds(SeedIntent::AwaitToken);
+        lone.core.set_key_mismatches(callers);
+        lone.request(Request::Invite {
+            name: "m2".parse().expect("a name"),
+            role: Role::Voter,
+            ttl_ms: 60_000,
+            uses: 1,
+        });
+        assert_eq!(lone.core.view().milestone(), milestone);
+    }
+}
