@@ -192,7 +192,7 @@ fn salvage_most(has_crashed: bool) {
     drop(store);
     let whole = if has_crashed { crashed } else { std::fs::read(&path).expect("is there") };
     let mut rng = ChaCha8Rng::seed_from_u64(3);
-    for round in 0..6 {
+    for round in 0..20 {
         // Anywhere in a page of changes: in its header, a key, or a value.
         let shard = u8::try_from(1 + below(&mut rng, 58)).expect("small");
         let record = whole.windows(1_500).position(|window| window == [shard; 1_500]).expect("is there");
