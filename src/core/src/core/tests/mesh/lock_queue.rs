@@ -31,6 +31,18 @@ impl Lone {
     }
 }
 
+fn write(assignment: &str, wait: Wait) -> Request {
+    let assignments = vec![assignment.to_owned()];
+    Request::SetAttributes {
+        target: Target::Nodes("n1".into()),
+        assignments,
+        clear: Vec::new(),
+        wait,
+        dry_run: false,
+        yes: true,
+    }
+}
+
 #[test]
 fn a_command_waits_behind_an_older_one_and_renews_its_place_every_half_lease() {
     let mut lone = linked_voter();
@@ -114,15 +126,7 @@ fn a_command_waits_for_a_member_without_a_vote_only_on_request() {
     mesh.define("n1", &[]);
     for wait in [Wait::Majority, Wait::All] {
         mesh.hung_disks.insert(2);
-        let assignments = vec![format!("custom.list,={wait:?}")];
-        mesh.member(1).request(Request::SetAttributes {
-            target: Target::Nodes("n1".into()),
-            assignments,
-            clear: Vec::new(),
-            wait,
-            dry_run: false,
-            yes: true,
-        });
+        mesh.member(1).request(write(&format!("custom.list,={wait:?}"), wait));
         mesh.pass(TICK);
         assert_eq!(mesh.member(1).replies.is_empty(), wait == Wait::All);
         mesh.hung_disks.clear();

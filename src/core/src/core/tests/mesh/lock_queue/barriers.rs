@@ -18,18 +18,6 @@ fn pair() -> Mesh {
     mesh
 }
 
-fn write(assignment: &str, wait: Wait) -> Request {
-    let assignments = vec![assignment.to_owned()];
-    Request::SetAttributes {
-        target: Target::Nodes("n1".into()),
-        assignments,
-        clear: Vec::new(),
-        wait,
-        dry_run: false,
-        yes: true,
-    }
-}
-
 fn plain_write() -> Request {
     write("custom.a=new", Wait::Majority)
 }
