@@ -100,14 +100,16 @@ pub fn run(
     }
     let confluents = aliases::confluent_name(&args);
     let typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    // Building the command tree is most of a short command's work, so all steps share one.
+    let commands = Cli::command();
     // In Confluent's commands, `@` is part of a noderange.
-    let (args, other) = if confluents.is_some() { (args, None) } else { without_member(args) };
+    let (args, other) = if confluents.is_some() { (args, None) } else { without_member(&commands, args) };
     let args = match aliases::options::translate(confluents.as_deref().unwrap_or_default(), &args) {
-        Ok(args) => with_action_arguments_apart(with_options_first(aliases::translate(args))),
+        Ok(args) => with_action_arguments_apart(with_options_first(&commands, aliases::translate(args))),
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
     // Confluent's commands also accept abbreviated long options.
-    let parser = Cli::command().infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
+    let parser = commands.infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
     let (cli, words) = match parsed {
         Ok(parsed) => parsed,
@@ -219,8 +221,7 @@ fn print_group_usage(is_asked_for: bool, io: &mut Io<'_>) -> u8 {
 }
 
 /// Extracts the `@MEMBER` before the command, as in `collective @mgt2 events`. Requests are relayed to that member.
-fn without_member(mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
-    let commands = Cli::command();
+fn without_member(commands: &clap::Command, mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
     let is_command = |word: &str| commands.get_subcommands().any(|command| command.get_name() == word);
     let before = args.iter().skip(1).map_while(|word| word.to_str().filter(|word| !is_command(word)));
     let place = before.enumerate().find(|(_, word)| word.len() > 1 && word.starts_with('@')).map(|(at, _)| at + 1);
@@ -230,11 +231,7 @@ fn without_member(mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
 
 /// Moves global options before `attrib` if a subcommand follows them, because clap accepts no subcommand after an
 /// option there.
-fn with_options_first(mut args: Vec<OsString>) -> Vec<OsString> {
-    if !args.iter().any(|word| word == "attrib") {
-        return args;
-    }
-    let commands = Cli::command();
+fn with_options_first(commands: &clap::Command, mut args: Vec<OsString>) -> Vec<OsString> {
     let after_options = |mut at: usize| {
         while let Some(word) = args.get(at).and_then(|word| word.to_str()) {
             let (name, value) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
