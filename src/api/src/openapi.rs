@@ -15,10 +15,13 @@ const ABOUT: &str = "Nodes, groups and jobs are resources. Everything else is a 
 
 /// Returns the description.
 pub fn openapi() -> Value {
-    describe(routes::paths)
+    let mut document = describe(routes::paths);
+    simplify(&mut document);
+    document
 }
 
 /// Returns the description of only `POST /v1/requests/NAME`, whose keys decide which unknown ones a request may have.
+/// It is not simplified, because a daemon's first request waits for it.
 pub(crate) fn describe_requests() -> Value {
     describe(|_| Map::new())
 }
@@ -61,15 +64,13 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
         "required": ["request"],
         "additionalProperties": true,
     });
-    let mut document = json!({
+    json!({
         "openapi": "3.1.0",
         "info": { "title": "Collective", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
         "security": [{ "token": [] }],
         "paths": paths,
         "components": { "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } }, "schemas": schemas },
-    });
-    simplify(&mut document);
-    document
+    })
 }
 
 /// Returns the name of a request, and the schema of its other keys.
