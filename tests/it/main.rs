@@ -65,6 +65,7 @@ mod setup;
 mod site_owners;
 mod site_partitions;
 mod slips;
+mod socket_http;
 mod states;
 mod streams;
 mod templates;

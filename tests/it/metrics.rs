@@ -1,22 +1,17 @@
 //! Tests of the Prometheus metrics, the packaged alerts and dashboard that use them, and the web dashboard.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 
+use crate::socket_http;
 use crate::test_member::{PATIENCE, TestMember, assemble, run, three, wait_until};
 
 /// Returns the body of the answer to a GET request on the socket that anybody may read.
 pub(crate) fn get(member: &TestMember, path: &str) -> String {
-    let mut stream = UnixStream::connect(member.status_socket()).expect("the daemon listens");
-    write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("a short request");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("a text");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
-    assert!(head.starts_with("HTTP/1.1 200"), "{path}: {head}");
-    body.to_owned()
+    let response = socket_http::send(&member.status_socket(), &format!("GET {path}"), "").expect("the daemon answers");
+    assert_eq!(response.status, 200, "{path}: {response:?}");
+    response.body
 }
 
 fn packaged(file: &str) -> String {

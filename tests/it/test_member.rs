@@ -13,6 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::secret_leaks::expect_no_secret;
+use crate::socket_http;
 
 /// The client, as built for these tests.
 pub(crate) const COLLECTIVE: &str = env!("CARGO_BIN_EXE_collective");
@@ -322,7 +323,7 @@ impl TestMember {
             {
                 panic!("the daemon of {} ended with {status}:\n{}", self.name(), self.log());
             }
-            self.run(&["show"]).code == 0
+            self.status().is_some()
         });
     }
 
@@ -464,16 +465,16 @@ impl TestMember {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{words:?}: {error}: {text}"))
     }
 
-    /// Returns the status document if the daemon answers.
+    /// Returns the status document, without node states, if the daemon answers. Tests poll this, so it starts no client.
     pub(crate) fn status(&self) -> Option<Value> {
-        let output = self.run(&["status", "-o", "json"]);
-        (output.code == 0).then(|| serde_json::from_str(&output.stdout).ok()).flatten()
+        let response = socket_http::send(&self.socket(), "GET /v1/status", "")?;
+        (response.status == 200).then(|| response.json())
     }
 
     /// Returns the member's QUIC address.
     #[track_caller]
     pub(crate) fn address(&self) -> String {
-        let status = self.json(&["status"]);
+        let status = self.status().expect("the daemon answers");
         let own = self.member_of(&status, self.name());
         own["address"].as_str().unwrap_or_else(|| panic!("no address of {} in {status}", self.name())).to_owned()
     }
@@ -486,7 +487,7 @@ impl TestMember {
     /// Returns what this member reports about another, or `null` if that one is not on its roster.
     #[track_caller]
     pub(crate) fn member(&self, name: &str) -> Value {
-        let status = self.json(&["status"]);
+        let status = self.status().expect("the daemon answers");
         self.member_of(&status, name).clone()
     }
 

@@ -4,14 +4,13 @@
 //! therefore covered here without a new test.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
 
 use collective_api::{Needs, Request};
 use serde_json::{Value, json};
 
 use super::Cluster;
 use crate::rights::words;
+use crate::socket_http;
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 struct Example {
@@ -73,15 +72,8 @@ fn send(member: &TestMember, options: &[&str], text: &str) -> Reply {
 
 /// Sends a text to the admin socket. HTTP/1.0 needs no decoding of chunks, and is far quicker than starting curl.
 fn exchange(member: &TestMember, method_and_path: &str, text: &str) -> Reply {
-    let mut stream = UnixStream::connect(member.socket()).expect("the daemon listens");
-    let mut response = Vec::new();
-    // The daemon closes the connection without reading the rest of a body that is too large.
-    let _ = stream
-        .write_all(format!("{method_and_path} HTTP/1.0\r\ncontent-length: {}\r\n\r\n{text}", text.len()).as_bytes());
-    let _ = stream.read_to_end(&mut response);
-    let response = String::from_utf8(response).expect("a text");
-    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
-    Reply { status: head[9..12].parse().expect("a status"), body: serde_json::from_str(body).expect("JSON") }
+    let response = socket_http::send(&member.socket(), method_and_path, text).expect("the daemon answers");
+    Reply { status: response.status, body: response.json() }
 }
 
 fn post_text(member: &TestMember, route: &str, text: &str) -> Reply {

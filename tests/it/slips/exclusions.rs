@@ -1,13 +1,11 @@
 //! Tests exclusions that match nothing, on the command line and in the API.
 
-use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
-
 use serde_json::{Value, json};
 
 use super::{reports, selected, start, succeeds_without_warning};
 use crate::actions::script;
 use crate::rights::{BMC, words};
+use crate::socket_http;
 use crate::test_member::TestMember;
 
 const WRONG_CASE: &str = "everything,-custom.owner=physics";
@@ -24,12 +22,8 @@ fn start_with_bmcs() -> TestMember {
 }
 
 fn post(member: &TestMember, route: &str, body: &Value) -> Value {
-    let mut stream = UnixStream::connect(member.socket()).expect("the daemon listens");
-    let body = body.to_string();
-    write!(stream, "POST /v1/{route} HTTP/1.0\r\ncontent-length: {}\r\n\r\n{body}", body.len()).expect("sent");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("a response");
-    serde_json::from_str(response.split_once("\r\n\r\n").expect("a head").1).expect("JSON")
+    let response = socket_http::send(&member.socket(), &format!("POST /v1/{route}"), &body.to_string());
+    response.expect("the daemon answers").json()
 }
 
 #[test]
