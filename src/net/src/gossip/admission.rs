@@ -199,4 +199,35 @@ mod tests {
         assert!(!admits(&admission, A, 2, 1));
         assert!(admits(&admission, A, 1, 2), "known ones stay");
     }
+
+    #[test]
+    fn each_new_record_takes_room_even_if_it_is_the_older_of_two_generations() {
+        let admission = admission();
+        admission.set_kept(RECORDS_MAX - 2);
+        assert_eq!([GENERATION_MAX, 1, 2].map(|generation| admits(&admission, A, generation, 1)), [true, true, false]);
+    }
+
+    #[test]
+    fn generations_are_forgotten_only_when_their_member_leaves_the_roster() {
+        let admission = admission();
+        assert!(admits(&admission, A, 8, 1) && admits(&admission, A, 9, 1));
+        for (interim, is_admitted) in [(A, false), (STRANGER, true)] {
+            admission.set_members([interim]);
+            admission.set_members([A]);
+            assert_eq!(admits(&admission, A, 1, 1), is_admitted);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_allowed_jump_grows_with_the_time_since_the_heartbeat_last_rose() {
+        let admission = admission();
+        assert!(admits(&admission, A, 1, 50));
+        tokio::time::advance(Duration::from_secs(60)).await;
+        assert!(admits(&admission, A, 1, 50) && admits(&admission, A, 1, 40), "others repeat old heartbeats");
+        let after_pause = 50 + HEARTBEAT_LEAP + 60 * HEARTBEATS_PER_SECOND;
+        for highest in [after_pause, after_pause + HEARTBEAT_LEAP] {
+            assert!(!admits(&admission, A, 1, highest + 1));
+            assert!(admits(&admission, A, 1, highest));
+        }
+    }
 }

@@ -1,4 +1,6 @@
-//! Tests of gossip between members in one process, with queues in place of links.
+//! Tests of gossip between members in one process, with queues in place of links, and a paused clock.
+
+mod scheduling;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +13,7 @@ use snapbox::{assert_data_eq, str};
 use super::*;
 
 const WAIT: Duration = Duration::from_secs(10);
-const INTERVAL: Duration = Duration::from_millis(50);
+const INTERVAL: Duration = Duration::from_millis(200);
 
 type Queue = mpsc::Sender<(Fingerprint, Bytes)>;
 type Queues = Arc<Mutex<BTreeMap<Fingerprint, Queue>>>;
@@ -113,7 +115,7 @@ impl Peer {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn facts_of_each_member_reach_the_others() {
     let net = Net::default();
     let mut peers = [net.join(1, &[1, 2, 3]).await, net.join(2, &[1, 2, 3]).await, net.join(3, &[1, 2, 3]).await];
@@ -132,7 +134,7 @@ async fn facts_of_each_member_reach_the_others() {
     peers[2].sees(1, |it| *it == changed).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_record_of_a_non_member_is_ignored() {
     let net = Net::default();
     let mut one = net.join(1, &[1, 2]).await;
@@ -154,7 +156,7 @@ async fn the_record_of_a_non_member_is_ignored() {
     one.sees(9, |it| *it == facts(9)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_is_not_sent_values_that_it_already_has() {
     let net = Net::default();
     let (mut one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -172,7 +174,7 @@ async fn a_member_is_not_sent_values_that_it_already_has() {
     assert!((1..=170).contains(&longest), "a digest of two records and no more, not {longest} bytes");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_update_is_not_pushed_to_a_member_that_has_it() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -183,14 +185,14 @@ async fn an_update_is_not_pushed_to_a_member_that_has_it() {
     two.sees(1, |it| it.leaving).await;
     tokio::time::sleep(INTERVAL * UPDATE_INTERVALS).await;
     let said = net.sent() - before;
-    // An exchange has three messages. Each member has a round of its own every few intervals, and more of them if the
-    // machine is busy. If each member informed the other at every interval, there would be ten more exchanges.
+    // An exchange has three messages. Each member has a round of its own every few intervals. If each member informed
+    // the other at every interval, there would be ten more exchanges.
     let rounds = 1 + began.elapsed().as_millis() / (INTERVAL * UPDATE_INTERVALS).as_millis();
     let most = 3 * (3 + 2 * rounds);
     assert!((3..=most).contains(&(said as u128)), "one exchange, and chitchat's own rounds, not {said} messages");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_suspicion_appears_and_disappears() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -204,7 +206,7 @@ async fn a_suspicion_appears_and_disappears() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restart_with_the_next_generation_is_seen_with_new_facts() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -218,7 +220,7 @@ async fn a_restart_with_the_next_generation_is_seen_with_new_facts() {
     two.sees(1, |it| it.incarnation == 2).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn gossip_survives_malformed_messages() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -233,7 +235,7 @@ async fn gossip_survives_malformed_messages() {
     two.sees(1, |it| it.manages == 5).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_of_sixty_kilobytes_gets_through() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -269,7 +271,7 @@ async fn a_message_of_sixty_kilobytes_gets_through() {
     assert!(longest > 45_000, "the longest had {longest} bytes");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_shutdown_of_the_links_is_reported() {
     let net = Net::default();
     let mut one = net.join(1, &[1, 2]).await;
@@ -284,7 +286,7 @@ async fn the_shutdown_of_the_links_is_reported() {
     assert_data_eq!(ended.await.expect("told"), str!["the network layer has shut down"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_transport_is_opened_once_at_a_time() {
     let (_sender, incoming) = mpsc::channel(1);
     let transport = PeerTransport::new(Admission::default(), |_, _| {}, incoming);
@@ -294,7 +296,7 @@ async fn a_transport_is_opened_once_at_a_time() {
     assert!(transport.open(address_of(print(1))).await.is_ok());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn idle_members_send_little_and_still_repair_lost_updates() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
@@ -322,7 +324,7 @@ async fn idle_members_send_little_and_still_repair_lost_updates() {
     two.sees(1, |it| it.manages == 77).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idle_member_is_not_considered_dead() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
