@@ -1,6 +1,7 @@
 //! Shared fixtures for tests of real QUIC endpoints over local UDP.
 
 mod addresses;
+mod backoff;
 mod joins;
 mod keys;
 mod links;

@@ -445,4 +445,27 @@ mod tests {
         pins.set([key].into(), [(key, Bytes::from_static(b"gone"))].into());
         assert_eq!(pins.standing(key), Standing::Removed(Bytes::from_static(b"gone")));
     }
+
+    #[test]
+    fn a_stored_identity_with_another_algorithm_is_refused() {
+        for (algorithm, is_accepted) in [(&PKCS_ED25519, true), (&rcgen::PKCS_ECDSA_P256_SHA256, false)] {
+            let pair = KeyPair::generate_for(algorithm).expect("a key");
+            let certificate = CertificateParams::default().self_signed(&pair).expect("a certificate");
+            assert_eq!(Identity::from_parts(certificate.der().to_vec(), pair.serialize_der()).is_ok(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn a_dialled_server_must_have_the_expected_key_and_still_be_a_member() {
+        let servers = [1, 2, 3, 4].map(|byte| Identity::generate(&[byte; 32]).expect("identity"));
+        let [member, other_member, removed, stranger] = servers.each_ref().map(Identity::fingerprint);
+        let pins = Pins::default();
+        pins.set([member, other_member].into(), [(removed, Bytes::new())].into());
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = ServerPin { expected: Some(vec![member, removed, stranger]), pins: Some(pins), provider };
+        let name = ServerName::try_from(SERVER_NAME).expect("a name");
+        let accepted =
+            servers.map(|it| verifier.verify_server_cert(&it.certificate, &[], &name, &[], UnixTime::now()).is_ok());
+        assert_eq!(accepted, [true, false, false, false]);
+    }
 }

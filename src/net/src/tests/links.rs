@@ -324,3 +324,18 @@ async fn a_stopping_member_notifies_its_peers() {
     let (code, received_message, _) = b.link_down(a.fingerprint()).await;
     assert_eq!((code, received_message.as_slice()), (Some(CloseCode::Shutdown as u64), b"bye".as_slice()));
 }
+
+#[tokio::test]
+async fn a_link_outlasts_a_short_partition_but_not_the_idle_timeout() {
+    let (mut a, mut b) = ordered_pair();
+    b.meet(&[a.as_hidden_peer()]);
+    a.meet(&[b.as_peer()]);
+    a.link_up(b.fingerprint()).await;
+    b.link_up(a.fingerprint()).await;
+    b.cut.store(true, Ordering::SeqCst);
+    tokio::time::pause();
+    for links in [1, 0] {
+        tokio::time::sleep(limits::IDLE_TIMEOUT * 2 / 3).await;
+        assert_eq!([a.net.links().len(), b.net.links().len()], [links; 2]);
+    }
+}
