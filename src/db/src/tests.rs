@@ -8,11 +8,14 @@ use proptest::prelude::*;
 use super::*;
 
 mod backups;
+mod batches;
 mod convergence;
 mod late_writes;
 mod migration;
 mod names;
 mod pending;
+mod reads;
+mod snapshot_format;
 mod snapshots;
 
 fn node(name: &str) -> Entity {

@@ -3,7 +3,7 @@
 use super::late_writes::{backup_of, healed, write_at};
 use super::*;
 
-fn group(name: &str) -> Entity {
+pub(super) fn group(name: &str) -> Entity {
     Entity::Group(GroupName::new(name).expect("a valid name"))
 }
 
@@ -173,4 +173,18 @@ proptest! {
             prop_assert_eq!(&serials(values), &expected);
         }
     }
+}
+
+#[test]
+fn a_node_that_loses_its_new_name_returns_to_the_previous_one_and_not_to_its_id() {
+    let mut here = Documents::new();
+    write_at(&mut here, &[definition("n1", "A"), definition("n2", "B")].concat(), actor(1), 1);
+    write_at(&mut here, &[put(&node("n1"), NAME, "db")], actor(1), 2);
+    let late = write_at(&mut here.clone(), &[put(&node("db"), NAME, "web")], actor(2), 3);
+    write_at(&mut here, &[put(&node("n2"), NAME, "web")], actor(1), 4);
+    late.iter().for_each(|change| take(&mut here, change));
+    assert_eq!(serials(here.values()), ["db=A", "web=B"]);
+
+    write_at(&mut here, &[put(&node("web"), internal_keys::GONE, "1")], actor(1), 5);
+    assert_eq!(here.values().all_by_id(&node("web"), internal_keys::GONE), ["1"], "it belongs to the name");
 }
