@@ -185,4 +185,36 @@ mod tests {
         let null = File::options().read(true).write(true).open("/dev/null").expect("a device");
         assert!(DiskFile(null).sync_data().is_err());
     }
+
+    #[test]
+    fn a_read_past_the_end_is_no_fault_of_the_disk_but_a_failed_read_is() {
+        let file = tempfile::NamedTempFile::new().expect("writable");
+        for is_readable in [true, false] {
+            let file = File::options().read(is_readable).write(true).open(&file).expect("it exists");
+            let disk = Watched { inner: Box::new(DiskFile(file)), health: Arc::default() };
+            disk.set_len(10).expect("a good disk");
+            assert!(disk.read(10, &mut [0]).is_err());
+            assert_eq!((disk.health.fault().is_none(), disk.health.len()), (is_readable, 10));
+        }
+    }
+
+    #[test]
+    fn a_lack_of_space_never_conceals_a_worse_fault() {
+        use io::ErrorKind::{FileTooLarge, Other, QuotaExceeded, StorageFull};
+        let health = Health::default();
+        let only_full = [StorageFull, QuotaExceeded, FileTooLarge, Other, StorageFull].map(|kind| {
+            assert!(health.note_write::<()>(Err(kind.into())).is_err());
+            matches!(health.fault(), Some(Fault::Full(_)))
+        });
+        assert_eq!(only_full, [true, true, true, false, false]);
+    }
+
+    #[test]
+    fn only_a_file_with_the_magic_number_can_have_a_newer_format() {
+        let file = tempfile::tempfile().expect("writable");
+        file.write_all_at(&[REDB_FORMAT + 1], REDB_SLOTS[1] as u64).expect("writable");
+        assert_eq!(newer_format(&file), None);
+        file.write_all_at(REDB_MAGIC, 0).expect("writable");
+        assert_eq!(newer_format(&file), Some(u32::from(REDB_FORMAT) + 1));
+    }
 }
