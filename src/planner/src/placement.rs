@@ -20,3 +20,6 @@ pub mod rebalance;
 pub mod shared_bmc;
 pub mod vote_obstacles;
 pub mod voters;
+
+#[cfg(test)]
+mod tests;
