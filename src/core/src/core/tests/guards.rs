@@ -9,6 +9,7 @@ mod job_leases;
 mod leases;
 mod managers;
 mod paxos;
+mod peers;
 mod services;
 mod sites;
 mod write_locks;

@@ -23,16 +23,16 @@ fn answer_to(core: &mut Core, member: u8, request: LeaseRequest) -> LeaseAck {
     ack
 }
 
-fn key(member: u8) -> Fingerprint {
+pub(super) fn key(member: u8) -> Fingerprint {
     Fingerprint([member; 32])
 }
 
 /// Returns the facts of a healthy member.
-fn facts() -> Facts {
+pub(super) fn facts() -> Facts {
     Facts { software: "test".into(), incarnation: 1, ..Facts::default() }
 }
 
-fn gossip(core: &mut Core, member: u8, facts: Facts) {
+pub(super) fn gossip(core: &mut Core, member: u8, facts: Facts) {
     core.on_gossip(key(member), facts);
 }
 
