@@ -5,6 +5,7 @@ pub(super) mod actions;
 mod claims;
 mod data_keys;
 mod fencing;
+mod handovers;
 mod job_leases;
 mod leases;
 mod managers;

@@ -2,9 +2,12 @@
 
 use collective_db::internal_keys::{SERVICE_FAILURES, SERVICES_STOPPED};
 use collective_nodes::schema::CANDIDATES;
+use collective_protocols::fitness::Fitness;
+use serde_json::{Value, json};
 
 use super::actions::{order, stored_state};
 use super::claims::{acquire, hear_claims, manager, store, store_record, update_claim};
+use super::handovers::{handed_to, report_fitness};
 use super::*;
 use crate::core::tests::conflicting_actions::with_managed_nodes;
 use crate::event::{InvocationId, ServiceNews};
@@ -127,7 +130,7 @@ fn a_node_fails_over_after_three_failures_unless_its_service_may_still_be_runnin
 #[test]
 fn earlier_failovers_are_forgotten_once_all_services_are_stable_or_one_has_another_value() {
     let (mut core, web) = serving();
-    let history = serde_json::json!({id(1).to_string(): {"at_ms": core.cx.now.wall.0, "count": 1}}).to_string();
+    let history = json!({id(1).to_string(): {"at_ms": core.cx.now.wall.0, "count": 1}}).to_string();
     store(&mut core, "n1", SERVICE_FAILURES, &history);
     store(&mut core, "n1", "collective.service.mail", "on");
     let mail = update(&mut core).expect("a start");
@@ -249,4 +252,53 @@ fn a_member_runs_services_for_at_most_64_nodes() {
     assert_eq!(lone.services, 64);
     put(&mut lone, "n1", WEB, None);
     assert_eq!(lone.ended.len(), 1);
+}
+
+/// Stores one failover from each of these members, so many seconds ago.
+fn store_failovers(core: &mut Core, ages: &[(u8, u64)]) {
+    let now = core.cx.now.wall.0;
+    let entries =
+        ages.iter().map(|(member, age)| (id(*member).to_string(), json!({"at_ms": now - age * 1_000, "count": 1})));
+    store(core, "n1", SERVICE_FAILURES, &Value::from_iter(entries).to_string());
+}
+
+fn failovers_from(core: &Core, member: u8) -> Option<u64> {
+    let text = core.data.documents.get(&Entity::Node(node("n1")), SERVICE_FAILURES)?;
+    serde_json::from_str::<Value>(text).expect("JSON")[id(member).to_string()]["count"].as_u64()
+}
+
+#[test]
+fn a_service_fails_over_to_the_fittest_candidate_on_which_it_has_failed_least_recently() {
+    for (fitness_of_m2, ages, successor) in [
+        (Fitness::Fit, &[][..], Some("m2")),
+        (Fitness::Fit, &[(2, 60)], Some("m3")),
+        (Fitness::Fit, &[(2, 60), (3, 70)], Some("m3")),
+        (Fitness::Fit, &[(2, 59), (3, 59)], None),
+        (Fitness::LacksBmcs, &[(3, 60)], Some("m3")),
+        (Fitness::LacksBmcs, &[(3, 59)], Some("m2")),
+        (Fitness::Unfit, &[(3, 59)], None),
+    ] {
+        let (mut core, service) = serving();
+        store(&mut core, "n1", CANDIDATES, "m1,m2,m3");
+        store(&mut core, "n1", "collective.managerpolicy", "ordered");
+        store_failovers(&mut core, &[ages, &[(1, 600)]].concat());
+        report_fitness(&mut core, 2, fitness_of_m2, None);
+        hear_claims(&mut core, 3, &[]);
+        let mut service = Some(service);
+        for _ in 0..3 {
+            report(&mut core, service.expect("a restart"), &[ServiceNews::Started, failed(), STOPPED]);
+            service = update(&mut core);
+        }
+        assert_eq!(handed_to(&core).as_ref().map(MemberName::as_str), successor, "{fitness_of_m2:?} {ages:?}");
+        assert_eq!(failovers_from(&core, 1), Some(1 + u64::from(successor.is_some())));
+    }
+}
+
+#[test]
+fn a_stable_service_ends_the_backoff_of_other_members_but_keeps_them_in_the_history() {
+    let (mut core, service) = serving();
+    store_failovers(&mut core, &[(1, 0), (2, 0)]);
+    report(&mut core, service, &[ServiceNews::Stable]);
+    update(&mut core);
+    assert_eq!([1, 2].map(|member| failovers_from(&core, member)), [None, Some(0)]);
 }
