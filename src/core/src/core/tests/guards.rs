@@ -11,6 +11,7 @@ mod leases;
 mod managers;
 mod paxos;
 mod peers;
+mod plain_writes;
 mod services;
 mod sites;
 mod write_locks;
