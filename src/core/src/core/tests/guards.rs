@@ -14,6 +14,7 @@ mod peers;
 mod plain_writes;
 mod services;
 mod sites;
+mod updates;
 mod write_locks;
 mod writes;
 
