@@ -218,3 +218,20 @@ fn a_site_whose_only_member_has_an_old_disk_has_no_quorum() {
     core.leases.on_old_disk(&mut core.cx);
     assert_eq!(core.view().unreachable_sites()[&leeds()].restored, core.cx.name);
 }
+
+#[test]
+fn a_member_is_renamed_only_while_its_site_is_reachable_and_not_after_another_member() {
+    let mut core = unlinked(with_site(&[4], Active));
+    let rename = |core: &mut Core, to: &str| {
+        let result = core.ask_rename(RequestId(1), &"m4".parse().expect("a name"), to.parse().expect("a name"));
+        result.err().map(|refusal| refusal.code)
+    };
+    assert_eq!(rename(&mut core, "head"), Some(ErrorCode::NoQuorum));
+    core.link(&[4]);
+    claims::hear_claims(&mut core, 4, &[]);
+    for (to, expected) in [("m2", Some(ErrorCode::Exists)), ("M2", Some(ErrorCode::Exists)), ("M4", None)] {
+        assert_eq!(rename(&mut core, to), expected, "{to}");
+    }
+    core.follow_renamings();
+    assert_eq!(core.membership.renamings.len(), 1, "references change only with the roster");
+}
