@@ -302,3 +302,19 @@ fn every_try_of_an_action_has_its_own_audit_records_even_if_it_never_starts() {
     let (begun, ended): (Vec<_>, Vec<_>) = records.partition(|record| matches!(record, AuditRecord::Begun { .. }));
     assert_eq!((begun.len(), ended.len()), (5, 5));
 }
+
+#[test]
+fn every_node_of_a_large_request_gets_a_result_over_several_events() {
+    let mut lone = Lone::start();
+    let Core { cx, peers, leases, data, ownership, actions, .. } = &mut lone.core;
+    let inputs = ActionInputs { peers, leases, data, ownership };
+    let nodes = (0..10_001).map(|number| node(&format!("n{number}"))).collect();
+    actions.run(cx, inputs, RequestId(1), ActionRequest { nodes, ..order("tick") });
+    for _ in 0..2 {
+        assert_eq!(actions.next_due(cx.now.boot), Some(cx.now.boot));
+        actions.update(cx, inputs);
+    }
+    assert!(
+        matches!(cx.out.take()[..], [Effect::Reply { response: Response::Ran(ref ran), .. }] if ran.results.len() == 10_001)
+    );
+}

@@ -2,10 +2,12 @@
 
 use collective_db::PRESENT;
 use collective_nodes::schema::CANDIDATES;
+use collective_protocols::facts::Facts;
 use collective_protocols::fitness::Fault;
 use collective_protocols::lease::{ClaimSet, Holder, LeaseRequest, RefusalReason};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 
+use super::leases::{facts, gossip};
 use super::*;
 use crate::core::tests::conflicting_actions::with_managed_nodes;
 
@@ -334,4 +336,86 @@ fn a_renamed_node_is_released_under_its_id() {
     assert!(core.leases.holder.claims().any(|claim| claim.node.as_str() == "n1"));
     core.ownership.give_up(&mut core.cx, &mut core.leases, &node("web"));
     assert!(core.leases.holder.claims().all(|claim| claim.node.as_str() != "n1"));
+}
+
+#[test]
+fn a_confirmed_claim_is_released_if_its_record_cannot_be_written() {
+    let mut core = candidate(voters(3));
+    assert_eq!(update_claim(&mut core), Some(1));
+    core.granted_by(&[1, 2]);
+    core.cx.fitness.set(Fault::DiskFull, Some(String::new()));
+    assert_eq!(update_claim(&mut core), None);
+}
+
+#[test]
+fn a_recorded_manager_that_was_stopped_is_not_awaited() {
+    for leaving in [false, true] {
+        let mut core = candidate(voters(3));
+        core.leases.regained_at = core.cx.now.boot;
+        store_record(&mut core, "m2", 4);
+        // Gossip cannot tell whether its claims are still on the way.
+        gossip(&mut core, 2, Facts { leaving, standing: Standing::Seated, ..facts() });
+        assert_eq!(update_claim(&mut core).is_some(), leaving);
+    }
+}
+
+/// Queues many reviews ahead of that of n1.
+fn add_backlog(core: &mut Core) {
+    core.cx.changed.nodes.extend((0..3_000).map(|number| node(&format!("a{number}"))));
+}
+
+#[test]
+fn an_awaited_node_passes_a_backlog_but_still_waits_for_better_candidates() {
+    for is_awaited in [false, true] {
+        let mut core = candidate(voters(3));
+        store(&mut core, "n1", CANDIDATES, "m2,m1");
+        store(&mut core, "n1", "collective.managerpolicy", "ordered");
+        update_claim(&mut core);
+        add_backlog(&mut core);
+        for (wait, is_due) in [(LEASE / 8 - NANOSECOND, false), (NANOSECOND, true)] {
+            core.pass(wait);
+            core.cx.changed.nodes.insert(node("n1"));
+            core.ownership.claim_first(Vec::from_iter(is_awaited.then(|| node("n1"))));
+            assert_eq!(update_claim(&mut core).is_some(), is_awaited && is_due);
+        }
+        core.granted_by(&[1, 2]);
+        core.ownership.claim_first(vec![node("n2")]);
+        assert_eq!(write_records(&mut core), []);
+        core.ownership.claim_first(vec![node("n1")]);
+        assert_eq!(write_records(&mut core).len(), usize::from(is_awaited));
+    }
+}
+
+#[test]
+fn an_awaited_node_is_elected_again_before_it_is_claimed() {
+    let mut core = candidate(voters(3));
+    update_claim(&mut core);
+    refuse(&mut core, RefusalReason::Settling { for_ms: 1 });
+    core.pass(LEASE / 2);
+    store(&mut core, "n1", CANDIDATES, "m2");
+    add_backlog(&mut core);
+    core.ownership.claim_first(vec![node("n1")]);
+    assert_eq!(update_claim(&mut core), None);
+}
+
+#[test]
+fn the_election_is_repeated_when_another_member_releases_or_records_the_node() {
+    let mut core = candidate(voters(3));
+    store(&mut core, "n1", CANDIDATES, "m1,m2");
+    store(&mut core, "n1", "collective.managerpolicy", "ordered");
+    hear_claims(&mut core, 2, &[("n1", 1)]);
+    assert_eq!(update_claim(&mut core), None);
+    hear_claims(&mut core, 2, &[]);
+    assert_eq!(update_claim(&mut core), Some(2));
+    store_record(&mut core, "m2", 3);
+    assert_eq!(update_claim(&mut core), None);
+}
+
+#[test]
+fn the_answers_of_voters_follow_a_node_that_is_renamed_and_renamed_back() {
+    let mut lone = with_managed_nodes();
+    assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
+    assert_eq!(lone.core.ownership.claimed_as(&node("n1")), node("web"));
+    assert!(lone.does(Request::RenameNode { node: node("web"), to: node("n1") }));
+    assert_eq!(lone.core.ownership.claimed_as(&node("n1")), node("n1"));
 }

@@ -312,3 +312,30 @@ fn a_renamed_node_keeps_its_claim_and_starts_no_service_until_the_new_name_is_ch
     core.ownership.update_services(&mut core.cx, &mut core.leases, &mut core.data, &mut core.states);
     assert_eq!(deadlines(&mut core).len(), 1);
 }
+
+#[test]
+fn a_name_check_whose_read_barrier_is_not_answered_begins_again_after_two_leases() {
+    for (wait, is_in_time) in [(LEASE * 2 - NANOSECOND, true), (LEASE * 2, false)] {
+        let mut core = checking_names();
+        core.ownership.on_names_stored(true);
+        check_names(&mut core);
+        let answer = core.barrier_answer(2);
+        core.pass(wait);
+        check_names(&mut core);
+        core.on_message(id(2), answer);
+        assert_eq!(check_names(&mut core).len(), usize::from(is_in_time));
+    }
+}
+
+#[test]
+fn a_node_is_given_up_if_its_token_cannot_be_raised_above_that_of_a_rival() {
+    let mut core = checking_names();
+    let rival = FencingToken::new(core.cx.roster.version, 1);
+    store(&mut core, "n2", ManagerRecord::ATTRIBUTE, &format!("m2 auto {rival}"));
+    store(&mut core, "n2", NAME, "web");
+    store(&mut core, "n3", NAME, "web");
+    take_over(&mut core, "web");
+    core.cx.fitness.set(Fault::DiskFull, Some(String::new()));
+    assert_eq!(finish_name_check(&mut core), ["n1"]);
+    assert!(!core.ownership.is_acting(&node("web")));
+}

@@ -1,7 +1,7 @@
 //! Tests of actions that are requested on m1 and run on other members. None may start twice, or without a requester.
 
 use super::*;
-use crate::calls::encoding::RemoteCall;
+use crate::calls::encoding::{ActionRequest, RemoteCall};
 use crate::core::tests::guards::actions::{on_nodes, order};
 
 /// Starts with n1 and n2 on m2, and n3 on m3, which is also the standby manager of the others.
@@ -162,4 +162,25 @@ fn a_call_to_a_voter_that_still_sends_but_no_longer_receives_is_given_up() {
     assert_eq!(mesh.member(1).replies, [], "it still manages the node");
     mesh.blocked.insert((3, 2));
     assert_eq!(outcomes(&mut mesh, 1), [Err(ErrorCode::Indeterminate)]);
+}
+
+#[test]
+fn a_request_that_times_out_leaves_no_call_behind() {
+    let mut mesh = with_remote_nodes();
+    mesh.intercepts = Some(|it| asks_permission(it) || matches!(it, Message::RemoteResponse(_)));
+    mesh.member(1).begin_order(ActionRequest { within: LEASE, ..order("tick") });
+    assert_eq!(outcomes(&mut mesh, 1), [Err(ErrorCode::TimedOut)]);
+    assert!(mesh.running.values().all(|member| !member.core.actions.are_under_way()));
+}
+
+#[test]
+fn an_action_that_has_lost_its_only_manager_waits_for_its_return() {
+    let mut mesh = with_remote_nodes();
+    mesh.intercepts = Some(asks_permission);
+    run(&mut mesh, &["n3"], "tick");
+    mesh.crash(3);
+    mesh.intercepts = None;
+    mesh.pass(LEASE * 2);
+    mesh.restart(3);
+    mesh.until(|mesh| mesh.running[&3].ran.len() == 1);
 }
