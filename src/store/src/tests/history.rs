@@ -56,7 +56,7 @@ fn a_history_that_was_set_aside_leaves_no_files_or_damage_to_the_next_one() {
     assert_eq!(drop_aside(dir.path(), aside[0].until).expect("a good disk"), aside);
 }
 
-fn first_file(dir: &Path, shard: u8) -> std::path::PathBuf {
+fn first_file(dir: &Path, shard: u8) -> PathBuf {
     dir.join(format!("history/{shard:02}-00000001.log"))
 }
 
