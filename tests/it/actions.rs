@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::lab::Lab;
 use crate::nodes::{NODES, define_nodes, manages, taken_over};
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, settle, three, three_on_lan, wait_until};
 use crate::watch::Runs;
 
 /// Creates an executable `/bin/sh` script.
@@ -188,8 +188,7 @@ fn a_failover_runs_the_hook_on_the_new_manager() {
 #[test]
 fn each_hook_that_starts_for_many_nodes_ends_by_itself_and_a_batch_hook_starts_a_few_times() {
     const COUNT: usize = 400;
-    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let mut members = three_on_lan();
     let text = "[ \"$COLLECTIVE_EVENT\" = manager-changed ] || exit 0";
     for member in &members {
         let home = member.home().display().to_string();

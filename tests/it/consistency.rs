@@ -2,7 +2,7 @@
 
 use crate::actions::{action, manager};
 use crate::names::at_once;
-use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, three, three_on_lan, wait_for, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -33,7 +33,7 @@ fn a_condition_tests_the_effective_values_of_all_nodes() {
 
 #[test]
 fn of_three_members_that_take_a_free_node_at_once_exactly_one_succeeds() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&words("node define n[1-10] custom.owner=free"));
     for node in (1..=10).map(|number| format!("n{number}")) {
         let take = |owner: usize| format!("attrib {node} --if custom.owner=free custom.owner=user{owner}");
@@ -48,7 +48,7 @@ fn of_three_members_that_take_a_free_node_at_once_exactly_one_succeeds() {
 
 #[test]
 fn an_undo_never_overwrites_a_concurrent_write() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&words("node define n[1-40] custom.x=0"));
     for number in 1..=40 {
         let node = format!("n{number}");
@@ -90,7 +90,7 @@ fn a_stalled_daemon_drops_the_changes_whose_clients_have_given_up() {
 
 #[test]
 fn concurrent_list_edits_and_revocations_all_count() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&words("node define n[1-3]"));
     for round in 1..=5 {
         let add = |member: usize| format!("attrib n1 custom.tags,=t{round}{member}");

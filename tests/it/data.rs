@@ -1,6 +1,6 @@
 //! Tests of nodes, groups and attributes that are written on one member and read on another.
 
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, TestMember, settle, three, three_on_lan, wait_for, wait_until};
 
 /// Output of `ansible-inventory --list`. The demo imports the same file.
 const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/src/demo/inventory.json");
@@ -116,7 +116,7 @@ fn a_broken_inventory_changes_nothing() {
 
 #[test]
 fn concurrent_writers_lose_nothing() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&["node", "define", "n1"]);
     for member in &members {
         wait_until("the node is there", PATIENCE, || member.ok(&["node", "list"]) == "n1\n");
@@ -160,8 +160,7 @@ fn a_write_to_many_nodes_needs_confirmation() {
 #[ignore = "second tier"]
 fn heavy_a_large_import_costs_no_member_its_quorum() {
     const NODES: usize = 4_000;
-    let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let members = three_on_lan();
     let columns: Vec<_> = (0..20).map(|column| format!("custom.a{column:02}")).collect();
     let mut text = format!("node,groups,collective.managercandidates,{}\n", columns.join(","));
     for node in 1..=NODES {
@@ -365,7 +364,7 @@ fn names_that_are_not_nodes_can_be_folded() {
 
 #[test]
 fn two_members_can_change_one_node_at_the_same_moment() {
-    let [one, two, _three] = three();
+    let [one, two, _three] = three_on_lan();
     one.ok(&["group", "define", "a[1-5],b[1-5]"]);
     one.ok(&["node", "define", "n[1-5]", "custom.x=0"]);
     wait_until("all nodes are there", PATIENCE, || two.ok(&["node", "list"]).lines().count() == 5);

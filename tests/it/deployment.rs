@@ -29,7 +29,9 @@ use std::process::{Child, Command, Stdio};
 use crate::actions::script;
 use crate::jobs::{Machines, detach, interrupt, outcome};
 use crate::power::{at_terminal, in_background};
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, wait_for, wait_until};
+use crate::test_member::{
+    COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, three_on_lan, wait_for, wait_until,
+};
 
 const KERNEL: &str = "not really a kernel";
 const INSTALLER: &str = "#!ipxe\nINSTALLER {{ self_path }} {{ files.linux }} {{ servers | length }}\n";
@@ -178,8 +180,7 @@ fn state(member: &TestMember, node: &str) -> String {
 #[test]
 fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind() {
     test_support::require!("curl");
-    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let mut members = three_on_lan();
     let services = members.each_ref().map(Service::start);
     prepare(&members[0]);
     wait_until("all members have the files", PATIENCE, || ok(&members[1], "os list").contains("install  mgt[1-3]"));
@@ -618,8 +619,7 @@ fn a_member_that_joins_later_logs_in_to_an_installed_node_and_checks_its_host_ke
 #[test]
 fn a_site_installs_its_nodes_without_the_collective() {
     test_support::require!("curl");
-    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let mut members = three_on_lan();
     let service = Service::start(&members[2]);
     prepare(&members[2]);
     ok(&members[0], "site add north --members mgt3 --nodes n[1-2]");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::names::at_once;
-use crate::test_member::{TestMember, three};
+use crate::test_member::{TestMember, three_on_lan};
 
 #[track_caller]
 fn ok(member: &TestMember, line: &str) -> String {
@@ -53,7 +53,7 @@ n7,20
 
 #[test]
 fn members_that_define_nodes_at_once_give_out_different_numbers() {
-    let members = three();
+    let members = three_on_lan();
     ok(&members[0], "attrib --group everything id.index=auto");
     assert_eq!(at_once(&members, ["a", "b", "c"].map(|name| format!("node define {name}[1-20]"))), [0; 3]);
     ok(&members[0], "wait --converged");

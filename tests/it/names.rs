@@ -1,6 +1,6 @@
 //! Tests of concurrent renames and removals on several members.
 
-use crate::test_member::{PATIENCE, TestMember, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, three_on_lan, wait_until};
 
 /// Runs one command on each member at once, and returns their exit codes.
 pub(crate) fn at_once(members: &[TestMember; 3], commands: [String; 3]) -> [i32; 3] {
@@ -19,7 +19,7 @@ fn names(member: &TestMember, noderange: &str) -> Vec<String> {
 
 #[test]
 fn of_two_groups_that_get_one_name_the_second_is_refused_and_keeps_its_nodes() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&["group", "define", "x[1-8],z[1-8],extra[1-8]"]);
     members[0].ok(&["node", "define", "a[1-20]", "groups=x1,x2,x3,x4,x5,x6,x7,x8"]);
     members[0].ok(&["node", "define", "b[1-20]", "groups=z1,z2,z3,z4,z5,z6,z7,z8"]);
@@ -46,7 +46,7 @@ fn of_two_groups_that_get_one_name_the_second_is_refused_and_keeps_its_nodes() {
 
 #[test]
 fn only_one_of_three_concurrent_renames_or_removals_succeeds() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&["node", "define", "n[1-8]"]);
     for round in 1..=8 {
         let [old, one, two] = ["n", "one", "two"].map(|name| format!("{name}{round}"));

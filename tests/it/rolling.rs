@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::actions::{action, script};
 use crate::nodes::{NODES, define_nodes, managers, manages};
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, three, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, clean, run, three, three_on_lan, wait_until};
 use crate::watch::Writer;
 
 /// How long the loop may take for three members, on a busy machine.
@@ -87,8 +87,7 @@ fn the_documented_rolling_restart_loses_nothing() {
     let text = loop_of_the_page();
     assert!(text.contains("ssh"), "the page has no loop");
     // A busy machine may not renew the shortest leases in time.
-    let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let members = three_on_lan();
     define_nodes(&members);
     action(&members, "slow", "sleep 0.3; echo done", "");
     let sockets = [0, 1, 2].map(|at| members[at].socket());

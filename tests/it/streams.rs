@@ -8,7 +8,7 @@ use std::process::Stdio;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, collective, three, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, collective, three_on_lan, wait_until};
 
 pub(crate) fn posted(request: &Value) -> String {
     let body = request.to_string();
@@ -17,7 +17,7 @@ pub(crate) fn posted(request: &Value) -> String {
 
 #[test]
 fn a_stream_of_reads_holds_up_no_write() {
-    let members = three();
+    let members = three_on_lan();
     members[0].ok(&["node", "define", "n1,n2"]);
     let stream = UnixStream::connect(members[0].socket()).expect("listening");
     let reads = posted(&json!({"request": "attributes", "target": {"nodes": "n1"}})).repeat(100);

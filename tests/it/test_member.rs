@@ -558,6 +558,14 @@ pub(crate) fn three() -> [TestMember; 3] {
     members
 }
 
+/// As [`three`], with the default timing. Its leases outlast concurrent commands on a busy machine.
+#[track_caller]
+pub(crate) fn three_on_lan() -> [TestMember; 3] {
+    let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
+    members
+}
+
 /// Joins each member to the one before it, and waits until all vote and hold the same documents.
 #[track_caller]
 pub(crate) fn assemble(members: &[TestMember]) {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, settle, three_on_lan, wait_until};
 
 fn await_profile(member: &TestMember, profile: &str) {
     let what = format!("{} uses {profile}", member.name());
@@ -16,8 +16,7 @@ fn reports_differing_profile(member: &TestMember) -> bool {
 
 #[test]
 fn a_running_collective_changes_its_timing_in_both_directions() {
-    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let mut members = three_on_lan();
     let [mgt1, mgt2, mgt3] = &mut members;
     mgt1.ok(&["node", "define", "n[1-6]"]);
     assert!(!reports_differing_profile(mgt1));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::Cluster;
 use crate::rights::words;
 use crate::socket_http;
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, clean, run, three_on_lan, wait_until};
 
 struct Example {
     body: Value,
@@ -283,8 +283,7 @@ fn a_token_for_one_rack_neither_changes_nor_reveals_another() {
 
 #[test]
 fn a_partitioned_site_serves_only_its_own_nodes() {
-    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&members);
+    let mut members = three_on_lan();
     let [office, second, branch] = &mut members;
     define_targets(office);
     for line in ["node define fra1", "site add north --members mgt3 --nodes fra[1-9]", "wait --managed --converged"] {
