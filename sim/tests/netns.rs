@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -139,19 +138,12 @@ fn check(scratch: &ScratchDir, trace: &[Value]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Waits until no other test of this file runs. Their steps have limits in real time, which daemons miss if several
-/// collectives share two cores.
-fn run_alone() -> MutexGuard<'static, ()> {
-    static RUNNING: Mutex<()> = Mutex::new(());
-    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[test]
 fn a_partition_of_real_daemons_is_clean_and_a_modified_trace_fails() {
     if is_impossible() {
         return;
     }
-    let _alone = run_alone();
+    let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let child = scratch.start(&scratch.file("cut-off.toml", CUT_OFF), "jsonl");
     let run = child.id();
@@ -206,7 +198,7 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
     if is_impossible() {
         return;
     }
-    let _alone = run_alone();
+    let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let planted = scratch.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
     let sound = scratch.start(&scratch.file("forgetful.toml", FORGETFUL), "json");
@@ -228,7 +220,7 @@ fn an_interrupted_run_cleans_up() {
     if is_impossible() {
         return;
     }
-    let _alone = run_alone();
+    let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let mut child = scratch.start("healthy-three", "text");
     let run = child.id();
@@ -258,7 +250,7 @@ fn real_members_keep_all_that_they_acknowledged_while_everything_fails() {
     if is_impossible() {
         return;
     }
-    let _alone = run_alone();
+    let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let child = trial(&scratch, &["--for", "12s"]);
     let run = child.id();

@@ -38,6 +38,7 @@ fn cut_and_heal(cut: usize) {
     define_nodes(&members);
     let name = members[cut].name().to_owned();
     let others: Vec<_> = members.iter().filter(|member| member.name() != name).collect();
+    let _turn = test_support::take_turn();
     let watch = ActingWatch::start(&members.iter().collect::<Vec<_>>());
     let writers: Vec<_> = members.iter().map(|member| Writer::start(member, "n1")).collect();
 
@@ -101,6 +102,7 @@ fn the_others_go_on_writing_when_the_leader_is_killed() {
     let Some(lab) = Lab::build(3) else { return };
     let mut members = lab.three();
     define_nodes(&members);
+    let _turn = test_support::take_turn();
     let watch = ActingWatch::start(&members.iter().collect::<Vec<_>>());
     let writers = [Writer::start(&members[1], "n1"), Writer::start(&members[2], "n2")];
     wait_until("the leader is known", PATIENCE, || members[1].run(&["show"]).stdout.contains("Leader: mgt1\n"));
@@ -163,6 +165,7 @@ fn a_member_whose_outgoing_packets_are_dropped_loses_quorum_and_its_nodes() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     define_nodes(&members);
+    let _turn = test_support::take_turn();
     let watch = ActingWatch::start(&members.iter().collect::<Vec<_>>());
     let writers = [Writer::start(&members[0], "n1"), Writer::start(&members[1], "n1")];
 
@@ -191,6 +194,7 @@ fn two_members_that_reach_each_other_by_a_third_only_never_act_for_one_node() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     define_nodes(&members);
+    let _turn = test_support::take_turn();
     let watch = ActingWatch::start(&members.iter().collect::<Vec<_>>());
     let writers: Vec<_> = members.iter().map(|member| Writer::start(member, "n1")).collect();
 

@@ -5,8 +5,10 @@ mod pinned;
 pub mod redfish;
 mod root_file_system;
 mod skipped;
+mod turns;
 
 pub use namespaces::runs_apart;
 pub use pinned::assert_pinned;
 pub use root_file_system::write_root_file_system;
 pub use skipped::{lacks, skip, take_skipped};
+pub use turns::take_turn;
