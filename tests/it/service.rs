@@ -76,7 +76,7 @@ fn the_listen_address_may_appear_after_the_daemon_starts() {
     }
     let network = Network::new();
     let early = Plan::new("mgt1").within(&network.0, "192.0.2.1:7461").start();
-    assert!(early.log().contains("the listen address is not available"), "{}", early.log());
+    wait_until("the daemon warns", PATIENCE, || early.log().contains("the listen address is not available"));
     let status = early.ok(&["status"]);
     assert!(status.contains("! the listen address 192.0.2.1 is not configured on this host"), "{status}");
     let check = early.run(&["check"]);
