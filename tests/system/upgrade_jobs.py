@@ -35,10 +35,15 @@ NODES = 40
 BOOTING_CALLS = {"power reset", "power on", "power boot"}
 BOOT = "boot"
 # A job repeats these until their timeout, so a failure does not stop it.
-REPEATED_STEPS = {"check", "bios drift", "power shutdown", BOOT}
-# Records a call in the file of its node, and waits or fails on demand.
-MACHINE = """
-case $* in 'power status') echo on; exit ;; bootprogress) exit 1 ;; esac
+REPEATED_STEPS = {"check", "bios verify", "power shutdown", BOOT}
+# Records a call in the file of its node, and waits or fails on demand. Most queries are not recorded.
+MACHINE = r"""
+case $* in
+'power status') echo on; exit ;;
+bootprogress) exit 1 ;;
+*' compare'*) printf '\036%s\n' '{"conformance": "differs", "activation": "reboot", "checkpoint": ""}'; exit ;;
+'update watch'*) [ -e "$COLLECTIVE_NODE update" ]; exit ;;
+esac
 call=$(echo $*); echo "$call" >>"$COLLECTIVE_NODE"
 [ ! -e "fail $COLLECTIVE_NODE $call" ] || exit 1
 touch "$COLLECTIVE_NODE $call"
