@@ -558,7 +558,7 @@ pub(crate) fn three() -> [TestMember; 3] {
     members
 }
 
-/// As [`three`], with the default timing. Its leases outlast concurrent commands on a busy machine.
+/// As [`three`], with the default timing. Its longer leases are less likely to expire under concurrent commands.
 #[track_caller]
 pub(crate) fn three_on_lan() -> [TestMember; 3] {
     let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());

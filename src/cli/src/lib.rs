@@ -100,7 +100,7 @@ pub fn run(
     }
     let confluents = aliases::confluent_name(&args);
     let typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    // Building the command tree is most of a short command's work, so all steps share one.
+    // Building the command tree is most of a short command's work, so the steps below share one where they can.
     let commands = Cli::command();
     // In Confluent's commands, `@` is part of a noderange.
     let (args, other) = if confluents.is_some() { (args, None) } else { without_member(&commands, args) };
