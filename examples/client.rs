@@ -3,6 +3,9 @@
 //! ```sh
 //! cargo run --example client -- PATH/admin.sock
 //! ```
+//! The nodes stay defined. Before another run, remove them with `collective node remove 'example[1-3]'`. The attribute
+//! `bmc` is an alias, so the response names it `hardwaremanagement.manager`.
+//!
 //! A program like this needs only `collective-client` and `collective-api`.
 
 use std::path::PathBuf;
