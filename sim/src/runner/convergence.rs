@@ -203,19 +203,6 @@ fn reached(state: &impl View, member: usize, voters: &[usize], usable: &[usize])
     voters.iter().filter(|voter| usable.contains(voter) && is_reached(**voter)).count()
 }
 
-/// Returns whether the permanent faults leave a member with the quorum of a node's site, or the node has no site.
-fn has_site_quorum(state: &impl View, node: &NodeName, member: usize, core: &[usize]) -> bool {
-    // R20: together with the collective, half of a site's members are its quorum.
-    state.site_members(node).is_none_or(|site| 2 * reached(state, member, &site, core) >= site.len())
-}
-
-/// Returns the nodes of the sites whose quorum the collective can never reach again.
-pub(super) fn nodes_of_lost_sites(state: &impl View) -> Vec<NodeName> {
-    let core = with_majority(state, &state.healthy());
-    let nodes = state.nodes.iter().map(|(node, _)| node).filter(|node| state.site_members(node).is_some());
-    nodes.filter(|node| !core.iter().any(|at| has_site_quorum(state, node, *at, &core))).cloned().collect()
-}
-
 /// Returns why these members have not converged, or `None` if they have.
 fn obstacle(state: &impl View, core: &[usize], data: Data) -> Option<String> {
     let core = state.still_members(core);
@@ -230,7 +217,9 @@ fn obstacle(state: &impl View, core: &[usize], data: Data) -> Option<String> {
     }
     let first = *core.first()?;
     let can_manage = |node: &NodeName, at: usize| {
-        core.contains(&at) && state.lets_manage(first, at) && has_site_quorum(state, node, at, &core)
+        // R20: together with the collective, half of a site's members are its quorum.
+        let has_quorum = state.site_members(node).is_none_or(|site| 2 * reached(state, at, &site, &core) >= site.len());
+        core.contains(&at) && state.lets_manage(first, at) && has_quorum
     };
     unconverged(&finals, &state.managers_of(can_manage))
 }

@@ -4,8 +4,7 @@
 //! - I18: never more nodes are in progress than the job allows.
 //! - I19: no node begins once the job shows as cancelled, or has reached its failure limit.
 //! - I20: once the faults end, every node is finished, untouched, or reported as failed or unknown. A paused job may
-//!   also report that a node has completed `before` and nothing else. If a site stays without quorum, its job must
-//!   still be reported, and marked as stale.
+//!   also report that a node has completed `before` and nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -16,7 +15,6 @@ use collective_core::event::Work;
 use collective_types::name::NodeName;
 
 use super::actions::Action;
-use super::convergence::nodes_of_lost_sites;
 use super::run::Run;
 use super::{Platform, Runner, View, WITHIN};
 use crate::check::Rule;
@@ -56,7 +54,7 @@ pub(crate) struct TrackedJob {
     /// The failure limit, if the operation fails on every node.
     max_failures: Option<usize>,
     /// Its ID, once a member has acknowledged it.
-    pub(super) id: Option<String>,
+    id: Option<String>,
     nodes: BTreeMap<NodeName, TrackedNode>,
     /// The nodes that were shown as waiting when the job was shown as cancelled.
     spared: BTreeSet<NodeName>,
@@ -249,35 +247,11 @@ impl<P: Platform> Runner<P> {
         None
     }
 
-    /// Returns whether a job cannot end because its site is lost, and the members say so by reporting it as stale.
-    async fn is_stale_at_lost_site(&self, id: &str) -> bool {
-        let lost = nodes_of_lost_sites(&*self.lock());
-        if lost.is_empty() {
-            return false;
-        }
-        let members = self.lock().members();
-        let mut is_reported = false;
-        for member in 0..members {
-            let Some(Response::Jobs(found)) = self.request(member, report_request(id), WITHIN).await else { continue };
-            let Some(job) = found.jobs.first() else { continue };
-            // The collective, or a site that has quorum by itself, can still drive this job.
-            if !found.stale || job.nodes.iter().any(|it| !lost.contains(&it.node)) {
-                return false;
-            }
-            is_reported = true;
-        }
-        is_reported
-    }
-
     /// I19, I20: waits until every acknowledged job is at rest, and checks what it reports.
     pub(super) async fn check_jobs(&self) {
         let end = self.lock().time() + AT_REST_WITHIN;
         let ids: Vec<_> = self.lock().jobs.iter().filter_map(|(turn, job)| Some((*turn, job.id.clone()?))).collect();
         for (turn, id) in ids {
-            if self.is_stale_at_lost_site(&id).await {
-                self.lock().count("job of a lost site");
-                continue;
-            }
             let mut last = None;
             for member in 0.. {
                 let Some(report) = self.ask_about_job(member, &report_request(&id), end).await else { break };

@@ -1,7 +1,6 @@
 //! Tests which members must recover at the end of a run, as "Recovery under permanent faults" in the manual says.
 
-use collective_api::{ErrorCode, JobCounts, JobSpec, Request, Response, StoredJobs};
-use serde_json::json;
+use collective_api::ErrorCode;
 
 use super::stub::{Stub, stub, under};
 use crate::check::Rule;
@@ -149,33 +148,4 @@ fn a_missing_write_needs_a_disconnected_site_or_a_stated_reason() {
     }
     let survived = judge_write(stub(""), Outcome::Done, Some(Loss::Disks), true);
     assert_eq!(survived, Ok(Fates { present: 1, ..Fates::default() }));
-}
-
-fn running_job(node: &str, stale: bool) -> Option<Response> {
-    let report = json!({
-        "id": "1", "owner": "root", "submitted": "", "spec": JobSpec::default(), "state": "running",
-        "counts": JobCounts::default(), "nodes": [{ "node": node, "state": "waiting" }],
-    });
-    let jobs = vec![serde_json::from_value(report).expect("a job report")];
-    Some(Response::Jobs(StoredJobs { stale, jobs, ..StoredJobs::default() }))
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_job_must_end_unless_its_site_is_lost_and_it_is_reported_as_stale() {
-    type Respond = fn(&Request) -> Option<Response>;
-    let cases: [(&str, &[u8], Respond, Option<Rule>); 5] = [
-        ("a stale job of the lost site", &[2], |_| running_job("n0", true), None),
-        ("half of the site remains", &[1, 2], |_| running_job("n0", true), Some(Rule::JobEnds)),
-        ("a node outside the site", &[2], |_| running_job("n1", true), Some(Rule::JobEnds)),
-        ("not marked as stale", &[2], |_| running_job("n0", false), Some(Rule::JobEnds)),
-        ("not reported", &[2], |_| None, Some(Rule::JobEnds)),
-    ];
-    for (case, site, respond, expected) in cases {
-        let mut state = stub("").with_site(site).under("isolate = 'm2'");
-        state.respond = respond;
-        state.jobs.entry(0).or_default().id = Some("1".to_owned());
-        let (runner, _) = state.into_runner();
-        runner.check_jobs().await;
-        assert_eq!(runner.lock().checker.violations.first().map(|first| first.rule), expected, "{case}");
-    }
 }
