@@ -1,6 +1,7 @@
 //! Reads and validates the TOML file that defines an action.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -100,9 +101,9 @@ pub fn of_text(path: &Path, name: &str, text: &str) -> Result<Action, Problem> {
 /// Parses a definition. An error comes with its offset in the text.
 pub(in crate::actions) fn parse(name: &str, text: &str) -> Result<Action, (Option<usize>, String)> {
     let definition: Definition = toml::from_str(text).map_err(|error| {
-        let found = error.span().and_then(|span| text.get(span)).unwrap_or_default();
+        let hint = error.span().map(|span| correction(text, &span)).unwrap_or_default();
         let message = error.message().replace("a sequence", "a list");
-        (error.span().map(|span| span.start), format!("{message}{}", correction(error.message(), found)))
+        (error.span().map(|span| span.start), format!("{message}{hint}"))
     })?;
     let (program, command) = match (definition.command, definition.script) {
         (Some(command), None) => program_of(command)?,
@@ -224,25 +225,58 @@ fn time(key: &str, value: &Spanned<toml::Value>) -> Result<Duration, (Option<usi
 }
 
 /// Returns how to correct a value of the wrong type, as an addition to the parser's message.
-fn correction(message: &str, found: &str) -> String {
+fn correction(text: &str, span: &Range<usize>) -> String {
+    let found = text.get(span.clone()).unwrap_or_default();
+    // Syntax errors and unknown keys have nothing to do with types.
+    if text.parse::<toml::Table>().is_err() || found.parse::<toml::Value>().is_err() {
+        return String::new();
+    }
+    let needs_list = accepts_instead(text, span, "[]");
     let plain = found.strip_prefix(['"', '\'']).and_then(|rest| rest.strip_suffix(['"', '\''])).unwrap_or(found);
-    if message.contains("expected a sequence") && plain.contains(['&', '|', ';', '<', '>', '$', '`', '"', '\'']) {
+    if needs_list && plain.contains(['&', '|', ';', '<', '>', '$', '`', '"', '\'']) {
         "; no shell interprets this line, so put it in the key `script` instead, after the line #!/bin/sh".to_owned()
-    } else if message.contains("expected a sequence") {
+    } else if needs_list {
         let words: Vec<_> = plain.split_whitespace().map(|word| format!("{word:?}")).collect();
         format!("; write a list of arguments: [{}]", words.join(", "))
-    } else if message.contains("expected a string") && !found.contains(['\n', '[', '{']) {
+    } else if accepts_instead(text, span, "''") && !found.contains(['\n', '[', '{']) {
         format!("; write \"{plain}\"")
-    } else if message.contains("expected a boolean") {
+    } else if accepts_instead(text, span, "true") {
         "; write true or false, without quotes".to_owned()
     } else {
         String::new()
     }
 }
 
+/// Returns whether `value` has the type that is required at `span`. The parser's errors have no typed cause.
+fn accepts_instead(text: &str, span: &Range<usize>, value: &str) -> bool {
+    let mut changed = text.to_owned();
+    changed.replace_range(span.clone(), value);
+    match toml::from_str::<Definition>(&changed) {
+        Ok(_) => true,
+        // Another value may have the wrong type, too.
+        Err(error) => changed.parse::<toml::Table>().is_ok() && error.span().is_some_and(|it| it.start != span.start),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_value_of_the_wrong_type_gets_a_correction() {
+        for (text, expected) in [
+            ("changes = 'expected a sequence'", Some("true or false, without quotes")),
+            ("changes = 1\nterminal = 1", Some("true or false, without quotes")),
+            ("description = 1\nreads = 1", Some("\"1\"")),
+            ("env = 1", None),
+            ("shell = true", None),
+            ("'shell' = true", None),
+            ("command = [1 2]", None),
+        ] {
+            let (_, reason) = parse("x", text).expect_err(text);
+            assert_eq!(reason.split("; write ").nth(1), expected, "{text}: {reason}");
+        }
+    }
 
     #[test]
     fn definition_errors_report_their_line() {
