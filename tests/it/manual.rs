@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use collective::config::{Config, KEYS, Layer};
 use collective::nodes::schema::{DEFINITIONS, Effect, Values};
-use collective::proto::request::{ErrorCode, EventKind};
+use collective::proto::request::{Check, ErrorCode, EventKind};
 
 use super::test_member::collective;
 
@@ -86,15 +86,19 @@ fn the_reference_lists_all_health_checks_and_events() {
     for kind in EventKind::ALL {
         assert!(page.contains(&format!("`{}`", kind.word())), "the event {} is missing", kind.word());
     }
-    let source = read("src/core/src/queries/status/health.rs") + &read("src/core/src/queries/status/networks.rs");
-    let code = source.split_whitespace().collect::<String>();
-    let first_words = code.split("(\"").skip(1).filter_map(|rest| rest.split_once("\",")).map(|(word, _)| word);
-    let is_code = |word: &&str| word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-    let findings: BTreeSet<_> = first_words.filter(is_code).collect();
-    assert!(findings.len() > 10, "the findings were not found: {findings:?}");
-    for finding in findings {
-        assert!(page.contains(&format!("`{finding}`")), "the finding {finding} is missing");
+
+    let table = page.lines().skip_while(|line| !line.starts_with("| Code | Severity |")).skip(2);
+    let mut listed = Vec::new();
+    for row in table.take_while(|line| line.starts_with('|')) {
+        let cells: Vec<_> = row.split('|').collect();
+        for code in cells[1].split('`').skip(1).step_by(2) {
+            let check = Check::from_code(code).unwrap_or_else(|| panic!("there is no health check {code}"));
+            assert!(cells[2].contains(check.severity().word()), "{code} has the severity {:?}", check.severity());
+            listed.push(check);
+        }
     }
+    let missing: Vec<_> = Check::ALL.iter().filter(|check| !listed.contains(check)).collect();
+    assert!(missing.is_empty(), "these health checks are missing: {missing:?}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use collective_api::{Standing, Status};
+use collective_api::{Check, Standing, Status};
 use collective_types::name::NodeName;
 use collective_types::roster::Timing;
 use derive_more::{Deref, DerefMut};
@@ -253,7 +253,7 @@ impl State {
         }
         let host = &self.hosts[at];
         let standing = match status.standing {
-            _ if status.health.iter().any(|health| health.code == "removed") => "removed",
+            _ if status.reports(Check::Removed) => "removed",
             Standing::Isolated => "isolated",
             Standing::Rejoining => "rejoining",
             Standing::Seated => "seated",

@@ -1,6 +1,5 @@
 //! The audit log: the JSON records that members store for actions and changes, and the entries returned to users.
 
-mod causes;
 mod changes;
 mod coverage;
 mod line_text;

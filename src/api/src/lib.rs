@@ -18,6 +18,7 @@ mod boot;
 pub mod call;
 #[doc(hidden)]
 pub mod change_line;
+mod checks;
 mod consoles;
 mod deployments;
 mod discovery;
@@ -53,6 +54,7 @@ pub use balance::{
     Balance, BalanceSchema, Forecast, ForecastSchema, MemberLoad, NodeMoves, StayingNodes, StrandedNodes,
 };
 pub use boot::*;
+pub use checks::{Check, Severity};
 pub use consoles::whole_characters;
 pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText, TOO_MANY_CONSOLES};
 pub use deployments::*;

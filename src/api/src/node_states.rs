@@ -10,6 +10,7 @@ pub use collective_types::person::owner_of;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::checks::Check;
 use super::consoles::CONSOLE_ACTION;
 use super::deployments::{BOOT_MONITOR, STATE_UNTRUSTED};
 use super::jobs::JOB_STATE;
@@ -212,18 +213,21 @@ impl NodesInState {
     }
 
     fn health_check(&self) -> Option<Health> {
-        if [crate::BIOS_DRIFT_ACTION, crate::FIRMWARE_DRIFT_ACTION].contains(&self.monitor.as_str()) {
-            return (self.state == "warning").then(|| Health {
-                code: self.monitor.clone(),
-                severity: self.state.clone(),
-                message: self.sentence(),
-                hint: self.command(),
-            });
+        let drift = match self.monitor.as_str() {
+            crate::BIOS_DRIFT_ACTION => Some(Check::BiosDrift),
+            crate::FIRMWARE_DRIFT_ACTION => Some(Check::FirmwareDrift),
+            _ => None,
+        };
+        if let Some(check) = drift {
+            return (self.state == "warning").then(|| check.finding(self.sentence(), self.command()));
         }
+
         let service = self.monitor.strip_prefix(SERVICE_STATE)?;
-        let severity = self.severity()?;
-        let (code, state) =
-            if severity == "critical" { ("service-down", "is down") } else { ("service-warning", "has a warning") };
+        let (check, state) = if self.severity()? == "critical" {
+            (Check::ServiceDown, "is down")
+        } else {
+            (Check::ServiceWarning, "has a warning")
+        };
         let nodes = if self.folded.len() <= RANGE_BYTES_MAX {
             noderange::with_dashes(&self.folded)
         } else {
@@ -231,7 +235,7 @@ impl NodesInState {
         };
         let reason = self.details.first().map(|detail| format!("; {detail}")).unwrap_or_default();
         let message = format!("the service {service} of {nodes} {state}{reason}");
-        Some(Health { code: code.to_owned(), severity: severity.to_owned(), message, hint: self.command() })
+        Some(check.finding(message, self.command()))
     }
 
     /// Returns a sentence that says how many machines are in the state.

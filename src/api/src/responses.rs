@@ -15,7 +15,7 @@ pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
 use super::*;
 
 /// The code of the health check that warns that the number of votes is even.
-pub const EVEN_VOTES: &str = "even-votes";
+pub const EVEN_VOTES: &str = Check::EvenVotes.code();
 /// The fencing token of a read-only action on a member without quorum. It is lower than any manager's token.
 pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
 
@@ -188,7 +188,7 @@ impl Status {
 
     /// Returns whether the member has caught up with a majority, so that its former databases are no longer needed.
     pub fn has_all_data(&self) -> bool {
-        self.standing == Standing::Seated && self.health.iter().all(|finding| finding.code != "refilling")
+        self.standing == Standing::Seated && !self.reports(Check::Refilling)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Evaluates the status of a member as a Nagios plugin does, for `check` and `log --summary`.
 
-use collective_api::{Standing, Status, Tolerance};
+use collective_api::{Check, Severity, Standing, Status, Tolerance};
 use serde::Serialize;
 
 use crate::render::votes;
@@ -19,15 +19,18 @@ pub(crate) enum Verdict {
 pub(crate) fn problems(status: &Status) -> Vec<(Verdict, String)> {
     let quorum = status.quorum;
     let mut findings = Vec::new();
-    let reports = |code: &str| status.health.iter().any(|health| health.code == code);
-    if !quorum.quorate && !reports("no-quorum") && status.out_of_service().is_none() {
+    if !quorum.quorate && !status.reports(Check::NoQuorum) && status.out_of_service().is_none() {
         findings.push((Verdict::Critical, "no quorum".to_owned()));
-    } else if quorum.quorate && quorum.failure_tolerance == 0 && quorum.expected > 2 && !reports("quorum-at-risk") {
+    } else if quorum.quorate
+        && quorum.failure_tolerance == 0
+        && quorum.expected > 2
+        && !status.reports(Check::QuorumAtRisk)
+    {
         findings.push((Verdict::Warning, "one more failure stops writes".to_owned()));
     }
     // Advice does not justify an alarm.
-    for health in status.health.iter().filter(|health| health.severity != "info") {
-        let verdict = if health.severity == "critical" { Verdict::Critical } else { Verdict::Warning };
+    for health in status.health.iter().filter(|health| health.level() != Severity::Info) {
+        let verdict = if health.level() == Severity::Critical { Verdict::Critical } else { Verdict::Warning };
         let hint = if health.hint.is_empty() { String::new() } else { format!(" ({})", health.hint) };
         findings.push((verdict, format!("{}{hint}", health.message)));
     }

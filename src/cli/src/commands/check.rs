@@ -1,6 +1,6 @@
 //! `collective check`: a Nagios plugin that reports the health of the collective in one line.
 
-use collective_api::{Health, call};
+use collective_api::{Check, Health, call};
 use serde::Serialize;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
@@ -45,12 +45,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 fn services(cx: &mut Context<'_, '_>) -> Vec<Health> {
     match cx.call(call::Machines { nodes: None, each: false }, ANSWER_TIMEOUT) {
         Ok(found) => found.summary.service_checks(),
-        Err(Failure::Refused(refusal)) if is_transient(&refusal) => vec![Health {
-            code: "service-warning".to_owned(),
-            severity: "warning".to_owned(),
-            message: format!("the states of services are unavailable: {}", refusal.message),
-            hint: String::new(),
-        }],
+        Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
+            let message = format!("the states of services are unavailable: {}", refusal.message);
+            vec![Check::ServiceWarning.finding(message, "")]
+        }
         // The user may not read nodes.
         Err(_) => Vec::new(),
     }

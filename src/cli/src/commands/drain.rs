@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::text::last_of_site_note;
-use collective_api::{Done, ErrorCode, MemberStatus, Request, Response, SiteState, call};
+use collective_api::{Check, Done, ErrorCode, MemberStatus, Request, Response, SiteState, call};
 use collective_types::count::count;
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
@@ -114,7 +114,7 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
 /// Prints the alerts about services that cannot be stopped, and returns whether there are any.
 fn note_stuck_services(cx: &mut Context<'_, '_>) -> Result<bool, Failure> {
     let mut alerts = cx.call(call::Status, ANSWER_TIMEOUT)?.health;
-    alerts.retain(|alert| alert.code == "service-stuck");
+    alerts.retain(|alert| alert.is(Check::ServiceStuck));
     for alert in &alerts {
         cx.note(&format!("! {}. {}", alert.message, alert.hint))?;
     }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{ErrorCode, Managers, Refusal, Request, Response, SiteState, SiteStatus, Standing, Status, call};
+use collective_api::{
+    Check, ErrorCode, Managers, Refusal, Request, Response, SiteState, SiteStatus, Standing, Status, call,
+};
 use collective_nodes::noderange;
 use collective_types::count::count;
 
@@ -224,7 +226,7 @@ fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
 /// Returns why fewer than `wanted` members have a vote that counts, if that is so.
 fn missing_votes(wanted: usize, status: &Status) -> Option<String> {
     // A removed member still has the last member list that it knew.
-    if let Some(removed) = status.health.iter().find(|finding| finding.code == "removed") {
+    if let Some(removed) = status.health.iter().find(|finding| finding.is(Check::Removed)) {
         return Some(removed.message.clone());
     }
     let void = status.members.iter().filter(|member| member.votes && member.old_disk).count();
@@ -232,7 +234,7 @@ fn missing_votes(wanted: usize, status: &Status) -> Option<String> {
     if votes >= wanted {
         return None;
     }
-    let causes = status.health.iter().filter(|finding| matches!(&*finding.code, "old-disk" | "vote-pending"));
+    let causes = status.health.iter().filter(|finding| finding.is(Check::OldDisk) || finding.is(Check::VotePending));
     let mut parts = vec![format!("the collective has only {}", count(votes, "vote"))];
     parts.extend(causes.map(|finding| finding.message.clone()));
     Some(parts.join("; "))

@@ -13,7 +13,7 @@ use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use bytes::Bytes;
 use collective_api::{
-    ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, Status, WARNING_PREFIX,
+    ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_core::core::Answer;
@@ -549,11 +549,6 @@ async fn metrics(State(api): State<Api>, caller: Caller) -> HttpResponse {
     }
 }
 
-/// Returns whether both this member and a majority can store writes.
-fn stores(status: &Status) -> bool {
-    !status.health.iter().any(|finding| matches!(&*finding.code, "store" | "store-majority"))
-}
-
 /// `GET /readyz`: returns whether this member may write, and with `?verbose` one line for each part.
 async fn readyz(State(api): State<Api>, caller: Caller, uri: Uri) -> HttpResponse {
     let parts = match api.ask(Request::Status, &caller).await.whole() {
@@ -573,7 +568,9 @@ async fn readyz(State(api): State<Api>, caller: Caller, uri: Uri) -> HttpRespons
             (
                 "data",
                 match status.standing {
-                    Standing::Seated if !stores(&status) => Err("cannot write: a disk is full or hung".to_owned()),
+                    Standing::Seated if !status.stores_writes() => {
+                        Err("cannot write: a disk is full or hung".to_owned())
+                    }
                     Standing::Seated => Ok("ok".to_owned()),
                     Standing::Rejoining => Err("resyncing".to_owned()),
                     Standing::Isolated => Err("isolated".to_owned()),

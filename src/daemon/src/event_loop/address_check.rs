@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use collective_api::{Health, Response};
+use collective_api::{Health, Response, Severity};
 use collective_core::core::AddressScan;
 use collective_core::core::Answer;
 use collective_core::view::CoreView;
@@ -42,7 +42,7 @@ impl AddressCheck {
                 let _ = timeout(SCAN_WAIT, alerts.changed()).await;
             }
             if let Response::Status(status) = &mut response {
-                let place = status.health.iter().position(|check| check.severity == "info");
+                let place = status.health.iter().position(|check| check.level() == Severity::Info);
                 let place = place.unwrap_or(status.health.len());
                 status.health.splice(place..place, alerts.borrow().iter().cloned());
             }

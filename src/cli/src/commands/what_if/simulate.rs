@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{Check, ErrorCode, Refusal};
 use collective_types::count::count;
 use serde::Deserialize;
 use serde_json::Value;
@@ -95,7 +95,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
     if model.voter_settings.is_none() && !model.members(|member| !member.votes).is_empty() {
         cx.note("the replacement of failed voters is not simulated, because this member runs an older release")?;
     }
-    if model.broken_links().is_empty() && model.status.health.iter().any(|alert| alert.code == "voters-unreached") {
+    if model.broken_links().is_empty() && model.status.reports(Check::VotersUnreached) {
         cx.note("some links are broken, but are simulated as working, because this member does not list them")?;
     }
     // The user's text comes first, so that its lines keep their numbers.

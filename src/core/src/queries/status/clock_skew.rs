@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use collective_api::Health;
+use collective_api::{Check, Health};
 
-use super::health::{WARNING, finding};
 use crate::view::CoreView;
 
 /// The largest difference that is not reported. A measurement includes the delay of one message.
@@ -33,7 +32,7 @@ impl CoreView<'_> {
             let direction = if skew_ms > reference_ms { "ahead of" } else { "behind" };
             let message = format!("the clock of {name} is {difference} {direction} that of {reference}");
             let hint = format!("Check the time synchronization on {name} and {reference}: timedatectl");
-            health.push(finding("clock-skew", WARNING, message, hint));
+            health.push(Check::ClockSkew.finding(message, hint));
         }
         health
     }

@@ -1,7 +1,7 @@
 //! The health checks for duplicate addresses and unfinished BMC password changes. They scan all nodes, so they run on a
 //! snapshot.
 
-use collective_api::Health;
+use collective_api::{Check, Health};
 use collective_db::Values;
 use collective_nodes::addresses::{AddressIndex, AddressReader};
 use collective_nodes::attributes;
@@ -10,11 +10,8 @@ use collective_planner::lookups::some_of;
 use collective_planner::placement::eligibility::RosterPlacement;
 
 use crate::queries::status::dynamic_groups::unknown_exclusions;
-use crate::queries::status::health::{WARNING, finding};
 use crate::view::CoreView;
 
-/// The code of this health check.
-const CODE: &str = "duplicate-address";
 /// Maximum number of duplicates that are listed. Further ones are only counted.
 const LISTED_MAX: usize = 10;
 
@@ -43,7 +40,7 @@ impl AddressScan {
             return None;
         }
         let message = format!("a BMC password change is unfinished on {}", some_of(&nodes));
-        Some(finding("bmc-password-pending", WARNING, message, format!("collective log {PENDING_NODES}")))
+        Some(Check::BmcPasswordPending.finding(message, format!("collective log {PENDING_NODES}")))
     }
 
     /// Returns one alert for each duplicate address, and those about dynamic groups, which need the same snapshot.
@@ -55,11 +52,11 @@ impl AddressScan {
             let nodes: Vec<_> = nodes.iter().copied().cloned().collect();
             let message = format!("duplicate {usage}: {}", some_of(&nodes));
             let hint = format!("Correct one of them: collective node find {}", usage.address);
-            health.push(finding(CODE, WARNING, message, hint));
+            health.push(Check::DuplicateAddress.finding(message, hint));
         }
         if duplicates.len() > LISTED_MAX {
             let message = format!("{} addresses are duplicates; the first {LISTED_MAX} are listed", duplicates.len());
-            health.push(finding(CODE, WARNING, message, ""));
+            health.push(Check::DuplicateAddress.finding(message, ""));
         }
         health.extend(unknown_exclusions(&self.values));
         health

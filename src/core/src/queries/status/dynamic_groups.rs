@@ -1,10 +1,8 @@
 //! The health check for dynamic groups that exclude something which does not exist.
 
-use collective_api::Health;
+use collective_api::{Check, Health};
 use collective_db::Values;
 use collective_nodes::noderange::exclusions::wrong_names_in_groups;
-
-use crate::queries::status::health::{WARNING, finding};
 
 /// Maximum number of terms that are listed.
 const LISTED_MAX: usize = 10;
@@ -15,7 +13,7 @@ pub(super) fn unknown_exclusions(values: &Values) -> Vec<Health> {
     for term in wrong_names_in_groups(values).iter().take(LISTED_MAX) {
         let Some(group) = &term.group else { continue };
         let hint = format!("Correct its noderange; to show it: collective attrib --group {group} noderange");
-        health.push(finding("unknown-exclusion", WARNING, term.to_string(), hint));
+        health.push(Check::UnknownExclusion.finding(term.to_string(), hint));
     }
     health
 }

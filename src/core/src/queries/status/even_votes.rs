@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use collective_api::{EVEN_VOTES, Health};
+use collective_api::{Check, Health};
 use collective_planner::placement::voters::VoterSettings;
 use collective_types::identity::MemberId;
 use collective_types::roster::{Member, Role};
 use collective_types::subnet::Subnet;
 
-use crate::queries::status::health::{INFO, finding};
 use crate::queries::status::tolerance::folded;
 use crate::view::CoreView;
 
@@ -95,7 +94,7 @@ impl CoreView<'_> {
             Some(member) if votes > 2 => format!("{more}; or remove a vote: collective role {} nonvoting", member.name),
             _ => more,
         };
-        Some(finding(EVEN_VOTES, INFO, danger, hint))
+        Some(Check::EvenVotes.finding(danger, hint))
     }
 
     fn location(&self, member: &Member, sites: &[BTreeSet<MemberId>]) -> Location {

@@ -1,6 +1,6 @@
 //! The health checks for the faults that members report about themselves. Every member shows those of all.
 
-use collective_api::{Health, MemberStatus};
+use collective_api::{Check, Health, MemberStatus, Severity};
 use collective_db::Entity;
 use collective_db::internal_keys::BOOT_SERVER_PREFIX;
 use collective_protocols::facts::Capability;
@@ -9,14 +9,12 @@ use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::roster::Member;
 
-use super::health::{CRITICAL, INFO, WARNING, finding};
 use crate::context::Scope;
 use crate::view::CoreView;
 
 /// How a fault is reported.
 struct Report {
-    code: &'static str,
-    severity: &'static str,
+    check: Check,
     /// The words that follow the name of the member.
     symptom: &'static str,
     /// The words that follow "On MEMBER,".
@@ -26,110 +24,90 @@ struct Report {
 const fn report_of(fault: Fault) -> Report {
     match fault {
         Fault::DiskFull => Report {
-            code: "member-store",
-            severity: WARNING,
+            check: Check::MemberStore,
             symptom: "cannot write to its database",
             remedy: "free disk space, after which writes resume automatically: df -h",
         },
         Fault::DiskHung => Report {
-            code: "member-store",
-            severity: WARNING,
+            check: Check::MemberStore,
             symptom: "cannot write to its database, because its disk does not respond",
             remedy: "repair the storage of the state directory: journalctl -k",
         },
         Fault::DiskSlow => Report {
-            code: "disk-slow",
-            severity: WARNING,
+            check: Check::DiskSlow,
             symptom: "has a slow or hung disk, on which one operation takes more than 5 s",
             remedy: "check the storage of the state directory: journalctl -k",
         },
         Fault::CannotStartPrograms => Report {
-            code: "programs",
-            severity: WARNING,
+            check: Check::Programs,
             symptom: "cannot start programs",
             remedy: "check the limits on processes, memory and open files: systemctl status collectived",
         },
         Fault::BmcsUnreachable => Report {
-            code: "bmc-network",
-            severity: WARNING,
+            check: Check::BmcNetwork,
             symptom: "cannot reach BMCs that another member reaches",
             remedy: "repair the BMC network and DNS, or remove the member from the candidates of those nodes",
         },
         Fault::BmcsSilent => Report {
-            code: "bmcs-silent",
-            severity: WARNING,
+            check: Check::BmcsSilent,
             symptom: "reaches no BMC any more",
             remedy: "check the BMC network and DNS",
         },
         Fault::ServiceStuck => Report {
-            code: "service-stuck",
-            severity: CRITICAL,
+            check: Check::ServiceStuck,
             symptom: "cannot stop the services of nodes that must fail over",
             remedy: "repair the fault, after which the stop is retried, or power the server off",
         },
         Fault::BootServiceDown => Report {
-            code: "boot-service-down",
-            severity: WARNING,
+            check: Check::BootServiceDown,
             symptom: "has a boot service that does not answer",
             remedy: "add `boot` to `setup_ignore` if it is retired, or restart it: systemctl restart collective-boot",
         },
         Fault::BootRelease => Report {
-            code: "boot-version-skew",
-            severity: WARNING,
+            check: Check::BootVersionSkew,
             symptom: "runs a boot service of another release",
             remedy: "restart it: systemctl restart collective-boot",
         },
-        Fault::BootLoaderMissing => Report {
-            code: "boot-loader-missing",
-            severity: WARNING,
-            symptom: "lacks a boot loader",
-            remedy: "install it",
-        },
+        Fault::BootLoaderMissing => {
+            Report { check: Check::BootLoaderMissing, symptom: "lacks a boot loader", remedy: "install it" }
+        }
         Fault::BootPoolFull => Report {
-            code: "boot-pool-full",
-            severity: WARNING,
+            check: Check::BootPoolFull,
             symptom: "has no temporary address left for new machines",
             remedy: "enlarge `boot_pool`, or adopt the machines: collective discover",
         },
         Fault::DamagedBootFiles => Report {
-            code: "boot-file-damaged",
-            severity: WARNING,
+            check: Check::BootFileDamaged,
             symptom: "has lost or damaged boot files",
             remedy: "check the disk; if no other member has them, store them again or restore a complete backup",
         },
         Fault::DamagedHistory => Report {
-            code: "history-damaged",
-            severity: WARNING,
+            check: Check::HistoryDamaged,
             symptom: "has a damaged history",
             remedy: "check the disk; if no other member can supply the changes, delete that list to accept the loss",
         },
         Fault::DamagedAuditLog => Report {
-            code: "audit-log-damaged",
-            severity: WARNING,
+            check: Check::AuditLogDamaged,
             symptom: "has a damaged audit log",
             remedy: "check the disk; if no other member can supply the records, delete that list to accept the loss",
         },
         Fault::UnreadableRecords => Report {
-            code: "records-unreadable",
-            severity: WARNING,
+            check: Check::RecordsUnreadable,
             symptom: "cannot read its history or audit log",
             remedy: "check the disk, and the owner and permissions of the files in the state directory",
         },
         Fault::CopyingAuditLog => Report {
-            code: "history",
-            severity: INFO,
+            check: Check::History,
             symptom: "has not copied the whole audit log yet",
             remedy: "this completes once all voters and sites are up and upgraded; do not remove them until then",
         },
         Fault::CertificateExpiring => Report {
-            code: "certificate-expiring",
-            severity: WARNING,
+            check: Check::CertificateExpiring,
             symptom: "has an HTTPS certificate that expires soon",
             remedy: "renew the certificate",
         },
         Fault::CertificateUnusable => Report {
-            code: "certificate-unusable",
-            severity: CRITICAL,
+            check: Check::CertificateUnusable,
             symptom: "cannot use its HTTPS certificate",
             remedy: "replace the certificate and its key, or make them readable",
         },
@@ -157,16 +135,17 @@ impl CoreView<'_> {
     fn fault_alert(&self, member: &Member, fault: Fault, detail: &str) -> Health {
         let refuses_writes = fault.is_of_disk() && self.peers.condition(self.cx, member.id).refuses_writes;
         // A slow disk that is no longer used has the same effects as a hung one.
-        let mut report = report_of(if refuses_writes && fault == Fault::DiskSlow { Fault::DiskHung } else { fault });
-        if refuses_writes && member.id == self.cx.me {
-            report = Report { code: "store", severity: CRITICAL, ..report };
-        } else if fault == Fault::BootServiceDown && !self.has_boot_service_near(member.id) {
-            report.severity = CRITICAL;
-        }
-        let Report { code, severity, symptom, remedy } = report;
+        let Report { check, symptom, remedy } =
+            report_of(if refuses_writes && fault == Fault::DiskSlow { Fault::DiskHung } else { fault });
+        let check = if refuses_writes && member.id == self.cx.me { Check::Store } else { check };
         let name = &member.name;
         let separator = if detail.is_empty() { "" } else { ": " };
-        finding(code, severity, format!("{name} {symptom}{separator}{detail}"), format!("On {name}, {remedy}"))
+        let finding = check.finding(format!("{name} {symptom}{separator}{detail}"), format!("On {name}, {remedy}"));
+
+        if fault == Fault::BootServiceDown && !self.has_boot_service_near(member.id) {
+            return finding.with_severity(Severity::Critical);
+        }
+        finding
     }
 
     fn blocked_writes(&self) -> Option<Health> {
@@ -175,7 +154,7 @@ impl CoreView<'_> {
         let is_blocked = others.any(|(id, condition)| condition.refuses_writes && self.is_live(*id))
             && !self.peers.have_quorum(self.cx, &scope, |condition| !condition.refuses_writes);
         let message = "writes are blocked: too many voters are down or have a full or hung disk";
-        is_blocked.then(|| finding("store-majority", CRITICAL, message, "Repair the disks of those voters"))
+        is_blocked.then(|| Check::StoreMajority.finding(message, "Repair the disks of those voters"))
     }
 
     /// Returns the addresses that the boot service of a member has published, separated by spaces.
@@ -210,11 +189,11 @@ fn placement_alert(member: &MemberStatus, condition: &Condition) -> Option<Healt
         Fitness::Unfit if is_disabled && member.manages > 0 => {
             let message = format!("{name} cannot do its work, but still manages {}", count(member.manages, "node"));
             let hint = format!("Repair {name}, or give those nodes a fit candidate: collective managers --by-member");
-            Some(finding("unfit-manager", CRITICAL, message, hint))
+            Some(Check::UnfitManager.finding(message, hint))
         }
         Fitness::Unsettled | Fitness::BackingOff if is_repaired => {
             let message = format!("{name} has recovered from a fault, and gets no further nodes for a while");
-            Some(finding("member-recovering", INFO, message, "This ends automatically; then run: collective rebalance"))
+            Some(Check::MemberRecovering.finding(message, "This ends automatically; then run: collective rebalance"))
         }
         _ => None,
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{EventKind, Health, MemberStatus, Votes};
+use collective_api::{Check, EventKind, Health, MemberStatus, Severity, Votes};
 use collective_nodes::noderange;
 use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
@@ -20,14 +20,6 @@ use crate::view::CoreView;
 const DIFFERS_FOR: Duration = Duration::from_secs(15);
 /// The maximum number of members that are listed as still reaching an unreachable one.
 const WAYS_NAMED: usize = 3;
-
-pub(super) const CRITICAL: &str = "critical";
-pub(super) const WARNING: &str = "warning";
-pub(super) const INFO: &str = "info";
-
-pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hint: impl Into<String>) -> Health {
-    Health { code: code.into(), severity: severity.into(), message: message.into(), hint: hint.into() }
-}
 
 impl CoreView<'_> {
     /// Returns all alerts, the worst first. `of_nodes` are those about nodes without a manager, and about sites.
@@ -46,18 +38,18 @@ impl CoreView<'_> {
                 "this member lost data from its disk; its vote counts again after it has resynced with {lacks} \
                  more voters"
             );
-            health.push(finding(
-                "refilling",
-                WARNING,
-                message,
-                "This completes automatically if the other voters are running: collective members",
-            ));
+            health.push(
+                Check::Refilling.finding(
+                    message,
+                    "This completes automatically if the other voters are running: collective members",
+                ),
+            );
         }
         health.extend(self.old_disks());
         health.extend(self.unknown_callers());
         for advice in self.cx.incompatible.values() {
             let hint = "Install the same release on all members; their data is kept";
-            health.push(finding("version-skew", WARNING, advice, hint));
+            health.push(Check::VersionSkew.finding(advice, hint));
         }
         health.extend(members.iter().filter_map(|member| self.silence(member, votes)));
         health.extend(self.member_faults(members));
@@ -82,26 +74,24 @@ impl CoreView<'_> {
             let message = "this member's change history is incomplete because it joined later, was offline or \
                  had a full disk";
             let hint = "It is copied from the other members automatically; do not remove them until that completes";
-            health.push(finding("history", INFO, message, hint));
+            health.push(Check::History.finding(message, hint));
         }
         if let Some(set_aside) = &self.machine.set_aside {
             let message = format!("old database files use {set_aside}");
-            health.push(finding(
-                "set-aside",
-                INFO,
-                message,
-                "They are deleted automatically; delete them manually to free the space now",
-            ));
+            health.push(
+                Check::SetAside
+                    .finding(message, "They are deleted automatically; delete them manually to free the space now"),
+            );
         }
         if self.membership.wants_fewer_voters(self.cx, self.data) {
             let message = format!("{} members vote, so every write waits for {} of them", votes.expected, votes.needed);
-            health.push(finding("many-voters", INFO, message, "collective voters --ideal 5"));
+            health.push(Check::ManyVoters.finding(message, "collective voters --ideal 5"));
         }
         // Two voters never tolerate a failure, and there is a separate alert for that.
         if votes.expected > 2 {
             health.extend(self.even_votes(&BTreeSet::new()));
         }
-        health.sort_by_key(|finding| (finding.severity != CRITICAL, finding.severity != WARNING));
+        health.sort_by_key(Health::level);
         health
     }
 
@@ -150,26 +140,29 @@ impl CoreView<'_> {
     pub(super) fn with_missing_address(&self, mut health: Vec<Health>) -> Vec<Health> {
         let Some(address) = self.machine.missing_address else { return health };
         health.retain(|finding| {
-            !matches!(&*finding.code, "member-down" | "member-stopped" | "no-direct-way" | "one-way")
+            !matches!(
+                finding.check(),
+                Some(Check::MemberDown | Check::MemberStopped | Check::NoDirectWay | Check::OneWay)
+            )
         });
-        for finding in health.iter_mut().filter(|finding| finding.code == "no-quorum") {
+        for finding in health.iter_mut().filter(|finding| finding.is(Check::NoQuorum)) {
             "The cause is local; the other members may be healthy".clone_into(&mut finding.hint);
         }
         let message =
             format!("the listen address {address} is not configured on this host, so it cannot reach other members");
         let hint = "Add the address, or correct `listen` in collective.toml; list the addresses with ip -br address";
-        health.insert(0, finding("no-address", CRITICAL, message, hint));
+        health.insert(0, Check::NoAddress.finding(message, hint));
         health
     }
 
     fn health_of_quorum(&self, votes: Votes) -> Option<Health> {
         if !votes.quorate && self.leases.is_starting(self.cx, self.peers) {
             let message = "no quorum yet: this member is still starting and cannot vote yet";
-            return Some(finding("no-quorum", CRITICAL, message, "Wait for quorum: collective wait --quorum"));
+            return Some(Check::NoQuorum.finding(message, "Wait for quorum: collective wait --quorum"));
         }
         if !votes.quorate {
             let message = format!("no quorum: {} of {} votes, {} needed", votes.votes, votes.expected, votes.needed);
-            return Some(finding("no-quorum", CRITICAL, message, capitalized(&self.quorum_hint())));
+            return Some(Check::NoQuorum.finding(message, capitalized(&self.quorum_hint())));
         }
         let is_starting = |member: &&Member| self.leases.is_voter_starting(self.cx, self.peers, member.id);
         (votes.failure_tolerance == 0 && votes.expected > 1).then(|| {
@@ -178,11 +171,11 @@ impl CoreView<'_> {
             {
                 let message =
                     format!("one more failure stops writes: {} is still starting and cannot vote yet", member.name);
-                return finding("quorum-at-risk", WARNING, message, "Wait for quorum: collective wait --quorum");
+                return Check::QuorumAtRisk.finding(message, "Wait for quorum: collective wait --quorum");
             }
             if votes.expected == 2 {
                 let hint = "Add a third member: collective invite NAME";
-                return finding("quorum-at-risk", WARNING, "one more failure stops writes", hint);
+                return Check::QuorumAtRisk.finding("one more failure stops writes", hint);
             }
             let missing = self.cx.roster.members().filter(|member| member.is_voter() && !self.is_live(member.id));
             let missing: Vec<_> = missing.map(|member| member.name.as_str()).collect();
@@ -192,7 +185,7 @@ impl CoreView<'_> {
                 _ => format!("{} are unreachable, so ", missing.join(", ")),
             };
             let message = format!("{cause}one more failure stops writes");
-            finding("quorum-at-risk", WARNING, message, "For the state of each vote: collective quorum")
+            Check::QuorumAtRisk.finding(message, "For the state of each vote: collective quorum")
         })
     }
 
@@ -232,7 +225,8 @@ impl CoreView<'_> {
             let message = format!("{name} is only reachable through {}: {cause}", through.join(" or "));
             // Only leases need a direct link, and isolated segments have none by design.
             let needs_link = self.cx.roster.grants_to(self.cx.me, id) || self.cx.roster.grants_to(id, self.cx.me);
-            return Some(finding("no-direct-way", if needs_link { WARNING } else { INFO }, message, hint));
+            let severity = if needs_link { Severity::Warning } else { Severity::Info };
+            return Some(Check::NoDirectWay.finding(message, hint).with_severity(severity));
         }
         // Messages from the member arrive. It would have answered if this member's requests reached it.
         let answered = self.leases.holder.last_ack(id).map(|asked| now.since(asked));
@@ -245,7 +239,7 @@ impl CoreView<'_> {
                 "the connection to {name} works in one direction only: its packets arrive here, but packets sent \
                  to it are lost"
             );
-            finding("one-way", WARNING, message, hint)
+            Check::OneWay.finding(message, hint)
         })
     }
 
@@ -286,7 +280,7 @@ impl CoreView<'_> {
             } else {
                 format!("Rejoin it: collective invite {name}; then on {name}: collective join -i TOKEN")
             };
-            finding("old-disk", WARNING, message, hint)
+            Check::OldDisk.finding(message, hint)
         };
         self.cx.roster.members().filter(is_old).map(report).collect()
     }
@@ -302,7 +296,7 @@ impl CoreView<'_> {
             format!("this member is configured with profile {configured}, but the collective uses {in_force}");
         let hint =
             format!("Set profile = \"{in_force}\" and restart collectived, or run: collective timing {configured}");
-        Some(finding("profile-differs", WARNING, message, hint))
+        Some(Check::ProfileDiffers.finding(message, hint))
     }
 
     fn duplicate_identities(&self) -> Vec<Health> {
@@ -310,12 +304,8 @@ impl CoreView<'_> {
             let name = self.cx.name_of(id);
             let places = self.peers.known.get(&id).map(|record| record.addresses.clone()).unwrap_or_default();
             let message = format!("two daemons are running as {name}, at {}", places.join(" and "));
-            finding(
-                "duplicate-identity",
-                CRITICAL,
-                message,
-                format!("Stop one of them, then invite the member again: collective invite {name}"),
-            )
+            Check::DuplicateIdentity
+                .finding(message, format!("Stop one of them, then invite the member again: collective invite {name}"))
         };
         self.leases.voter.duplicate_sessions(self.cx.now.boot).into_iter().map(report).collect()
     }
@@ -339,12 +329,9 @@ impl CoreView<'_> {
                     "the data on {name} is not converging with this member's: {lag} database {documents} out of \
                      sync"
                 );
-                health.push(finding(
-                    "data-differs",
-                    WARNING,
-                    message,
-                    format!("Run the health checks on {name}: collective check"),
-                ));
+                health.push(
+                    Check::DataDiffers.finding(message, format!("Run the health checks on {name}: collective check")),
+                );
             }
         }
         health
@@ -377,7 +364,7 @@ impl CoreView<'_> {
         let message = format!("{names} {has} different hooks or action files than most members");
         let hint = "To see the differences: collective hooks compare; to share the files: collective hooks add, \
              collective action add";
-        Some(finding("other-files", INFO, message, hint))
+        Some(Check::OtherFiles.finding(message, hint))
     }
 
     /// Returns how often documents were recently compared with a member.
@@ -401,20 +388,20 @@ impl CoreView<'_> {
         {
             return Some(mismatch);
         }
-        let (code, message) = match &*member.state {
+        let (check, message) = match &*member.state {
             "down" => {
                 let why =
                     member.trouble.clone().unwrap_or_else(|| "no response, directly or through other members".into());
                 // Without quorum, this member cannot tell whether the fault is its own.
                 let state = if votes.quorate { "down" } else { "unreachable from this member" };
-                ("member-down", format!("{name} is {state}: {why}"))
+                (Check::MemberDown, format!("{name} is {state}: {why}"))
             }
-            "left" => ("member-stopped", format!("{name} was stopped")),
+            "left" => (Check::MemberStopped, format!("{name} was stopped")),
             _ => return None,
         };
         // Without quorum, the health check for that already has the hint.
         let hint = if votes.quorate {
-            let firewall = if code == "member-down" {
+            let firewall = if check == Check::MemberDown {
                 ", or check that firewalls allow UDP and the MTU is at least 1280"
             } else {
                 ""
@@ -431,7 +418,7 @@ impl CoreView<'_> {
         } else {
             String::new()
         };
-        Some(finding(code, WARNING, message, hint))
+        Some(check.finding(message, hint))
     }
 }
 

@@ -1,10 +1,9 @@
 //! The health check for uneven load: some members manage far more nodes than others, although the nodes' candidate
 //! lists would allow an even spread.
 
-use collective_api::{Health, Standing};
+use collective_api::{Check, Health, Standing};
 use collective_types::count::count;
 
-use super::health::{INFO, finding};
 use crate::ownership::failback::STABLE_FOR;
 use crate::view::CoreView;
 
@@ -26,6 +25,6 @@ impl CoreView<'_> {
         });
         let (member, (now, then)) = far.max_by_key(|(_, (now, then))| now.abs_diff(*then))?;
         let message = format!("{member} manages {}; an even distribution would give it {then}", count(now, "node"));
-        Some(finding("uneven-spread", INFO, message, "collective rebalance"))
+        Some(Check::UnevenSpread.finding(message, "collective rebalance"))
     }
 }

@@ -1,11 +1,10 @@
 //! The health checks for jobs that wait for a person.
 
-use collective_api::{Health, JobState};
+use collective_api::{Check, Health, JobState};
 use collective_planner::jobs::reads::open_jobs;
 use collective_planner::jobs::record::StoredJob;
 use collective_types::count::count;
 
-use crate::queries::status::health::{WARNING, finding};
 use crate::view::CoreView;
 
 /// How many jobs get a health check of their own.
@@ -17,11 +16,11 @@ impl CoreView<'_> {
         let jobs = open_jobs(self.data.documents.values(), self.cx.roster.version.generation, self.cx.now.wall);
         let mut health: Vec<_> = jobs.iter().rev().filter_map(check_of).collect();
         // Nodes that are out of service matter most.
-        health.sort_by_key(|check| check.code != "nodes-left-drained");
+        health.sort_by_key(|check| !check.is(Check::NodesLeftDrained));
         if health.len() > NAMED_MAX {
             let message = format!("{} paused or failed, too", count(health.len() - NAMED_MAX, "older job"));
             health.truncate(NAMED_MAX);
-            health.push(finding("job-stalled", WARNING, message, "collective jobs list"));
+            health.push(Check::JobStalled.finding(message, "collective jobs list"));
         }
         health
     }
@@ -30,22 +29,22 @@ impl CoreView<'_> {
 fn check_of(job: &StoredJob) -> Option<Health> {
     let (id, status) = (job.name.id(), &job.status);
     let subject = format!("job {id} ({})", job.public_operation());
-    let (code, message) = if status.has_open_failures() && status.left_behind > 0 {
+    let (check, message) = if status.has_open_failures() && status.left_behind > 0 {
         (
-            "nodes-left-drained",
+            Check::NodesLeftDrained,
             format!("{subject} has run --before, but not --after, on {}", count(status.left_behind, "node")),
         )
     } else if status.state() == JobState::Paused {
-        ("job-stalled", format!("{subject} is paused: {}", status.counts.words()))
+        (Check::JobStalled, format!("{subject} is paused: {}", status.counts.words()))
     } else if job.is_failed_rollout() && !status.has_work() {
-        ("job-failed", format!("{subject} has not succeeded: {}", status.counts.words()))
+        (Check::JobFailed, format!("{subject} has not succeeded: {}", status.counts.words()))
     } else {
         return None;
     };
-    Some(finding(
-        code,
-        WARNING,
-        message,
-        format!("See its nodes with `collective jobs show {id}`; then retry, resume or cancel it"),
-    ))
+    Some(
+        check.finding(
+            message,
+            format!("See its nodes with `collective jobs show {id}`; then retry, resume or cancel it"),
+        ),
+    )
 }

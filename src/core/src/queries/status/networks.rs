@@ -2,14 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use collective_api::{Health, MemberAddress};
+use collective_api::{Check, Health, MemberAddress};
 use collective_nodes::attributes;
 use collective_nodes::schema::{CONTROLLER, address};
 use collective_types::identity::MemberId;
 use collective_types::roster::Member;
 use collective_types::time::millis;
 
-use super::health::{WARNING, finding};
 use crate::peers::networks::Outage;
 use crate::view::CoreView;
 
@@ -61,7 +60,7 @@ impl CoreView<'_> {
                 }
                 None => "Check this host's cable (ip -br link), the switch, and that firewalls allow UDP".to_owned(),
             };
-            Some(finding("network-down", WARNING, message, hint))
+            Some(Check::NetworkDown.finding(message, hint))
         };
         self.peers.networks.outages(self.cx).into_iter().filter_map(report).collect()
     }
@@ -88,7 +87,7 @@ impl CoreView<'_> {
         let others: Vec<_> = others.iter().map(ToString::to_string).collect();
         let message = format!("members may communicate over {subnet}, which is the BMC network of {node}");
         let hint = format!("Restrict the members' networks in collective.toml: advertise = \"{}\"", others.join(", "));
-        Some(finding("controller-network", WARNING, message, hint))
+        Some(Check::ControllerNetwork.finding(message, hint))
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Health, Votes};
+use collective_api::{Check, Health, Votes};
 use collective_planner::placement::reach::{Reach, RemainingVotes};
 use collective_types::name::MemberName;
 
 use crate::leases::quorum::votes;
-use crate::queries::status::health::{WARNING, finding};
 use crate::queries::status::tolerance::folded;
 use crate::view::CoreView;
 
@@ -59,7 +58,7 @@ impl CoreView<'_> {
             "Allow UDP between all members, or let only those vote that all others reach: collective role {example} \
              nonvoting"
         );
-        Some(finding("voters-unreached", WARNING, message, hint))
+        Some(Check::VotersUnreached.finding(message, hint))
     }
 
     /// Returns alerts for learners, which have no vote yet.
@@ -75,7 +74,7 @@ impl CoreView<'_> {
                     format!("collective wait --voters {expected}"),
                 ),
             };
-            found.push(finding("vote-pending", WARNING, format!("{} has no vote yet: {cause}", member.name), hint));
+            found.push(Check::VotePending.finding(format!("{} has no vote yet: {cause}", member.name), hint));
         }
         found
     }

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::Health;
+use collective_api::{Check, Health};
 use collective_types::identity::MemberId;
 
-use super::health::{WARNING, finding};
 use super::tolerance::folded;
 use crate::view::CoreView;
 
@@ -54,7 +53,7 @@ impl CoreView<'_> {
                 "On {names}, {}; if the difference is intended, configure `setup_ignore = [\"{}\"]` there",
                 item.remedy, item.name
             );
-            health.push(finding("setup-differs", WARNING, message, hint));
+            health.push(Check::SetupDiffers.finding(message, hint));
         }
         health
     }

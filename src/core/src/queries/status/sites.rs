@@ -1,6 +1,6 @@
 //! Reports the sites and their health checks.
 
-use collective_api::{Health, SiteState, SiteStatus, Standing};
+use collective_api::{Check, Health, SiteState, SiteStatus, Standing};
 use collective_db::Entity;
 use collective_db::internal_keys::SITE_MERGED_PREFIX;
 use collective_nodes::attributes::Source;
@@ -10,7 +10,6 @@ use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Site, SitePhase};
 use collective_types::time::millis;
 
-use super::health::{CRITICAL, INFO, WARNING, finding};
 use crate::data::revocations::pending_revocations;
 use crate::view::CoreView;
 
@@ -58,31 +57,31 @@ impl CoreView<'_> {
             let state = format!("site {name} is {}", site.summary());
             if let Some(stuck) = unreachable.get(name).filter(|stuck| stuck.restored.is_some()) {
                 let hint = format!("To repair it, run {}", stuck.way_to_rebuild());
-                health.push(finding("site-no-quorum", CRITICAL, stuck.refusal(None).message, hint));
+                health.push(Check::SiteNoQuorum.finding(stuck.refusal(None).message, hint));
                 continue;
             }
             health.push(match (site.state, site.phase) {
                 (SiteState::Connected, SitePhase::Active) => continue,
-                (SiteState::Connected, _) => finding("site-changing", INFO, state, "This takes a few leases"),
+                (SiteState::Connected, _) => Check::SiteChanging.finding(state, "This takes a few leases"),
                 (SiteState::Partitioned, _) => {
                     let message = format!("{state}; it keeps managing its own nodes");
-                    finding("site-partitioned", WARNING, message, "The changes merge when the link returns")
+                    Check::SitePartitioned.finding(message, "The changes merge when the link returns")
                 }
                 // Without quorum, this member may be the one that is partitioned.
                 (SiteState::Unreachable, _) if !is_quorate && !is_own => continue,
                 (SiteState::Unreachable, SitePhase::Active) if is_own || self.is_stopped(name) => {
                     let message = format!("site {name} has no quorum; its nodes have no manager");
-                    finding("site-no-quorum", CRITICAL, message, "Start its members: collective site list")
+                    Check::SiteNoQuorum.finding(message, "Start its members: collective site list")
                 }
                 (SiteState::Unreachable, SitePhase::Active)
                     if unreachable.get(name).is_some_and(|site| site.is_alive) =>
                 {
                     let message = format!("{state} from this member; its nodes can be changed on others");
-                    finding("site-unreachable", WARNING, message, "Check the links: collective view")
+                    Check::SiteUnreachable.finding(message, "Check the links: collective view")
                 }
                 (SiteState::Unreachable, SitePhase::Active) => {
                     let hint = format!("Reconnect it; if it is permanently lost: collective site end {name} --is-gone");
-                    finding("site-unreachable", WARNING, format!("{state}; its nodes can only be changed there"), hint)
+                    Check::SiteUnreachable.finding(format!("{state}; its nodes can only be changed there"), hint)
                 }
                 (SiteState::Unreachable, phase) => {
                     let message = format!("{state}; its nodes need both quorums, and so have no manager");
@@ -91,7 +90,7 @@ impl CoreView<'_> {
                     } else {
                         "Reconnect it; the change then completes automatically".to_owned()
                     };
-                    finding("site-blocked", CRITICAL, message, hint)
+                    Check::SiteBlocked.finding(message, hint)
                 }
             });
         }

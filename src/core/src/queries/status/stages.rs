@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::Health;
+use collective_api::{Check, Health, Severity};
 use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 use collective_types::name::MemberName;
 use collective_types::roster::Member;
 
-use super::health::{CRITICAL, WARNING, capitalized, finding};
+use super::health::capitalized;
 use crate::life_cycle::{Milestone, SeedIntent, Stage};
 use crate::view::CoreView;
 
@@ -19,20 +19,20 @@ impl CoreView<'_> {
         // The notice ends with the same advice, for refusals.
         let notice = self.cx.removed.as_deref().and_then(|notice| notice.split("; to rejoin").next());
         match self.stage() {
-            Stage::Removed => Some(finding("removed", CRITICAL, notice?, format!("{rejoin} -i TOKEN"))),
+            Stage::Removed => Some(Check::Removed.finding(notice?, format!("{rejoin} -i TOKEN"))),
             Stage::Superseded => {
                 let recovery = "if the others have no quorum, begin on one of them: collective recover --help; if they \
                     are all lost, save the nodes instead: collective node export --stale";
-                Some(finding("superseded", CRITICAL, notice?, format!("{rejoin} --replace -i TOKEN; {recovery}")))
+                Some(Check::Superseded.finding(notice?, format!("{rejoin} --replace -i TOKEN; {recovery}")))
             }
             Stage::Waiting => {
                 let reason = self.machine.not_joined.as_deref().unwrap_or("it is contacting its seeds");
                 let message = format!("this server has not joined yet, so it accepts no work: {reason}");
-                Some(finding("not-joined", CRITICAL, message, capitalized(self.waiting_hint())))
+                Some(Check::NotJoined.finding(message, capitalized(self.waiting_hint())))
             }
             Stage::Joining => {
                 let message = "this server is joining a collective, so it accepts no changes";
-                Some(finding("joining", CRITICAL, message, "Wait for the result: collective wait --quorum"))
+                Some(Check::Joining.finding(message, "Wait for the result: collective wait --quorum"))
             }
             Stage::Standalone | Stage::Isolated | Stage::Syncing | Stage::Active | Stage::OldDisk => None,
         }
@@ -50,7 +50,11 @@ impl CoreView<'_> {
         if !has_token && !self.is_taken_for_a_member() {
             hint.push_str("; if this is the first server of a new collective: collective init");
         }
-        Some(finding("not-joined", WARNING, format!("this member has not joined yet: {reason}"), hint))
+        Some(
+            Check::NotJoined
+                .finding(format!("this member has not joined yet: {reason}"), hint)
+                .with_severity(Severity::Warning),
+        )
     }
 
     /// Returns the alert for a missing member at whose address a server answers.
@@ -64,12 +68,12 @@ impl CoreView<'_> {
         // Without quorum, this member may be the outdated one. The alert about quorum has the advice.
         if !self.is_quorate(self.cx.now.boot) {
             let message = format!("{symptom}; one of the two was reinstalled, restored or offline for long");
-            return Some(finding("key-mismatch", CRITICAL, message, ""));
+            return Some(Check::KeyMismatch.finding(message, ""));
         }
         let message = format!("{symptom}; it was reinstalled or has an outdated member list, and may be acting alone");
         let hint =
             format!("Invite it again: collective invite {name}; then on {name}: collective join --replace -i TOKEN");
-        Some(finding("key-mismatch", CRITICAL, message, hint))
+        Some(Check::KeyMismatch.finding(message, hint))
     }
 
     /// Returns the alert about servers that dial this one as a member, although the two share no member list.
@@ -82,10 +86,11 @@ impl CoreView<'_> {
             let symptom = format!("servers with unknown keys connect to this member as their peer, from {callers}");
             if !self.cx.is_sole_voter() && self.is_quorate(self.cx.now.boot) {
                 let hint = "Compare the member lists, and invite the outdated servers again: collective members";
-                return Some(finding("unknown-peer", WARNING, symptom, hint));
+                return Some(Check::UnknownPeer.finding(symptom, hint));
             }
             let message = format!("{symptom}; this member may have been restored from an old copy of its disk");
-            return Some(finding("unknown-peer", CRITICAL, message, capitalized(&self.rejoin_hint())));
+            let finding = Check::UnknownPeer.finding(message, capitalized(&self.rejoin_hint()));
+            return Some(finding.with_severity(Severity::Critical));
         }
         if !matches!(self.stage(), Stage::Standalone | Stage::Waiting) {
             return None;
@@ -96,8 +101,8 @@ impl CoreView<'_> {
              may have been reinstalled or restored"
         );
         // Only a server with nodes can be a second manager.
-        let severity = if self.user_data().is_some() { CRITICAL } else { WARNING };
-        Some(finding("unknown-peer", severity, message, capitalized(&self.rejoin_hint())))
+        let severity = if self.user_data().is_some() { Severity::Critical } else { Severity::Warning };
+        Some(Check::UnknownPeer.finding(message, capitalized(&self.rejoin_hint())).with_severity(severity))
     }
 
     /// Returns whether this member has received a new roster, which waits for its faulty disk.

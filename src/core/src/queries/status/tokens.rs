@@ -2,12 +2,10 @@
 //!
 //! Anybody may read the status, so it names no token.
 
-use collective_api::Health;
+use collective_api::{Check, Health, Severity};
 use collective_planner::rights::tokens::Lifetime;
 use collective_types::count::count;
 use collective_types::time::{WallTime, time_text};
-
-use crate::queries::status::health::{INFO, WARNING, finding};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 /// How long before and after its expiry a token is reported.
@@ -26,14 +24,15 @@ pub(super) fn findings(tokens: &[Lifetime], now: WallTime) -> Vec<Health> {
     expired.retain(|token| !is_temporary(token));
     let mut findings = Vec::new();
     if let Some(first) = expiring.iter().map(|token| token.expires_ms).min() {
-        let severity = if expiring.iter().all(|token| is_temporary(token)) { INFO } else { WARNING };
+        let severity =
+            if expiring.iter().all(|token| is_temporary(token)) { Severity::Info } else { Severity::Warning };
         let (tokens, first) = (count(expiring.len(), "API token"), time_text(WallTime(first)));
         let message = format!("{tokens} will expire within {NOTICE_DAYS} days, the first at {first}");
-        findings.push(finding("token-expiring", severity, message, HINT));
+        findings.push(Check::TokenExpiring.finding(message, HINT).with_severity(severity));
     }
     if !expired.is_empty() {
         let message = format!("{} expired in the last {NOTICE_DAYS} days", count(expired.len(), "API token"));
-        findings.push(finding("token-expired", WARNING, message, HINT));
+        findings.push(Check::TokenExpired.finding(message, HINT));
     }
     findings
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{Health, SiteState, SiteStatus, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
+use collective_api::{Check, Health, Severity, SiteState, SiteStatus, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
 use collective_nodes::schema::{CANDIDATES, MANAGER, SINGLE_MANAGER};
 use collective_nodes::{attributes, noderange};
 use collective_planner::placement::coverage::Allowed;
@@ -16,7 +16,6 @@ use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 
 use crate::ownership::candidates::is_draining;
-use crate::queries::status::health::{CRITICAL, INFO, WARNING, finding};
 use crate::view::CoreView;
 
 /// The maximum number of critical member sets that are listed.
@@ -124,7 +123,7 @@ impl CoreView<'_> {
             "Add a second candidate, or accept the risk: collective attrib NODERANGE {SINGLE_MANAGER}=true{}",
             site.unwrap_or_default()
         );
-        Some(finding("no-standby", INFO, message, hint))
+        Some(Check::NoStandby.finding(message, hint))
     }
 
     /// Returns the names of members, in natural order.
@@ -192,7 +191,8 @@ impl CoreView<'_> {
         } else {
             format!("{missing} of {nodes} nodes have no manager; {cause}")
         };
-        (found, Some(finding("unmanaged-nodes", if is_critical { CRITICAL } else { WARNING }, message, hint)))
+        let severity = if is_critical { Severity::Critical } else { Severity::Warning };
+        (found, Some(Check::UnmanagedNodes.finding(message, hint).with_severity(severity)))
     }
 
     /// Returns cause and hint for `count` nodes like this one, whose members are all away.

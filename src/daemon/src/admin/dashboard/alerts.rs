@@ -1,6 +1,6 @@
 //! The dashboard's alerts. Root causes come before their effects.
 
-use collective_api::{Health, NodesInState, Phase, Status, Tolerance};
+use collective_api::{Check, Health, NodesInState, Phase, Status, Tolerance};
 use maud::{Markup, html};
 
 use super::deployments::Group;
@@ -9,10 +9,6 @@ use super::text::{self, Tone, node_count};
 
 /// How many alerts are listed.
 const ALERTS_MAX: usize = 12;
-/// The codes of the health checks that result from the loss of members.
-const EFFECTS: [&str; 4] = ["no-quorum", "quorum-at-risk", "unmanaged-nodes", "store-majority"];
-/// The rank of a partition among the root causes: that of `member-down`.
-const PARTITION_RANK: usize = 7;
 /// How the commands in hints begin.
 const COMMANDS: [&str; 6] = ["collective ", "df ", "ip ", "systemctl ", "journalctl ", "advertise = "];
 
@@ -20,8 +16,10 @@ const COMMANDS: [&str; 6] = ["collective ", "df ", "ip ", "systemctl ", "journal
 #[derive(Debug)]
 pub(super) struct Alert {
     pub(super) tone: Tone,
-    /// The code of the health check; empty for other alerts.
-    pub(super) code: String,
+    /// Whether it comes from a health check, which may be one that this release does not know.
+    is_finding: bool,
+    /// The health check; none for other alerts.
+    pub(super) check: Option<Check>,
     /// The rank among the root causes; none for other alerts.
     pub(super) cause: Option<usize>,
     message: String,
@@ -31,11 +29,13 @@ pub(super) struct Alert {
 }
 
 impl Alert {
-    fn of_check(check: &Health) -> Self {
-        let Health { code, severity, message, hint } = check.clone();
+    fn of_check(finding: &Health) -> Self {
+        let check = finding.check();
         // A partition ranks with the lost members that it stands for.
-        let cause = if sites::PARTITIONS.contains(&code.as_str()) { Some(PARTITION_RANK) } else { check.cause_rank() };
-        Self { tone: Tone::of_severity(&severity), code, cause, message, details: Vec::new(), hint }
+        let cause =
+            if check.is_some_and(Check::is_partition) { Check::MemberDown.cause_rank() } else { finding.cause_rank() };
+        let tone = Tone::of_severity(&finding.severity);
+        Self { tone, is_finding: true, check, cause, ..Self::note(finding.message.clone(), &finding.hint) }
     }
 
     fn of_nodes(found: &NodesInState) -> Self {
@@ -44,7 +44,7 @@ impl Alert {
             details.insert(0, text::range(&found.folded));
         }
         let tone = Tone::of_severity(found.severity().unwrap_or_default());
-        Self { tone, code: String::new(), cause: None, message: found.sentence(), details, hint: found.command() }
+        Self { tone, details, ..Self::note(found.sentence(), &found.command()) }
     }
 
     fn of_deployments(group: &Group) -> Option<Self> {
@@ -59,21 +59,29 @@ impl Alert {
     }
 
     fn note(message: String, hint: &str) -> Self {
-        Self { tone: Tone::Info, code: String::new(), cause: None, message, details: Vec::new(), hint: hint.to_owned() }
+        Self {
+            tone: Tone::Info,
+            is_finding: false,
+            check: None,
+            cause: None,
+            message,
+            details: Vec::new(),
+            hint: hint.to_owned(),
+        }
     }
 
     /// Returns whether this is a problem of the collective or its services, as opposed to one of nodes or a mere note.
     pub(super) fn is_about_collective(&self) -> bool {
-        !self.code.is_empty() && self.tone != Tone::Info
+        self.is_finding && self.tone != Tone::Info
     }
 
     pub(super) fn is_effect(&self) -> bool {
-        EFFECTS.contains(&self.code.as_str())
+        self.check.is_some_and(Check::is_effect)
     }
 
     /// Splits the message into a short title and its explanation, which may be empty.
     pub(super) fn title_and_explanation(&self) -> (&str, &str) {
-        let separator = if self.code == "member-down" { ": " } else { "; " };
+        let separator = if self.check == Some(Check::MemberDown) { ": " } else { "; " };
         self.message.split_once(separator).unwrap_or((self.message.as_str(), ""))
     }
 }
@@ -85,13 +93,13 @@ pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
     let mut alerts: Vec<_> = checks.map(Alert::of_check).collect();
     if !status.quorum.quorate {
         // The others may be healthy, and this member the one that is partitioned.
-        alerts.iter_mut().filter(|alert| alert.code == "member-down").for_each(|alert| alert.cause = None);
+        alerts.iter_mut().filter(|alert| alert.check == Some(Check::MemberDown)).for_each(|alert| alert.cause = None);
     }
     alerts
         .extend(status.machines.troubles().into_iter().filter(|found| !found.has_health_check()).map(Alert::of_nodes));
     alerts.extend(deployments.iter().filter_map(Alert::of_deployments));
     if let Some(weak) = status.tolerance.as_ref().and_then(Tolerance::weak_spots)
-        && !alerts.iter().any(|alert| alert.code == "no-standby")
+        && !status.reports(Check::NoStandby)
     {
         alerts.push(Alert::note(weak, "collective what-if --lose MEMBERS"));
     }

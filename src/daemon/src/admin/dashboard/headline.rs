@@ -1,13 +1,12 @@
 //! The dashboard's banner. It has one part for the collective and one for the nodes, so that a fault of a node never
 //! looks like an outage of the collective.
 
-use collective_api::{Standing, Status, Tolerance};
+use collective_api::{Check, Standing, Status, Tolerance};
 use collective_types::count::count;
 use maud::{Markup, html};
 
 use super::alerts::Alert;
 use super::node_status::{NodeStatus, Tally};
-use super::sites;
 use super::text::{self, Tone, node_count, number};
 
 /// How many characters of member names fit into the headline. Beyond that, it shows their number.
@@ -36,20 +35,20 @@ pub(super) fn of(status: &Status, alerts: &[Alert], has_nodes: bool) -> Headline
     };
     let root = problems.iter().find(|alert| alert.cause.is_some());
     let mut sentences = match root {
-        Some(alert) if matches!(alert.code.as_str(), "member-down" | "member-stopped") => offline_members(status),
+        Some(alert) if matches!(alert.check, Some(Check::MemberDown | Check::MemberStopped)) => offline_members(status),
         Some(alert) => vec![first_clause(alert)],
         // A member that is only suspect has no alert yet, but its loss already has effects.
         None if problems.iter().any(|alert| alert.is_effect()) => offline_members(status),
         None => Vec::new(),
     };
     let worst_other = problems.iter().find(|alert| alert.cause.is_none());
-    let is_partition = root.is_some_and(|alert| sites::PARTITIONS.contains(&alert.code.as_str()));
+    let is_partition = root.is_some_and(|alert| alert.check.is_some_and(Check::is_partition));
     match worst_other {
         // Its message repeats which members are offline.
-        Some(alert) if alert.code == "quorum-at-risk" && !sentences.is_empty() => {
+        Some(alert) if alert.check == Some(Check::QuorumAtRisk) && !sentences.is_empty() => {
             sentences.push("One more failure stops writes.".to_owned());
         }
-        Some(alert) if alert.code == "no-quorum" => {
+        Some(alert) if alert.check == Some(Check::NoQuorum) => {
             sentences.push("This member rejects writes and power control.".to_owned());
         }
         Some(alert) => sentences.push(first_clause(alert)),

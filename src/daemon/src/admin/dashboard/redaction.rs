@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use collective_api::{JOB_STATE, MachineSummary, Request, Response, STATE_UNKNOWN, Status, Target};
+use collective_api::{Check, JOB_STATE, MachineSummary, Request, Response, STATE_UNKNOWN, Status, Target};
 use collective_nodes::schema::CONTROLLER;
 
 use super::NODES_WITHIN;
@@ -19,7 +19,7 @@ const IO_ERRORS: [&str; 3] = ["(os error", "failed to lookup address", "connecti
 
 /// Redacts the health check that lists addresses.
 pub(super) fn redact_checks(status: &mut Status) {
-    for check in status.health.iter_mut().filter(|check| check.code == "duplicate-address") {
+    for check in status.health.iter_mut().filter(|check| check.is(Check::DuplicateAddress)) {
         "several nodes have the same address".clone_into(&mut check.message);
         "collective status".clone_into(&mut check.hint);
     }

@@ -1,12 +1,10 @@
 //! The dashboard's view of sites. Across a partition, a member cannot tell whether the others are down.
 
-use collective_api::{Health, MemberStatus, SiteState, SiteStatus, Status};
+use collective_api::{Check, Health, MemberStatus, SiteState, SiteStatus, Status};
 use maud::{Markup, html};
 
 use super::text::{self, Tone, number};
 
-/// The codes of the health checks for a partition: at the site, and elsewhere.
-pub(super) const PARTITIONS: [&str; 2] = ["site-partitioned", "site-unreachable"];
 /// How many sites the table lists. Those with a problem come first.
 const TABLE_MAX: usize = 12;
 
@@ -25,10 +23,10 @@ pub(super) fn is_behind_partition(status: &Status, member: &MemberStatus) -> boo
 
 /// Returns whether a health check only repeats the alert about a partition.
 pub(super) fn explains(status: &Status, check: &Health) -> bool {
-    match check.code.as_str() {
-        "no-quorum" => status.partitioned_site().is_some(),
+    match check.check() {
+        Some(Check::NoQuorum) => status.partitioned_site().is_some(),
         // The message begins with the name of the member.
-        "member-down" => {
+        Some(Check::MemberDown) => {
             let name = check.message.split(' ').next();
             status
                 .members
