@@ -8,6 +8,7 @@ use crate::power::{lines_of, managed};
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until};
 
 const ADDRESS: &str = "192.0.2.50";
+const ADDRESS_HOOK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples/service.d/address");
 
 /// Waits until a member other than `former` has the address, and returns it. Asserts that two never have it at once.
 #[track_caller]
@@ -29,8 +30,7 @@ fn next_holder(lab: &Lab, former: Option<usize>) -> usize {
 fn a_virtual_ip_follows_the_manager_through_a_drain_a_partition_a_hang_and_a_crash() {
     let Some(lab) = Lab::build(3) else { return };
     let mut members = lab.three();
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/service.d/address");
-    members[0].ok(&["hooks", "add", &example.to_string_lossy()]);
+    members[0].ok(&["hooks", "add", ADDRESS_HOOK]);
     let service = format!("collective.service.address={ADDRESS}/32 lo");
     // Hooks are slow beside other tests.
     managed(&members[0], "front", &["collective.managercandidates=mgt[1-3]", &service, "collective.servicetimeout=3s"]);
@@ -55,6 +55,36 @@ fn a_virtual_ip_follows_the_manager_through_a_drain_a_partition_a_hang_and_a_cra
     members[holder].kill();
     holder = next_holder(&lab, Some(holder));
     assert_eq!(manager(&members[holder], "front").as_deref(), Some(members[holder].name()));
+}
+
+#[test]
+fn the_stop_of_a_virtual_ip_succeeds_only_once_the_address_is_gone() {
+    let Some(lab) = Lab::build(1) else { return };
+    let namespace = lab.namespace(1);
+    let ip = |words: &str| run(clean("ip").args(["-n", &namespace]).args(words.split(' '))).good();
+    let has_address = || ip("-o address show").contains(ADDRESS);
+    let bin = tempfile::tempdir().expect("a directory");
+    // The hook finds an `ip` that first runs this fault.
+    let stops = |value: &str, fault: &str| {
+        script(&bin.path().join("ip"), &format!("{fault}\nPATH=${{PATH#*:}} exec ip \"$@\""));
+        let path = format!("PATH={}:{}", bin.path().display(), std::env::var("PATH").unwrap_or_default());
+        run(clean("ip").args(["netns", "exec", &namespace, "env", &path, ADDRESS_HOOK, "stop", value])).code == 0
+    };
+    let value = format!("{ADDRESS}/32 lo");
+
+    ip(&format!("address add {ADDRESS}/32 dev lo metric 4242"));
+    ip(&format!("address add {ADDRESS}/24 dev lo metric 4242"));
+    for fault in ["exit 1", "exit 2", "kill -9 $$", "[ $2 != del ] || exit 2", "[ $2 != del ] || exit 0"] {
+        assert!(!stops(&value, fault) && has_address(), "{fault}");
+    }
+    assert!(stops(&value, "") && !has_address());
+    assert!(stops(&value, ""));
+
+    ip(&format!("address add {ADDRESS}/32 dev lo"));
+    assert!(stops(&value, "") && has_address(), "a permanent address stays");
+    for invalid in ["192.0.2.999/24", ":::1/64", "front/24", ADDRESS] {
+        assert!(stops(invalid, ""), "{invalid}");
+    }
 }
 
 #[test]
