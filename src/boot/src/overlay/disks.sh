@@ -36,9 +36,11 @@ create() { # NAME DEVICE SIZE FORMAT MOUNT
     classify_disk "$disk"
     is_usable || fail "$2 is not partitioned, because $reason"
     signatures=$(signatures_of "$disk") || fail "cannot read $2"
+    # A pipe would take a table that cannot be read for one without other partitions.
+    case $signatures in *gpt* | PMBR) table=$(sfdisk -d "$disk") || fail "cannot read the partitions of $2" ;; *) table= ;; esac
     if [ -z "$signatures" ]; then
         echo 'label: gpt' | sfdisk -q "$disk" || fail "cannot partition $2"
-    elif echo "$signatures" | grep -qvxE 'gpt|PMBR' || partitions "$disk" | grep -qvF 'name="collective-'; then
+    elif echo "$signatures" | grep -qvxE 'gpt|PMBR' || echo "$table" | grep '^/dev/' | grep -qvF 'name="collective-'; then
         [ "$class" = local ] || fail "$2 holds other data, and $reason, so it is not formatted"
         fail "$2 holds other data, so it is not formatted; to erase only this disk," \
             "name it in deployment.wipedisks and deploy with --wipe"
