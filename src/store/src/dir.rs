@@ -172,18 +172,34 @@ fn owner_in(dir: &Path) -> u32 {
 /// Creates the directory if it is missing, and checks that it belongs to that user alone.
 pub(super) fn make_dir(path: &Path, uid: u32) -> Result<(), DirError> {
     let fails = |error| DirError::io(path, error);
-    DirBuilder::new().recursive(true).mode(DIR_MODE).create(path.parent().unwrap_or(path)).map_err(fails)?;
-    match DirBuilder::new().mode(DIR_MODE).create(path) {
-        // The umask may have removed bits, but it must not determine what the daemon can do.
-        Ok(()) => std::fs::set_permissions(path, Permissions::from_mode(DIR_MODE)).map_err(fails)?,
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(fails(error)),
-    }
+    create_durably(path)?;
     let metadata = std::fs::metadata(path).map_err(fails)?;
     if !metadata.is_dir() {
         return Err(DirError::WrongKind { path: path.to_owned(), wanted: "directory" });
     }
     check_private(path, &metadata, uid, DIR_MODE)
+}
+
+/// Creates a directory and its missing parents, so that they survive a power cut.
+fn create_durably(path: &Path) -> Result<(), DirError> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if parent != path && !parent.exists() {
+        create_durably(parent)?;
+    }
+
+    let fails = |error| DirError::io(path, error);
+    match DirBuilder::new().mode(DIR_MODE).create(path) {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
+        Err(error) => return Err(fails(error)),
+    }
+    // The umask may have removed bits, but it must not determine what the daemon can do.
+    std::fs::set_permissions(path, Permissions::from_mode(DIR_MODE)).map_err(fails)?;
+    match sync_dir(parent) {
+        // A user may be allowed to create entries in a directory, but not to open it.
+        Err(DirError::Io { kind: io::ErrorKind::PermissionDenied, .. }) => Ok(()),
+        synced => synced,
+    }
 }
 
 /// Refuses anything that another user owns, or that other users can read or write.
@@ -463,5 +479,18 @@ mod tests {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         assert_eq!(remove(&temporary.path().join("gone")), Ok(()));
         assert!(matches!(remove(temporary.path()), Err(DirError::Io { .. })));
+    }
+
+    #[test]
+    fn only_a_new_directory_is_synced_into_its_parent() {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let uid = rustix::process::geteuid().as_raw();
+        let nested = root.path().join("checksums/history");
+        assert_eq!(make_dir(&nested, uid), Ok(()));
+
+        crate::power_loss::fail_next_sync();
+        assert_eq!(make_dir(&nested, uid), Ok(()));
+        let failed = make_dir(&root.path().join("missing/history"), uid);
+        assert!(matches!(failed, Err(DirError::Io { path, .. }) if path == root.path()));
     }
 }
