@@ -186,6 +186,12 @@ impl Status {
         self.sites.iter().find(|site| site.state == SiteState::Partitioned)
     }
 
+    /// Returns whether a job may have moved on or stalled where this member cannot see it.
+    #[doc(hidden)]
+    pub fn may_have_stale_jobs(&self) -> bool {
+        self.standing != Standing::Seated || self.sites.iter().any(|site| site.state != SiteState::Connected)
+    }
+
     /// Returns whether the member has caught up with a majority, so that its former databases are no longer needed.
     pub fn has_all_data(&self) -> bool {
         self.standing == Standing::Seated && !self.reports(Check::Refilling)

@@ -290,7 +290,7 @@ fn status(status: &Status, style: Style) -> String {
         let members = fold_for_people(site.members.iter().map(|member| member.as_str()));
         text.line(format!("Site      {} ({members}, {}): {}", site.name, count(site.defined, "node"), site.summary()));
     }
-    machines::in_status(&mut text, &status.machines);
+    machines::in_status(&mut text, status);
     let has_quorum = status.quorum.quorate;
     text.lines(&members_table(&status.members, status.me.as_ref().map(|me| me.as_str()), has_quorum, style));
     // The lines about nodes that follow say the same.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{MachineSummary, NodesInState, ReservedNodes};
+use collective_api::{MachineSummary, NodesInState, ReservedNodes, Status};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 
@@ -32,7 +32,8 @@ pub(super) fn tables(summary: &MachineSummary, style: Style) -> String {
 }
 
 /// Adds the lines about machines to the status.
-pub(super) fn in_status(text: &mut Text, summary: &MachineSummary) {
+pub(super) fn in_status(text: &mut Text, status: &Status) {
+    let summary = &status.machines;
     let mut monitors: BTreeMap<&str, Vec<&NodesInState>> = BTreeMap::new();
     summary.states.iter().for_each(|found| monitors.entry(&found.monitor).or_default().push(found));
     for (monitor, states) in monitors {
@@ -52,8 +53,15 @@ pub(super) fn in_status(text: &mut Text, summary: &MachineSummary) {
             "Armed     {names} ({nodes}): the next network boot starts an installer; see: collective deploy"
         ));
     }
+    let mark = if status.may_have_stale_jobs() { " (may be stale)" } else { "" };
     for job in summary.jobs.iter().take(NAMED_MAX) {
-        text.line(format!("Job       {} {}, {}: {}", job.id, job.operation, job.state.word(), job.counts.words()));
+        text.line(format!(
+            "Job       {} {}, {}{mark}: {}",
+            job.id,
+            job.operation,
+            job.state.word(),
+            job.counts.words()
+        ));
     }
     if summary.jobs.len() > NAMED_MAX {
         text.line("Job       full list: collective jobs");

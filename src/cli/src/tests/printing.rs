@@ -325,3 +325,18 @@ fn output_cannot_inject_lines_or_terminal_control_sequences() {
     let document: serde_json::Value = serde_json::from_str(&daemon.run("collective events -o json").out).expect("json");
     assert_eq!(document["events"][0]["message"], forged, "JSON is exact");
 }
+
+#[test]
+fn the_status_marks_jobs_that_it_cannot_follow() {
+    let job = serde_json::json!({
+        "id": "a1", "operation": "deploy", "state": "running", "counts": JobCounts::default()
+    });
+    for (standing, is_marked) in [(Standing::Seated, false), (Standing::Isolated, true)] {
+        let mut status = Status { standing, ..sample_status() };
+        status.data.nodes = 0;
+        status.machines.jobs.push(serde_json::from_value(job.clone()).expect("a job"));
+        let text = Daemon::start(move |_| Response::Status(Box::new(status.clone()))).run("collective status").out;
+        assert!(text.contains("a1 deploy, running"), "{text}");
+        assert_eq!(text.contains("running (may be stale)"), is_marked, "{text}");
+    }
+}

@@ -14,8 +14,7 @@ pub(super) fn progress(status: &Status, is_signed_in: bool) -> Markup {
     let jobs = &status.machines.jobs;
     html! {
         @if !jobs.is_empty() {
-            // A job may have moved on behind a partition.
-            h2 { "Jobs" @if status.unknown_managers > 0 { small { "may be stale" } } }
+            h2 { "Jobs" @if status.may_have_stale_jobs() { small { "may be stale" } } }
             @for job in jobs.iter().rev().take(SHOWN_MAX) {
                 table {
                     tr {
