@@ -30,6 +30,7 @@ use collective_planner::placement::manager_records::{keep_newest_records, record
 use collective_planner::planner::capacity::CHUNK_PUTS;
 use collective_planner::planning::TurnId;
 use collective_planner::refusals::refuse_write;
+use collective_protocols::fitness::Fault;
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::SyncMessage;
@@ -495,7 +496,9 @@ impl Data {
 pub(crate) fn check_own_store(cx: &Context) -> Result<(), Refusal> {
     let Some(reason) = cx.fitness.write_obstacle() else { return Ok(()) };
     let message = format!("the database cannot be written: {reason}");
-    Err(Refusal::new(ErrorCode::Failure, message, cx.fitness.disk_hint()))
+    // A hung disk may return by itself, but a full one needs a person.
+    let code = if cx.fitness.condition().has(Fault::DiskFull) { ErrorCode::Failure } else { ErrorCode::TryAgain };
+    Err(Refusal::new(code, message, cx.fitness.disk_hint()))
 }
 
 fn count_puts(batches: &VecDeque<RequestedBatch>) -> usize {

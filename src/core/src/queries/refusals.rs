@@ -2,6 +2,7 @@
 
 use collective_api::{ErrorCode, Needs, Refusal, Request, Standing};
 use collective_planner::refusals::member_named;
+use collective_protocols::fitness::Fault;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::quorum::majority;
@@ -81,7 +82,10 @@ impl CoreView<'_> {
             return Ok(());
         }
         let message = format!("cannot write because these voters have a full or hung disk: {}", full.join(", "));
-        Err(Refusal::new(ErrorCode::Failure, message, "for the cause on each of them: collective status"))
+        // A hung disk may return by itself, but a full one needs a person.
+        let with_space = voters.iter().filter(|id| !self.peers.condition(self.cx, **id).has(Fault::DiskFull));
+        let code = if with_space.count() >= majority(voters.len()) { ErrorCode::TryAgain } else { ErrorCode::Failure };
+        Err(Refusal::new(code, message, "for the cause on each of them: collective status"))
     }
 
     /// Refuses to take a vote away if the quorum would then depend on voters that cannot store the new roster.
