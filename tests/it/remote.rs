@@ -130,7 +130,7 @@ fn missing_expired_and_revoked_tokens_get_401_and_are_never_logged() {
 }
 
 #[test]
-fn the_health_check_and_a_metric_warn_before_a_token_expires() {
+fn the_status_and_a_metric_tell_when_a_token_expires() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["token", "create", "lasting"]);
     member.ok(&["token", "create", "brief", "--expires", "1h"]);
@@ -139,7 +139,8 @@ fn the_health_check_and_a_metric_warn_before_a_token_expires() {
     let expires_ms =
         member.json(&["token", "create", "fence", "--expires", "5d"])["expires_ms"].as_f64().expect("a time");
     let check = member.run(&["check"]);
-    assert!(check.code == 1 && check.stdout.contains("1 API token will expire within 14 days"), "{check:?}");
+    assert_eq!(check.code, 0, "a new token needs no replacement: {check:?}");
+    assert!(member.ok(&["status"]).contains("1 API token will expire within 14 days"));
     let metrics = crate::metrics::get(&member, "/metrics");
     assert!(metrics.contains(&format!("collective_token_expiry_timestamp_seconds {}", expires_ms / 1e3)), "{metrics}");
 }

@@ -10,7 +10,7 @@ use collective_types::time::{WallTime, time_text};
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 /// How long before and after its expiry a token is reported.
 const NOTICE_DAYS: u64 = 14;
-const HINT: &str = "Replace or revoke: collective token list";
+const HINT: &str = "Replace those that are still needed, and revoke the old ones: collective token list";
 
 /// Returns when the next valid token expires, in milliseconds since 1970.
 pub(super) fn next_expiry(tokens: &[Lifetime], now: WallTime) -> Option<u64> {
@@ -24,8 +24,8 @@ pub(super) fn findings(tokens: &[Lifetime], now: WallTime) -> Vec<Health> {
     expired.retain(|token| !is_temporary(token));
     let mut findings = Vec::new();
     if let Some(first) = expiring.iter().map(|token| token.expires_ms).min() {
-        let severity =
-            if expiring.iter().all(|token| is_temporary(token)) { Severity::Info } else { Severity::Warning };
+        let is_urgent = expiring.iter().any(|token| is_due_for_replacement(token, now));
+        let severity = if is_urgent { Severity::Warning } else { Severity::Info };
         let (tokens, first) = (count(expiring.len(), "API token"), time_text(WallTime(first)));
         let message = format!("{tokens} will expire within {NOTICE_DAYS} days, the first at {first}");
         findings.push(Check::TokenExpiring.finding(message, HINT).with_severity(severity));
@@ -35,6 +35,13 @@ pub(super) fn findings(tokens: &[Lifetime], now: WallTime) -> Vec<Health> {
         findings.push(Check::TokenExpired.finding(message, HINT));
     }
     findings
+}
+
+/// Returns whether a valid token is in the last fifth of its lifetime. An earlier warning about a short-lived token
+/// would also apply to its replacement.
+fn is_due_for_replacement(token: &Lifetime, now: WallTime) -> bool {
+    let lifetime_ms = token.expires_ms.saturating_sub(token.created_ms);
+    !is_temporary(token) && token.expires_ms - now.0 < lifetime_ms / 5
 }
 
 /// Returns whether a token was created for at most a day, and so is meant to expire. The time of creation is rounded
@@ -54,6 +61,9 @@ mod tests {
             (90, 76 * 24 + 1, "token-expiring warning"),
             (90, 90 * 24, "token-expired warning"),
             (90, 104 * 24, ""),
+            (5, 0, "token-expiring info"),
+            (5, 4 * 24, "token-expiring info"),
+            (5, 4 * 24 + 1, "token-expiring warning"),
             (1, 23, "token-expiring info"),
             (1, 24, ""),
         ] {

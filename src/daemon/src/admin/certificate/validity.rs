@@ -7,8 +7,8 @@ use humantime::format_rfc3339_seconds;
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, Tag};
 
-/// How long before the end a certificate is reported, like an API token.
-const WARN_BEFORE: Duration = Duration::from_secs(14 * 86_400);
+/// How long before the end a certificate is reported at most, like an API token.
+const WARN_BEFORE_MAX: Duration = Duration::from_secs(14 * 86_400);
 
 pub(super) struct Validity {
     begins: SystemTime,
@@ -34,13 +34,22 @@ impl Validity {
         } else if now < self.begins {
             Some((
                 Fault::CertificateUnusable,
-                format!("it is not valid before {}", format_rfc3339_seconds(self.begins)),
+                format!(
+                    "it is not valid before {}, unless this member's clock is wrong",
+                    format_rfc3339_seconds(self.begins)
+                ),
             ))
-        } else if now + WARN_BEFORE > self.ends {
+        } else if now + self.warn_before() > self.ends {
             Some((Fault::CertificateExpiring, format!("it is valid until {end}")))
         } else {
             None
         }
+    }
+
+    /// ACME clients renew when a third of the lifetime is left, so the last fifth shows that a renewal has failed.
+    fn warn_before(&self) -> Duration {
+        let lifetime = self.ends.duration_since(self.begins).unwrap_or_default();
+        WARN_BEFORE_MAX.min(lifetime / 5)
     }
 }
 
@@ -66,4 +75,28 @@ fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<SystemTime> {
         reader.read_generalized_time()?.datetime().unix_timestamp()
     };
     Ok(UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn a_certificate_is_reported_in_the_last_fifth_of_its_lifetime_but_for_at_most_two_weeks() {
+        for (lifetime_hours, age_hours, expected) in [
+            (5, 0, None),
+            (160, 0, None),
+            (160, 128, None),
+            (160, 129, Some(Fault::CertificateExpiring)),
+            (160, 161, Some(Fault::CertificateUnusable)),
+            (90 * 24, 76 * 24, None),
+            (90 * 24, 76 * 24 + 1, Some(Fault::CertificateExpiring)),
+        ] {
+            let validity = Validity { begins: UNIX_EPOCH, ends: UNIX_EPOCH + HOUR * lifetime_hours };
+            let fault = validity.fault_at(UNIX_EPOCH + HOUR * age_hours).map(|(fault, _)| fault);
+            assert_eq!(fault, expected, "{age_hours} of {lifetime_hours} hours");
+        }
+    }
 }
