@@ -41,7 +41,7 @@ pub use collective_api::http_status;
 
 pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};
-pub(crate) use certificate::ServerCertificate;
+pub use certificate::ServerCertificate;
 pub(crate) use limits::FileReservation;
 pub use metrics::Counts;
 pub use server::{router, serve};

@@ -132,8 +132,9 @@ async fn serve(
             sockets.with_http(address).with_context(|| format!("cannot listen on http = \"{address}\" (--http)"))?;
     }
     if let Some(address) = config.https {
-        let certificate =
-            ServerCertificate::open(config, machine.interfaces().into_iter().map(|interface| interface.ip));
+        let addresses = machine.interfaces().into_iter().map(|interface| interface.ip);
+        let certificate = ServerCertificate::open(config, addresses).await.context("cannot start a thread")?;
+        machine.certificate.get_or_init(|| Arc::clone(&certificate));
         certificate.watch(Arc::clone(&machine.faults));
         sockets = sockets
             .with_https(address, certificate)

@@ -40,7 +40,7 @@ use super::invocations::Commands;
 use super::maintenance::Records;
 use super::monitoring::Monitors;
 use super::systemd::Service;
-use crate::admin::Counts;
+use crate::admin::{Counts, ServerCertificate};
 
 /// Returns the first message on each new link.
 pub type MakeHello = Arc<dyn Fn() -> Vec<u8> + Send + Sync>;
@@ -104,6 +104,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
     /// Returns when the daemon first started from this copy of its state directory; none if it is the original.
     #[doc(hidden)]
     fn restored_at(&self, _config: &Config) -> Option<WallTime> {
+        None
+    }
+
+    /// Returns the certificate of the HTTPS API, if this machine serves that.
+    #[doc(hidden)]
+    fn certificate(&self) -> Option<Arc<ServerCertificate>> {
         None
     }
 
@@ -326,6 +332,7 @@ pub(super) struct Host {
     sockets: Mutex<Vec<UdpSocket>>,
     records: OnceLock<Arc<Records>>,
     pub(super) faults: Arc<LocalFaults>,
+    pub(super) certificate: OnceLock<Arc<ServerCertificate>>,
     /// The configured address, while this machine does not have it.
     missing: Arc<Mutex<Option<IpAddr>>>,
     /// The result of the last scan of the files outside the database.
@@ -444,6 +451,10 @@ impl Machine for Host {
 
     fn restored_at(&self, config: &Config) -> Option<WallTime> {
         crate::state::copies::restored_at(&config.state_dir, self.now().wall)
+    }
+
+    fn certificate(&self) -> Option<Arc<ServerCertificate>> {
+        self.certificate.get().cloned()
     }
 
     fn found(&self) -> Found {

@@ -65,6 +65,13 @@ fn clients_without_pins_survive_renewals_and_each_bad_certificate_is_reported() 
     fs::write(&key_file, "-----BEGIN hush-key\n").expect("written");
     await_finding(&member, "the previous certificate stays in use");
     run(&mut client).good();
+
+    // Opening a pipe without a writer blocks, like opening a file on a hung share.
+    fs::remove_file(&certificate).expect("it exists");
+    run(clean("mkfifo").arg(&certificate)).good();
+    member.ok(&["token", "hosts"]);
+    run(&mut client).good();
+    member.ok(&["node", "define", "n1"]);
 }
 
 #[test]

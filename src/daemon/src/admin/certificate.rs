@@ -1,15 +1,17 @@
 //! The TLS certificate of the HTTPS API: a configured one, or a self-signed one that is generated at the first start.
 //!
 //! A certificate that cannot be used is a health finding. It never stops the daemon, whose vote the others need.
+//!
+//! The files may be on a network share that hangs. So only one thread reads them, and all else uses its last result.
 
 mod validity;
 
-use std::io::Write;
-use std::net::IpAddr;
+use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
 use collective_api::{Endpoint, ErrorCode, Refusal};
@@ -20,6 +22,8 @@ use data_encoding::BASE64;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::{Error as PemError, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use self::validity::Validity;
@@ -28,22 +32,30 @@ use crate::faults::LocalFaults;
 /// The file in the state directory with the generated key and certificate.
 const GENERATED: &str = "https.pem";
 const PEM_COLUMNS: usize = 64;
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the start of the daemon, and a request for the fingerprint, wait for the next reading of the files.
+const AWAITED_FOR: Duration = Duration::from_secs(2);
+/// The duration of one reading from which the files are reported as unreadable.
+const HUNG_AFTER: Duration = Duration::from_secs(15);
 
 /// The certificate in use. It is read again when its files change, so that a renewal needs no restart.
 #[derive(Debug)]
-pub(crate) struct ServerCertificate {
+pub struct ServerCertificate {
     files: [PathBuf; 2],
     is_generated: bool,
-    state: Mutex<State>,
+    state: watch::Sender<State>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct State {
     /// The last certificate that could be loaded.
-    loaded: Option<Loaded>,
+    loaded: Option<Arc<Loaded>>,
     /// Why the present files cannot be loaded.
     error: Option<String>,
+    /// When the reading that is in progress began.
+    reading_since: Option<Instant>,
+    /// When the last completed reading began.
+    read_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -62,8 +74,9 @@ struct FileVersion {
 }
 
 impl ServerCertificate {
-    /// Loads the certificate. If the configuration names none, it generates one for this host and these addresses.
-    pub(crate) fn open(config: &Config, addresses: impl Iterator<Item = IpAddr>) -> Arc<Self> {
+    /// Loads the certificate, and keeps it current until this value is dropped. If the configuration names none, it
+    /// generates one for this host and these addresses.
+    pub(crate) async fn open(config: &Config, addresses: impl Iterator<Item = IpAddr>) -> io::Result<Arc<Self>> {
         let files = files(config);
         let is_generated = config.https_certificate.is_none();
         if is_generated
@@ -72,48 +85,68 @@ impl ServerCertificate {
         {
             tracing::warn!("cannot create {}: {error:#}", files[0].display());
         }
-        let certificate = Self { files, is_generated, state: Mutex::default() };
-        drop(certificate.refresh());
-        Arc::new(certificate)
+
+        let began = Instant::now();
+        let certificate = Arc::new(Self { files, is_generated, state: watch::Sender::default() });
+        let watched = Arc::downgrade(&certificate);
+        std::thread::Builder::new().name("certificate".to_owned()).spawn(move || {
+            while let Some(certificate) = watched.upgrade() {
+                certificate.refresh();
+                std::thread::sleep(CHECK_INTERVAL);
+            }
+        })?;
+        certificate.await_reading(began).await;
+        Ok(certificate)
     }
 
     /// Returns the acceptor for a connection; none if no certificate could be loaded so far.
     pub(super) fn acceptor(&self) -> Option<TlsAcceptor> {
-        Some(Arc::clone(&self.refresh().loaded.as_ref()?.config).into())
+        Some(Arc::clone(&self.state.borrow().loaded.as_ref()?.config).into())
     }
 
     /// Loads the files unless they are in use already. After an error it always tries again, because the repair may
-    /// have been made to a directory.
-    fn refresh(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.error.is_none() && state.loaded.as_ref().is_some_and(|it| it.versions == versions(&self.files)) {
-            return state;
-        }
-        match load(&self.files) {
-            Ok(loaded) => *state = State { loaded: Some(loaded), error: None },
-            Err(error) => {
-                let effect =
-                    if state.loaded.is_some() { "the previous certificate stays in use" } else { "HTTPS is off" };
-                let remedy = if self.is_generated {
-                    "; to generate a new one, delete the file and restart collectived"
-                } else {
-                    ""
-                };
-                let error = format!("{error:#}; {effect}{remedy}");
-                if state.error.as_ref() != Some(&error) {
-                    tracing::warn!("{error}");
-                }
-                state.error = Some(error);
+    /// have been made to a directory. This blocks.
+    fn refresh(&self) {
+        let began = Instant::now();
+        self.state.send_modify(|state| state.reading_since = Some(began));
+        let mut state = self.state.borrow().clone();
+
+        if state.error.is_some() || state.loaded.as_ref().is_none_or(|it| it.versions != versions(&self.files)) {
+            match load(&self.files) {
+                Ok(loaded) => state = State { loaded: Some(Arc::new(loaded)), ..State::default() },
+                Err(error) => state.error = Some(format!("{error:#}")),
             }
         }
-        state
+        self.state.send_replace(State { reading_since: None, read_at: Some(began), ..state });
     }
 
-    fn faults(&self) -> Faults {
-        let state = self.refresh();
+    /// Waits briefly until the files have been read after a time.
+    async fn await_reading(&self, after: Instant) {
+        let mut state = self.state.subscribe();
+        let _ = timeout(AWAITED_FOR, state.wait_for(|state| state.read_at.is_some_and(|at| at >= after))).await;
+    }
+
+    /// Returns why the present files are not in use, and what follows from that.
+    fn problem(&self, state: &State, now: Instant) -> Option<String> {
+        let is_hung = state.reading_since.is_some_and(|since| now >= since + HUNG_AFTER);
+        let effect = if state.loaded.is_some() { "the previous certificate stays in use" } else { "HTTPS is off" };
+        if is_hung {
+            return Some(format!(
+                "the storage of {} or of its key does not respond; {effect}",
+                self.files[0].display()
+            ));
+        }
+
+        let remedy =
+            if self.is_generated { "; to generate a new one, delete the file and restart collectived" } else { "" };
+        state.error.as_ref().map(|error| format!("{error}; {effect}{remedy}"))
+    }
+
+    fn faults(&self, now: Instant) -> Faults {
+        let state = self.state.borrow().clone();
         let validity = state.loaded.as_ref().and_then(|loaded| Validity::of(&loaded.certificate).ok());
         let mut faults = Faults::from_iter(validity.and_then(|validity| validity.fault_at(SystemTime::now())));
-        faults.extend(state.error.clone().map(|error| (Fault::CertificateUnusable, error)));
+        faults.extend(self.problem(&state, now).map(|problem| (Fault::CertificateUnusable, problem)));
         faults
     }
 
@@ -121,8 +154,7 @@ impl ServerCertificate {
     pub(crate) fn watch(self: &Arc<Self>, faults: Arc<LocalFaults>) {
         let certificate = Arc::downgrade(self);
         tokio::spawn(async move {
-            while let Some(certificate) = certificate.upgrade() {
-                let Ok(mut found) = tokio::task::spawn_blocking(move || certificate.faults()).await else { return };
+            while let Some(mut found) = certificate.upgrade().map(|it| it.faults(Instant::now())) {
                 for fault in [Fault::CertificateExpiring, Fault::CertificateUnusable] {
                     faults.set(fault, found.remove(&fault));
                 }
@@ -131,23 +163,32 @@ impl ServerCertificate {
         });
     }
 
-    /// Describes the HTTPS API of a member for its clients.
-    pub(crate) fn endpoint(config: &Config, member: MemberName) -> Result<Endpoint, Refusal> {
-        let Some(address) = config.https else {
+    /// Describes the HTTPS API of a member for its clients, with the certificate that they get.
+    pub(crate) async fn endpoint(
+        https: Option<(SocketAddr, Arc<Self>)>,
+        member: MemberName,
+    ) -> Result<Endpoint, Refusal> {
+        let Some((address, certificate)) = https else {
             let hint = "set https = \"[::]:7464\" in collective.toml, and restart collectived";
             return Err(Refusal::new(ErrorCode::NotFound, format!("the HTTPS API of {member} is disabled"), hint));
         };
-        // A certificate whose key cannot be read is not the one that clients get.
-        let Loaded { certificate, .. } = load(&files(config)).map_err(|error| {
-            Refusal::new(ErrorCode::Configuration, format!("cannot load the certificate of {member}: {error:#}"), "")
-        })?;
+
+        // A script may have replaced the files a moment ago.
+        certificate.await_reading(Instant::now()).await;
+        let state = certificate.state.borrow().clone();
+        let Some(loaded) = &state.loaded else {
+            let cause = state.error.as_deref().unwrap_or("its storage does not respond");
+            let message = format!("cannot load the certificate of {member}: {cause}");
+            return Err(Refusal::new(ErrorCode::Configuration, message, ""));
+        };
+
         let host = || format!("{}:{}", HostName::of_this_machine().host, address.port());
         Ok(Endpoint {
             schema: Default::default(),
             member,
             address: if address.ip().is_unspecified() { host() } else { address.to_string() },
-            fingerprint: collective_client::tls::fingerprint(&certificate),
-            certificate: pem("CERTIFICATE", &certificate),
+            fingerprint: collective_client::tls::fingerprint(&loaded.certificate),
+            certificate: pem("CERTIFICATE", &loaded.certificate),
         })
     }
 }
@@ -215,4 +256,18 @@ fn generate(config: &Config, addresses: impl Iterator<Item = IpAddr>, path: &Pat
 fn pem(label: &str, der: &[u8]) -> String {
     let lines: String = der.chunks(PEM_COLUMNS / 4 * 3).map(|chunk| BASE64.encode(chunk) + "\n").collect();
     format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_reported_only_if_one_reading_takes_long() {
+        let began = Instant::now();
+        let state = watch::Sender::new(State { reading_since: Some(began), ..State::default() });
+        let certificate = ServerCertificate { files: ["crt".into(), "key".into()], is_generated: false, state };
+        assert_eq!(certificate.faults(began + HUNG_AFTER / 2), Faults::new());
+        assert!(certificate.faults(began + HUNG_AFTER)[&Fault::CertificateUnusable].contains("does not respond"));
+    }
 }

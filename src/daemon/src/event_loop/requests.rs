@@ -149,8 +149,11 @@ impl EventLoop {
             }
             Request::Endpoint => {
                 let me = self.core.view().name().ok_or_else(|| internal("this member has no name"));
-                let endpoint = me.and_then(|me| ServerCertificate::endpoint(&self.config, me));
-                let _ = answer.send(endpoint.map_or_else(Response::from, Response::Endpoint).into());
+                let https = self.config.https.zip(self.machine.certificate());
+                tokio::spawn(async move {
+                    let endpoint = async { ServerCertificate::endpoint(https, me?).await }.await;
+                    let _ = answer.send(endpoint.map_or_else(Response::from, Response::Endpoint).into());
+                });
             }
             Request::Discover
             | Request::Sightings
