@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
+use crate::repair::has_finding;
 use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until};
 
 /// Flips one bit in each page that holds records, where it must be detected.
@@ -244,4 +245,33 @@ fn a_voter_that_lost_a_write_makes_no_majority_without_it() {
     for member in &members {
         member.sees("n1", "custom.x", "2");
     }
+}
+
+#[test]
+fn a_deleted_state_directory_is_reported_while_a_backup_can_still_save_the_data() {
+    let mut member = Plan::new("mgt1").wan().start();
+    member.ok(&["node", "define", "n1", "custom.owner=ops"]);
+    std::fs::remove_dir_all(member.state_dir()).expect("our own directory");
+    wait_until("the deletion is reported", PATIENCE, || has_finding(&member, "state-deleted"));
+
+    let backup = member.home().join("backup.tar").display().to_string();
+    member.ok(&["backup", "--secrets", &backup]);
+    member.stop();
+    member.start();
+    member.ok(&["restore", &backup]);
+    assert_eq!(member.attribute("n1", "custom.owner").as_deref(), Some("ops"));
+    assert!(!has_finding(&member, "state-deleted"));
+}
+
+#[test]
+fn a_bmc_program_that_cannot_run_is_reported_until_it_is_repaired() {
+    let member = Plan::new("mgt1").wan().start();
+    let program = member.home().join("bin/bmc");
+    std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+    std::fs::write(&program, "\x7fELF, but truncated").expect("our own directory");
+    std::fs::set_permissions(&program, Permissions::from_mode(0o755)).expect("our own file");
+    wait_until("the damage is reported", PATIENCE, || has_finding(&member, "bmc-program"));
+
+    std::fs::remove_file(program).expect("our own file");
+    wait_until("the report ends", PATIENCE, || !has_finding(&member, "bmc-program"));
 }

@@ -220,6 +220,8 @@ checks! {
     BootFileDamaged     => "boot-file-damaged",    Warning,  Other,     Unaffected;
     /// A member cannot copy a boot file from the other members.
     BootCopyFailed      => "boot-copy-failed",     Warning,  Other,     Unaffected;
+    /// A boot service keeps the files of a former collective.
+    FormerBootFiles     => "former-boot-files",    Info,     Other,     Unaffected;
     /// The data of another member persistently differs from this one's.
     DataDiffers         => "data-differs",         Warning,  Other,     Unaffected;
     /// Part of the history or the audit log is still being copied.

@@ -29,7 +29,7 @@ mod table;
 pub mod templates;
 mod tftp;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::path::PathBuf;
@@ -94,8 +94,8 @@ struct Service {
     is_current: AtomicBool,
     /// The profiles whose files are not all here.
     incomplete: RwLock<BTreeSet<String>>,
-    /// The hashes of the missing files that no other member has delivered when it was last asked.
-    unavailable: RwLock<BTreeSet<String>>,
+    /// Why each missing file did not arrive when the other members were last asked for it, by its hash.
+    unavailable: RwLock<BTreeMap<String, replicate::FetchError>>,
     addresses: RwLock<Vec<LocalAddress>>,
     /// The image for virtual media, once a BMC has asked for it.
     cd_image: Mutex<Option<Arc<iso::Template>>>,

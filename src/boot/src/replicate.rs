@@ -1,13 +1,16 @@
 //! Fetches the files of all versions of all profiles from the other members' HTTP ports, verifies them, and deletes
 //! those that none uses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use collective_api::{OsProfile, ProfileFile, ProfileVersion, VersionRole};
 
 use crate::http::client::download;
+use crate::store::Status;
 use crate::{Catalog, Service, read, write};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -15,6 +18,19 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 const SCRUB_EVERY: Duration = Duration::from_secs(1);
 /// A file that no member could deliver is requested again after at most this time.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
+
+/// Why a file did not arrive. If the other members give different reasons, the greatest is reported.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FetchError {
+    /// No other member has an intact copy.
+    Lost,
+    /// The connection to a member that may have it fails, with this address and error.
+    Unreachable(String),
+    /// A member offers it, but this one cannot store it.
+    NotStored(String),
+    /// It is being uploaded at this moment.
+    Arriving,
+}
 
 pub(crate) fn run(service: &Service) {
     let mut missing_before = Vec::new();
@@ -39,9 +55,14 @@ pub(crate) fn run(service: &Service) {
         } else if tried.elapsed() < pause {
             continue;
         }
-        missing.iter().for_each(|file| fetch(service, &catalog, file));
-        let unavailable = published_files(&catalog).filter(|(_, file)| !service.store.has(file));
-        let unavailable = unavailable.map(|(_, file)| file.sha256.clone()).collect();
+        let mut unavailable = BTreeMap::new();
+        for file in &missing {
+            if let Err(error) = fetch(service, &catalog, file) {
+                unavailable.insert(file.sha256.clone(), error);
+            }
+        }
+        // A file that is still being uploaded is expected to be missing.
+        unavailable.retain(|hash, _| published_files(&catalog).any(|(_, file)| file.sha256 == *hash));
         *write(&service.unavailable) = unavailable;
         missing_before = missing;
         tried = Instant::now();
@@ -59,14 +80,23 @@ pub(crate) fn scrub(service: &Service) {
     }
 }
 
-/// Returns the profiles with a file that is damaged, or that is missing and could not be fetched.
-pub(crate) fn lost_profiles(service: &Service, catalog: &Catalog) -> BTreeSet<String> {
+/// Adds to a status why files are missing. A file counts as lost only if all other members have said that they lack it.
+pub(crate) fn report_missing_files(service: &Service, catalog: &Catalog, status: &mut Status) {
     let unavailable = read(&service.unavailable);
-    let is_lost = |file: &ProfileFile| {
-        service.store.is_damaged(file) || (unavailable.contains(&file.sha256) && !service.store.has(file))
-    };
-    let lost = published_files(catalog).filter(|(_, file)| is_lost(file));
-    lost.map(|(version, _)| format!("{}@{}", version.profile.name, version.version)).collect()
+    for (version, file) in published_files(catalog) {
+        let error = match unavailable.get(&file.sha256) {
+            Some(error) if !service.store.has(file) => Some(error),
+            _ => None,
+        };
+        match error {
+            Some(FetchError::Unreachable(cause)) => status.unreachable_peer = Some(cause.clone()),
+            Some(FetchError::NotStored(cause)) => status.store_error = Some(cause.clone()),
+            Some(FetchError::Lost | FetchError::Arriving) | None => {}
+        }
+        if error == Some(&FetchError::Lost) || service.store.is_damaged(file) {
+            status.lost_profiles.insert(format!("{}@{}", version.profile.name, version.version));
+        }
+    }
 }
 
 /// Returns the files of all versions, except for those that are still being uploaded.
@@ -86,21 +116,69 @@ pub(crate) fn used_file(service: &Service, hash: &str) -> Option<ProfileFile> {
 }
 
 /// Tries the other members in turn. Each member begins with its successor, which spreads the load.
-fn fetch(service: &Service, catalog: &Catalog, file: &ProfileFile) {
+fn fetch(service: &Service, catalog: &Catalog, file: &ProfileFile) -> Result<(), FetchError> {
     let mut peers: Vec<_> = catalog.profiles.servers.iter().filter(|(name, _)| **name != catalog.member).collect();
     peers.sort_by_key(|(name, _)| **name < catalog.member);
+
+    let mut reason = FetchError::Lost;
     for (peer, addresses) in peers {
         if service.store.has(file) {
-            return;
+            return Ok(());
         }
-        let received = service.store.received(file);
-        let offset = if received < file.bytes { received } else { 0 };
-        let Some(body) = addresses.iter().find_map(|address| download(*address, file, offset).ok()).flatten() else {
-            continue;
-        };
-        match service.store.receive(file, offset, body) {
-            Ok(()) => eprintln!("received {} from {peer}", file.sha256),
-            Err(error) => eprintln!("cannot receive {} from {peer}: {error}", file.sha256),
+        match fetch_from(service, peer.as_str(), addresses, file) {
+            Ok(()) => return Ok(()),
+            Err(error) => reason = reason.max(error),
         }
     }
+    Err(reason)
+}
+
+/// Fetches a file from the first address at which a member answers.
+fn fetch_from(service: &Service, peer: &str, addresses: &[SocketAddr], file: &ProfileFile) -> Result<(), FetchError> {
+    let received = service.store.received(file);
+    let offset = if received < file.bytes { received } else { 0 };
+
+    let mut reason = FetchError::Lost;
+    for address in addresses {
+        let unreachable = |error: &io::Error| FetchError::Unreachable(format!("{peer} at {address}: {error}"));
+        let body = match download(*address, file, offset) {
+            Ok(Some(body)) => body,
+            Ok(None) => return Err(FetchError::Lost),
+            Err(error) => {
+                reason = unreachable(&error);
+                continue;
+            }
+        };
+        let Err(error) = service.store.receive(file, offset, body) else {
+            eprintln!("received {} from {peer}", file.sha256);
+            return Ok(());
+        };
+
+        eprintln!("cannot receive {} from {peer}: {error}", file.sha256);
+        return Err(match error.kind() {
+            ErrorKind::ResourceBusy => FetchError::Arriving,
+            // The copy has another hash.
+            ErrorKind::InvalidData => FetchError::Lost,
+            kind if is_of_connection(kind) => unreachable(&error),
+            _ => FetchError::NotStored(error.to_string()),
+        });
+    }
+    Err(reason)
+}
+
+/// Returns whether an error during a transfer is one of the connection, and not of the disk.
+const fn is_of_connection(kind: ErrorKind) -> bool {
+    use ErrorKind::{
+        ConnectionAborted, ConnectionReset, HostUnreachable, NetworkUnreachable, TimedOut, UnexpectedEof, WouldBlock,
+    };
+    matches!(
+        kind,
+        ConnectionAborted
+            | ConnectionReset
+            | HostUnreachable
+            | NetworkUnreachable
+            | TimedOut
+            | UnexpectedEof
+            | WouldBlock
+    )
 }

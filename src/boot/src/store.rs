@@ -76,6 +76,15 @@ pub struct Status {
     /// The profiles with a file that is lost or damaged here, and that no other member has supplied.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost_profiles: BTreeSet<String>,
+    /// The address and the error of another boot service that could not be asked for a missing file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreachable_peer: Option<String>,
+    /// Why a file that another boot service has offered could not be stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_error: Option<String>,
+    /// The number, size and directory of the files that it keeps from a former collective.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_files: Option<String>,
     files: BTreeMap<String, FileStatus>,
 }
 

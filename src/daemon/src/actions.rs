@@ -5,6 +5,7 @@
 //! create an [`Invocation`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and
 //! attribute values are never split or interpreted.
 
+pub(crate) mod bmc_program;
 mod bmc_queue;
 mod clock;
 mod deadline;

@@ -50,6 +50,8 @@ pub(super) struct AuditBuffer {
     queue: Mutex<Queue>,
     /// The roster that was in force last.
     roster: Mutex<Option<Roster>>,
+    /// Why the last records could not be stored.
+    failure: Mutex<Option<Arc<io::Error>>>,
     pub(crate) reconciliation: Reconciliation,
 }
 
@@ -59,6 +61,7 @@ impl AuditBuffer {
             audit_log: Mutex::new(audit_log),
             queue: Mutex::default(),
             roster: Mutex::default(),
+            failure: Mutex::default(),
             reconciliation: Reconciliation::default(),
         })
     }
@@ -129,14 +132,25 @@ impl AuditBuffer {
         drop(queue);
         match audit_log.append(&lines) {
             Ok(()) => {
+                if !lines.is_empty() {
+                    *self.failure() = None;
+                }
                 self.reconciliation.on_stored(&lines);
                 for waiter in waiters {
                     let _ = waiter.send(());
                 }
             }
-            Err(error) => tracing::error!(%error, "cannot write the audit log"),
+            Err(error) => {
+                tracing::error!(%error, "cannot write the audit log");
+                *self.failure() = Some(Arc::new(error));
+            }
         }
         audit_log
+    }
+
+    /// Returns why the last records could not be stored. A probe clears it once the cause has ended.
+    pub(super) fn failure(&self) -> MutexGuard<'_, Option<Arc<io::Error>>> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

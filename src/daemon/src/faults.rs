@@ -107,7 +107,7 @@ fn write_durably(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
-fn repeat(
+pub(crate) fn repeat(
     name: &str,
     faults: Weak<LocalFaults>,
     interval: Duration,

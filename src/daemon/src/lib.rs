@@ -25,6 +25,7 @@ mod faults;
 mod file_scan;
 mod handler;
 mod host_certificates;
+mod host_probes;
 mod imports;
 mod init_process;
 mod invocations;
@@ -123,6 +124,7 @@ async fn serve(
     let state = State::open(config, machine.as_ref())?;
     log_derived_name(config, &state);
     machine.faults.start_probes(&config.state_dir).context("cannot start a thread")?;
+    host_probes::start(&machine.faults, &config.state_dir, machine.audit(config)).context("cannot start a thread")?;
     tokio::spawn(faults::keep_blocking_thread());
     // The message contains its cause already, which the error chain would repeat.
     let sockets = AdminSockets::bind(&config.runtime_dir).map_err(|error| anyhow::anyhow!("{error}"))?;

@@ -54,6 +54,20 @@ pub enum Fault {
     CertificateExpiring,
     /// The HTTPS certificate has expired or cannot be read.
     CertificateUnusable,
+    /// The state directory or the database was deleted while the daemon runs.
+    StateDeleted,
+    /// The `bmc` program cannot run.
+    BmcProgramBroken,
+    /// Audit records cannot be stored, mostly because the disk is full.
+    AuditLogUnwritable,
+    /// Syncs take so long that writes may time out, although the disk does not count as slow.
+    SlowSyncs,
+    /// Boot files are missing, and the boot service of another member is unreachable.
+    BootPeerUnreachable,
+    /// Boot files are missing, because they cannot be stored.
+    BootFilesNotStored,
+    /// The boot service keeps the files of a former collective.
+    FormerBootFiles,
 }
 
 /// The name of each fault in gossip.
@@ -76,6 +90,13 @@ const FAULTS: &[(Fault, &str)] = &[
     (Fault::CopyingAuditLog, "audit-log-copy"),
     (Fault::CertificateExpiring, "certificate-expiring"),
     (Fault::CertificateUnusable, "certificate"),
+    (Fault::StateDeleted, "state-deleted"),
+    (Fault::BmcProgramBroken, "bmc-program"),
+    (Fault::AuditLogUnwritable, "audit-log-write"),
+    (Fault::SlowSyncs, "slow-syncs"),
+    (Fault::BootPeerUnreachable, "boot-peer"),
+    (Fault::BootFilesNotStored, "boot-store"),
+    (Fault::FormerBootFiles, "former-boot-files"),
 ];
 
 /// The faults of a member, each with a detail for people. The detail is public, and may be empty.

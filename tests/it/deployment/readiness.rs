@@ -3,6 +3,7 @@
 use super::images::Rack;
 use super::states::phase;
 use super::*;
+use crate::repair::has_finding;
 
 impl Rack {
     /// Imports the root again, and returns the result.
@@ -151,4 +152,22 @@ fn an_adopted_nic_goes_to_the_interface_in_the_boot_network() {
     ok(&member, "discover saw 52:54:00:00:00:09 --pxe");
     ok(&member, "discover adopt 52:54:00:00:00:09 --as m1");
     assert_eq!(member.attribute("m1", "net.eth1.hwaddr").as_deref(), Some("52:54:00:00:00:09"));
+}
+
+#[test]
+fn a_file_on_an_unreachable_boot_service_is_not_reported_as_lost() {
+    test_support::require!("curl");
+    let (member, service) = one_member();
+    let address = service.url.trim_start_matches("http://").to_owned();
+    drop(service);
+    let second = Plan::new("mgt2").wan().start();
+    second.join(&member);
+    let _second_service = Service::start(&second);
+    wait_until("the cause is named", PATIENCE, || {
+        second.run(&["check"]).stdout.contains(&format!("mgt1 at {address}"))
+    });
+    assert!(!has_finding(&second, "boot-file-damaged"));
+
+    let _service = Service::start(&member);
+    wait_until("the report ends", PATIENCE, || !has_finding(&second, "boot-copy-failed"));
 }

@@ -43,7 +43,7 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     };
     let mut status = service.store.status(catalog.member.to_string(), catalog.profiles.files());
     status.has_quorum = service.is_current();
-    status.lost_profiles = crate::replicate::lost_profiles(service, &catalog);
+    crate::replicate::report_missing_files(service, &catalog, &mut status);
     status.has_signed_loaders = loaders::has_signed();
     status.missing_loaders = loaders::missing(needed_loaders(service));
     // Otherwise the TFTP server beside the other DHCP server has the loaders.

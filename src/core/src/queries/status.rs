@@ -1,6 +1,7 @@
 //! Builds the status, member, quorum and event reports from this member's local view. They need no quorum, and give the
 //! age of the information.
 
+mod blocked_work;
 mod clock_skew;
 pub(crate) mod duplicate_addresses;
 mod dynamic_groups;

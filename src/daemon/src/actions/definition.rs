@@ -23,7 +23,7 @@ pub(super) use file::parse;
 pub use file::{Problem, of_text};
 
 /// The program that talks to BMCs. Its calls wait in a [`Queue`] of the BMC.
-const BMC_PROGRAM: &str = "bmc";
+pub(super) const BMC_PROGRAM: &str = "bmc";
 /// The action that is urgent whatever program it starts.
 const POWER_ACTION: &str = "power";
 
@@ -331,6 +331,9 @@ impl Action {
         let sends_secret = self.env.values().flat_map(Template::secrets).any(|name| is_sent_to_node(name.as_str()));
         let attributes = &|name: &str| if sends_secret && name == BOOT_ADDRESS { None } else { attributes(name) };
         let values = Values { action: &self.name, node, arguments, attributes, defaults: &self.defaults };
+        if self.program == BMC_PROGRAM {
+            super::bmc_program::note_use();
+        }
         let mut argv = vec![self.find_program()?];
         for template in &self.command {
             argv.push(template.fill(&values)?);

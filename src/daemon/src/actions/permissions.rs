@@ -58,6 +58,11 @@ pub(super) fn lacks_interpreter(path: &Path) -> Option<UnsafeFile> {
     is_lacking.then(|| "the first line must be a shebang, such as #!/bin/sh".to_owned())
 }
 
+/// Returns whether a file names an interpreter.
+pub(super) fn is_script(path: &Path) -> bool {
+    first_line(path).starts_with(b"#!")
+}
+
 fn first_line(path: &Path) -> Vec<u8> {
     let mut start = Vec::new();
     // An executable may be unreadable, and a program that is not a script has no such line.

@@ -75,6 +75,9 @@ fn faults_of(status: &Status) -> Faults {
     if !status.lost_profiles.is_empty() {
         faults.insert(Fault::DamagedBootFiles, Vec::from_iter(status.lost_profiles.iter().cloned()).join(", "));
     }
+    faults.extend(status.unreachable_peer.clone().map(|cause| (Fault::BootPeerUnreachable, cause)));
+    faults.extend(status.store_error.clone().map(|cause| (Fault::BootFilesNotStored, cause)));
+    faults.extend(status.former_files.clone().map(|files| (Fault::FormerBootFiles, files)));
     if !status.full_pools.is_empty() {
         faults.insert(Fault::BootPoolFull, String::new());
     }

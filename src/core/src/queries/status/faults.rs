@@ -9,7 +9,6 @@ use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::roster::Member;
 
-use crate::context::Scope;
 use crate::view::CoreView;
 
 /// How a fault is reported.
@@ -66,7 +65,7 @@ const fn report_of(fault: Fault) -> Report {
         Fault::BootRelease => Report {
             check: Check::BootVersionSkew,
             symptom: "runs a boot service of another release",
-            remedy: "restart it: systemctl restart collective-boot",
+            remedy: "restart both, so that they run the installed release: systemctl restart collectived collective-boot",
         },
         Fault::BootLoaderMissing => {
             Report { check: Check::BootLoaderMissing, symptom: "lacks a boot loader", remedy: "install it" }
@@ -111,19 +110,57 @@ const fn report_of(fault: Fault) -> Report {
             symptom: "cannot use its HTTPS certificate",
             remedy: "replace the certificate and its key, or make them readable",
         },
+        Fault::StateDeleted => Report {
+            check: Check::StateDeleted,
+            symptom: "will lose its data when it stops, because its database was deleted, moved or replaced",
+            remedy: "save the data first: collective backup --secrets FILE; then restart collectived, and join again \
+                 or restore the backup",
+        },
+        Fault::BmcProgramBroken => Report {
+            check: Check::BmcProgram,
+            symptom: "controls no BMC, because it cannot run the program bmc",
+            remedy: "repair or reinstall that program, and drain the member until then",
+        },
+        Fault::AuditLogUnwritable => Report {
+            check: Check::AuditLogUnwritable,
+            symptom: "cannot store audit records",
+            remedy: "free disk space, or correct the error in the state directory: df -h",
+        },
+        Fault::SlowSyncs => Report {
+            check: Check::DiskSlow,
+            symptom: "has a slow disk, on which syncs take more than 3 s, so its writes may time out",
+            remedy: "check the storage of the state directory: journalctl -k",
+        },
+        Fault::BootPeerUnreachable => Report {
+            check: Check::BootCopyFailed,
+            symptom: "lacks boot files, and cannot reach another boot service",
+            remedy: "check that the other service runs, and that routes and firewalls allow TCP to its address",
+        },
+        Fault::BootFilesNotStored => Report {
+            check: Check::BootCopyFailed,
+            symptom: "cannot store boot files",
+            remedy: "free disk space, or correct the error in the boot service's state directory: df -h",
+        },
+        Fault::FormerBootFiles => Report {
+            check: Check::FormerBootFiles,
+            symptom: "keeps the boot files of a former collective",
+            remedy: "restore that collective's backup to use them, or delete that directory to free the space; they \
+                 are deleted after 30 days",
+        },
     }
 }
 
 impl CoreView<'_> {
     /// Returns the alerts for the faults of all live members, and for their consequences.
     pub(super) fn member_faults(&self, members: &[MemberStatus]) -> Vec<Health> {
-        let mut health = Vec::from_iter(self.blocked_writes());
+        let mut health = self.blocked_work();
         for status in members {
             let Some(member) = self.cx.roster.by_name(&status.name).filter(|member| self.is_live(member.id)) else {
                 continue;
             };
             let condition = self.peers.condition(self.cx, member.id);
-            health.extend(condition.faults.iter().map(|(fault, detail)| self.fault_alert(member, *fault, detail)));
+            let causes = condition.faults.iter().filter(|(fault, _)| !follows_from_disk(**fault, condition));
+            health.extend(causes.map(|(fault, detail)| self.fault_alert(member, *fault, detail)));
             if self.has_older_boot_service_stopped(member.id) {
                 health.push(self.fault_alert(member, Fault::BootServiceDown, ""));
             }
@@ -137,6 +174,10 @@ impl CoreView<'_> {
         // A slow disk that is no longer used has the same effects as a hung one.
         let Report { check, symptom, remedy } =
             report_of(if refuses_writes && fault == Fault::DiskSlow { Fault::DiskHung } else { fault });
+        // Only a probe that has failed gives a hung disk a detail.
+        let has_failed = fault == Fault::DiskHung && !detail.is_empty();
+        let symptom =
+            if has_failed { "cannot write to its database, because its disk reports an error" } else { symptom };
         let check = if refuses_writes && member.id == self.cx.me { Check::Store } else { check };
         let name = &member.name;
         let separator = if detail.is_empty() { "" } else { ": " };
@@ -146,15 +187,6 @@ impl CoreView<'_> {
             return finding.with_severity(Severity::Critical);
         }
         finding
-    }
-
-    fn blocked_writes(&self) -> Option<Health> {
-        let mut others = self.peers.conditions.iter();
-        let scope = if self.cx.is_autonomous { self.cx.local_scope() } else { Scope::default() };
-        let is_blocked = others.any(|(id, condition)| condition.refuses_writes && self.is_live(*id))
-            && !self.peers.have_quorum(self.cx, &scope, |condition| !condition.refuses_writes);
-        let message = "writes are blocked: too many voters are down or have a full or hung disk";
-        is_blocked.then(|| Check::StoreMajority.finding(message, "Repair the disks of those voters"))
     }
 
     /// Returns the addresses that the boot service of a member has published, separated by spaces.
@@ -177,6 +209,17 @@ impl CoreView<'_> {
                 && !self.peers.condition(self.cx, id).has(Fault::BootServiceDown)
                 && !self.has_older_boot_service_stopped(id)
         })
+    }
+}
+
+/// Returns whether a fault merely follows from a worse one of the same disk, whose remedy is the right one.
+fn follows_from_disk(fault: Fault, condition: &Condition) -> bool {
+    match fault {
+        // A disk that has failed rejects saves, as a full one does.
+        Fault::DiskFull => condition.faults.get(&Fault::DiskHung).is_some_and(|error| !error.is_empty()),
+        Fault::AuditLogUnwritable => condition.refuses_writes,
+        Fault::SlowSyncs => condition.has(Fault::DiskSlow) || condition.has(Fault::DiskHung),
+        _ => false,
     }
 }
 

@@ -71,7 +71,7 @@ impl CoreView<'_> {
                 (SiteState::Unreachable, _) if !is_quorate && !is_own => continue,
                 (SiteState::Unreachable, SitePhase::Active) if is_own || self.is_stopped(name) => {
                     let message = format!("site {name} has no quorum; its nodes have no manager");
-                    Check::SiteNoQuorum.finding(message, "Start its members: collective site list")
+                    Check::SiteNoQuorum.finding(message, "Start or reconnect its members: collective site list")
                 }
                 (SiteState::Unreachable, SitePhase::Active)
                     if unreachable.get(name).is_some_and(|site| site.is_alive) =>
