@@ -95,10 +95,15 @@ pub enum Capability {
     Releases,
     /// It considers the fitness of candidates in elections.
     Fitness,
+    /// It drives syncs that leave versions unpinned, and jobs that release staged versions after their check.
+    Promotion,
+    /// It gives way for a disk fault only on evidence, and syncs its disk on request.
+    SyncEvidence,
 }
 
 impl Capability {
-    const ALL: [Self; 4] = [Self::Rollouts, Self::Revisions, Self::Releases, Self::Fitness];
+    const ALL: [Self; 6] =
+        [Self::Rollouts, Self::Revisions, Self::Releases, Self::Fitness, Self::Promotion, Self::SyncEvidence];
 
     const fn key(self) -> &'static str {
         match self {
@@ -106,6 +111,8 @@ impl Capability {
             Self::Revisions => "can-revisions",
             Self::Releases => "can-releases",
             Self::Fitness => "can-fitness",
+            Self::Promotion => "can-promotion",
+            Self::SyncEvidence => "can-sync",
         }
     }
 }
