@@ -15,8 +15,8 @@ quiet_seconds=10
 patience_seconds=60
 gpfs_partition=37affc90-ef7d-4e96-91c3-2d7ae055b174
 
-# Prints the devices of all disks, without RAM disks and the firmware areas of eMMC.
-list_disks() { lsblk -adnpo NAME,TYPE | sed -nE '\,^/dev/(z?ram|fd|nbd|mmcblk[0-9]+(boot|rpmb)),d; s/ +disk *$//p'; }
+# Prints the devices of all disks, without RAM disks, firmware flash and the firmware areas of eMMC.
+list_disks() { lsblk -adnpo NAME,TYPE | sed -nE '\,^/dev/(z?ram|fd|nbd|mtd|mmcblk[0-9]+(boot|rpmb)),d; s/ +disk *$//p'; }
 
 property() { lsblk -abdno "$2" "$1" | sed 's/^ *//; s/ *$//'; } # DISK COLUMN
 
