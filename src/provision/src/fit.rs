@@ -16,6 +16,18 @@ const NEEDED_DIRECTORIES: [&str; 7] =
     ["/etc", "/etc/ssh", "/root", "/root/.ssh", "/usr", "/usr/libexec", "/usr/libexec/collective"];
 /// The node takes the lines for these from the disk on which it is installed.
 const SYSTEM_MOUNTS: [&str; 3] = ["/", "/boot", "/boot/efi"];
+/// The early boot reads these files and directories, below `/etc` or `/usr/lib`, before private files can arrive.
+const EARLY_SETTINGS: [&str; 9] = [
+    "binfmt.d/",
+    "modprobe.d/",
+    "modules",
+    "modules-load.d/",
+    "sysctl.conf",
+    "sysctl.d/",
+    "sysusers.d/",
+    "tmpfiles.d/",
+    "udev/rules.d/",
+];
 /// How many findings a command prints.
 pub const PRINTED_MAX: usize = 20;
 
@@ -131,6 +143,11 @@ impl Findings {
             self.warnings.push(format!("{setting} in {path} keeps the members from logging in"));
         }
         if entry.is_private() {
+            if is_read_early(path) {
+                self.warnings.push(format!(
+                    "{path} is private, so it arrives after the early boot has read such files; make it public with mode 0644"
+                ));
+            }
             return;
         }
         if is_private_key(path, bytes) {
@@ -185,6 +202,13 @@ impl Findings {
             self.obstacles.push(problem);
         }
     }
+}
+
+fn is_read_early(path: &str) -> bool {
+    let Some(rest) = ["/etc/", "/usr/lib/", "/lib/"].iter().find_map(|root| path.strip_prefix(root)) else {
+        return false;
+    };
+    EARLY_SETTINGS.iter().any(|name| rest == *name || (name.ends_with('/') && rest.starts_with(name)))
 }
 
 /// Prints warnings, up to a limit.
@@ -291,11 +315,18 @@ mod tests {
             ("644 root:root /etc/fstab /dev/sda1 / ext4", "left out"),
             ("600 root:root /etc/ssh/ssh_host_ed25519_key x", "left out"),
             ("400 alice:root /home/alice/key x", "directory service"),
+            ("640 root:root /etc/sysctl.d/90-site.conf vm.swappiness=1", "early boot"),
+            ("600 root:root /etc/modules ib_ipoib", "early boot"),
         ] {
             let found = Findings::of(&overlay(&[line]), Some(&record));
             assert!(matches!(&found.warnings[..], [only] if only.contains(warning)), "{line}: {found:?}");
             assert!(found.obstacles.is_empty(), "{line}: {found:?}");
         }
-        assert!(Findings::of(&overlay(&["400 munge:munge /etc/munge/munge.key x"]), Some(&record)).warnings.is_empty());
+        let harmless = [
+            "400 munge:munge /etc/munge/munge.key x",
+            "644 root:root /etc/sysctl.d/a.conf x",
+            "600 root:root /etc/modules.key x",
+        ];
+        assert_eq!(Findings::of(&overlay(&harmless), Some(&record)).warnings, [""; 0]);
     }
 }

@@ -489,19 +489,27 @@ fn appended_lines_do_not_hide_the_file_in_usr_etc() {
 const SYSTEMCTL: &str = r#"ssh_keyscan() { echo certificate; }
 systemctl() {
     case $* in
-        list-dependencies*) printf '  %s.service\n' skipped failed finished rival nslcd agent cron ssh ;;
+        list-dependencies*) printf '  %s.service\n' skipped failed finished rival nslcd agent cron ssh unwanted ;;
         *--state=failed) printf '%s.service loaded failed\n' failed manual ;;
-        *--state=inactive) printf '%s.service loaded inactive\n' skipped finished rival disabled ;;
+        *--state=inactive) printf '%s.service loaded inactive\n' skipped finished rival disabled unwanted ;;
         *--state=active*) printf '%s.service loaded active\n' nslcd agent cron ssh ;;
-        show*) printf 'Id=%s.service\nConflicts=%s\nInactiveExitTimestampMonotonic=%s\n\n' \
-            skipped shutdown.target 0 finished '' 7 rival cron.service 0 ;;
+        show*Conflicts*) printf 'Id=%s.service\nConflicts=%s\nInactiveExitTimestampMonotonic=%s\n\n' \
+            skipped shutdown.target 0 finished '' 7 rival cron.service 0 unwanted '' 0 ;;
+        show*After*) printf 'Id=%s.service\nAfter=basic.target %s.service\n%s\n\n' \
+            autofs skipped Type=notify nscd nslcd Type=forking cron finished Type=simple idle unwanted Type=simple \
+            setup skipped Type=oneshot firewalld skipped Before=network-pre.target \
+            munge skipped RequiredBy=slurmd.service
+            printf 'Id=%s.service\nAfter=skipped.service\n\n' \
+                ssh systemd-logind dbus-broker serial-getty@ttyS0 NetworkManager slurmd ;;
+        show*unwanted.service) printf 'Result=success\nConditionResult=no\n' ;;
+        show*) printf 'Result=success\nConditionResult=yes\n' ;;
         *' -- '*) echo "$*"; return 1 ;;
     esac
 }
 "#;
 
 #[test]
-fn only_the_first_delivery_starts_the_units_that_lacked_their_private_files() {
+fn only_the_first_delivery_starts_the_units_that_lacked_their_private_files_and_refreshes_their_followers() {
     if !can_run() {
         return;
     }
@@ -513,7 +521,8 @@ fn only_the_first_delivery_starts_the_units_that_lacked_their_private_files() {
     let script = for_delivery(Delivery { private: Some(private), ..Delivery::default() }, AUTHORITY, Some(&secrets));
     let script = SYSTEMCTL.to_owned() + &script.replace("ssh-keyscan", "ssh_keyscan");
     let orders = "reset-failed -- failed.service\n--no-block restart -- agent.service nslcd.service\n\
-                  --no-block start -- failed.service skipped.service\n";
+                  --no-block start -- failed.service skipped.service unwanted.service\n\
+                  --no-block try-reload-or-restart -- autofs.service nscd.service\n";
     assert_eq!(node.run(&script), orders);
     assert_eq!(node.run(&script), "");
 }

@@ -2,7 +2,7 @@
 # Gives the units of a boot a second start once the private files are there. They cannot simply wait for those files,
 # because sshd, which receives them, may wait for the units. The lists of units are files in $work.
 
-# How many seconds a delivery waits for the units that had failed.
+# How many seconds a delivery waits for the second start.
 retry_seconds=20
 
 # Prints the first word of each line that names a unit which can be started.
@@ -63,6 +63,49 @@ select_units() {
     services_of_private_files | filter -xFf - "$work/enabled" | filter -vxFf "$work/excluded" >"$work/outdated"
 }
 
+# Succeeds for a service that carries the delivery, a login, the network or jobs, so that a restart would do harm.
+is_protected() { # UNIT
+    case ${1%.service} in
+        ssh | sshd | ssh@* | sshd@* | systemd-logind | user@* | dbus | dbus-* | *getty* | slurmd* | collective-*) ;;
+        network | networking | NetworkManager* | systemd-networkd* | systemd-resolved | wicked* | ifup@* | dhc*) ;;
+        *) return 1 ;;
+    esac
+}
+
+# Reads the properties of active services. For each that may be reloaded or restarted, prints a line `LATE SERVICE` for
+# each of the late services after which it is ordered.
+find_followers() {
+    late=$newline$(cat "$work/late")$newline
+    unit='' predecessors='' can_reload=false has_protected_dependent=false is_excluded=false
+    while IFS='=' read -r name value; do
+        case $name in
+            Id) unit=$value ;;
+            After) predecessors=$value ;;
+            Type) [ "$value" != oneshot ] || is_excluded=true ;;
+            CanReload) [ "$value" != yes ] || can_reload=true ;;
+            Before) case " $value " in *' sysinit.target '* | *' network.target '* | *' network-pre.target '*) is_excluded=true ;; esac ;;
+            # A restart spreads to these units.
+            RequiredBy | BoundBy | ConsistsOf) for other in $value; do ! is_protected "$other" || has_protected_dependent=true; done ;;
+            '')
+                if is_protected "$unit" || { $has_protected_dependent && ! $can_reload; }; then is_excluded=true; fi
+                $is_excluded || for other in $predecessors; do
+                    case $late in *"$newline$other$newline"*) echo "$other $unit" ;; esac
+                done
+                unit='' predecessors='' can_reload=false has_protected_dependent=false is_excluded=false
+                ;;
+        esac
+    done
+}
+
+# Writes the list `followers`: the services that have started before one that should have come first, as autofs does
+# before sssd.
+select_followers() {
+    sort -u "$work/failed" "$work/skipped" "$work/outdated" | filter '\.service$' >"$work/late"
+    units_in_state active,activating | filter '\.service$' | filter -vxFf "$work/late" >"$work/active"
+    properties=Id,Type,After,Before,CanReload,RequiredBy,BoundBy,ConsistsOf
+    { with_units systemctl show -p $properties -- <"$work/active"; echo; } | find_followers >"$work/followers"
+}
+
 # Queues the second start. A unit that fails again does not fail the delivery, because the node reports it.
 retry_units() ( # PRIVATE-PATH...
     [ -d /run/systemd/system ] || return 0
@@ -71,6 +114,7 @@ retry_units() ( # PRIVATE-PATH...
     printf '%s\n' "$@" | filter -vxE '/etc/(passwd|group|g?shadow|fstab|hosts|hostname)|' >"$work/private-paths"
     case $* in */systemd/* | */etc/fstab*) systemctl daemon-reload ;; esac
     select_units
+    select_followers
     # A unit may have used up its limit of starts.
     with_units systemctl reset-failed -- <"$work/failed"
     with_units systemctl --no-block restart -- <"$work/outdated"
@@ -78,11 +122,25 @@ retry_units() ( # PRIVATE-PATH...
     return 0
 )
 
-# The report of an image from release 0.7 does not wait for the second start, and would miss a unit that fails again.
-await_retried_units() {
-    [ -s "$work/failed" ] || return 0
+has_jobs() { systemctl list-jobs --full --no-legend | grep -qwF "$@"; } # GREP-ARGUMENT...
+
+# Succeeds if a late service has started, or is about to. Most that were skipped are skipped again.
+has_started() { # UNIT
+    has_jobs -e "$1" || [ "$(systemctl show -p ConditionResult,Result "$1" | grep -cxE 'ConditionResult=yes|Result=success')" = 2 ]
+}
+
+# Waits for the second start, and then reloads or restarts the followers of the services that it has started. The
+# report of an image from release 0.7 does not wait, and would miss a unit that fails again.
+await_retried_units() (
+    [ -e "$work/followers" ] || return 0
+    set +e
+    cut -d' ' -f1 "$work/followers" | cat "$work/failed" - >"$work/awaited"
     for _ in $(seq $retry_seconds); do
-        systemctl list-jobs --full --no-legend | grep -qwFf "$work/failed" || break
+        has_jobs -f "$work/awaited" || break
         sleep 1
     done
-}
+    while read -r late follower; do
+        if has_started "$late"; then echo "$follower"; fi
+    done <"$work/followers" | sort -u | with_units systemctl --no-block try-reload-or-restart --
+    return 0
+)
