@@ -27,10 +27,13 @@ fn a_record_names_the_nodes_and_the_profile_of_its_request() {
 }
 
 #[test]
-fn the_records_of_a_job_distinguish_arming_from_disarming_and_a_failed_check() {
-    for (write, expected) in
-        [(JobWrite::Arm, "n1 os"), (JobWrite::Disarm, "n1 --cancel"), (JobWrite::Reject, "n1 (failed check)")]
-    {
+fn the_records_of_a_job_distinguish_arming_from_disarming_and_the_result_of_a_check() {
+    for (write, expected) in [
+        (JobWrite::Arm, "n1 os"),
+        (JobWrite::Disarm, "n1 --cancel"),
+        (JobWrite::Reject, "n1 (failed check)"),
+        (JobWrite::Promote, "n1 (passed check)"),
+    ] {
         let profile = Some("os".to_owned());
         let request = Request::ArmForJob { nodes: "n1".to_owned(), job: "j1".to_owned(), profile, write };
         assert_eq!(recorded(&request), expected);

@@ -1,5 +1,6 @@
 //! Which revision a node is assigned after imports, rollouts and rollbacks, and whose private files it may get.
 
+mod checks;
 mod failed_units;
 mod holds;
 mod job_writes;
@@ -24,6 +25,8 @@ pub(super) const STAGE: &str = "add-profile-for-deployment";
 const TO_ALL: &str = "add-overlay-to-all-versions";
 pub(super) const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
 pub(super) const MUNGE: &str = "failed units: munge.service\nmunge.service: no key";
+/// The capabilities of that release.
+const RELEASE_0_8: [&str; 4] = ["can-rollouts", "can-revisions", "can-releases", "can-fitness"];
 
 fn file(digit: u8) -> Value {
     json!({"sha256": digit.to_string().repeat(64), "bytes": 1})
@@ -103,7 +106,17 @@ impl Bench {
         found["nodes"][0]["attributes"][key]["value"].as_str().unwrap_or_default().to_owned()
     }
 
-    fn sync(&mut self, name: &str) {
+    /// Adds a member that has only these capabilities.
+    fn add_member_with(&mut self, capabilities: &[&str]) {
+        // After the restart, the IDs of unanswered actions would belong to new ones.
+        self.invocations.clear();
+        self.restart_with_m2(Role::Nonvoting);
+        let setup = capabilities.iter().map(|key| ((*key).to_owned(), true)).collect();
+        let peer = member(2, Role::Nonvoting).fingerprints[0];
+        self.handle(Event::Gossip { peer, facts: Facts { setup, ..Facts::default() } });
+    }
+
+    pub(super) fn sync(&mut self, name: &str) {
         let revision = self.revision(name, "sync");
         self.prepare(&[&format!("record-sync {}", json!({"node": name, "revision": revision}))]);
     }
@@ -148,7 +161,7 @@ fn a_rollback_returns_to_the_last_combination_that_worked() {
             vec![image(request, 2, 2)],
             vec![image(request, 1, 2)],
             vec![image(request, 2, 1), image(request, 2, 2), image(request, 3, 2)],
-            vec![image(request, 2, 1), slurm(request, 2)],
+            vec![image(request, 2, 1), slurm(STAGE, 2)],
             vec![slurm(request, 2)],
         ] {
             let mut bench = running();
@@ -255,10 +268,7 @@ fn nothing_is_staged_that_an_older_member_would_serve_at_once() {
         [(&[][..], MISMATCH, MISMATCH), (&["can-rollouts"], OK, MISMATCH), (&["can-rollouts", "can-revisions"], OK, OK)]
     {
         let mut bench = running();
-        bench.restart_with_m2(Role::Nonvoting);
-        let setup = capabilities.iter().map(|key| ((*key).to_owned(), true)).collect();
-        let peer = member(2, Role::Nonvoting).fingerprints[0];
-        bench.handle(Event::Gossip { peer, facts: Facts { setup, ..Facts::default() } });
+        bench.add_member_with(capabilities);
         // An unchanged version has no new overlay.
         bench.expect(ADMIN, &[(&image(STAGE, 1, 1), of_image)]);
         let rows = [

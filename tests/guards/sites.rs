@@ -2,7 +2,7 @@
 
 use collective_types::roster::testing::site;
 
-use super::revisions::{ROLL_BACK, STAGE, image, running};
+use super::revisions::{ADD, ROLL_BACK, STAGE, image, running};
 use super::*;
 
 /// Makes the member the only one of a site with n1 and n2, which cannot reach the other voter.
@@ -48,4 +48,21 @@ fn a_partitioned_site_rolls_a_staged_version_out_but_does_not_make_it_the_defaul
     assert_eq!(bench.node_states(&job), "done done");
     assert_eq!(bench.revision("n2", "reason"), "it has the staged compute");
     bench.expect(ADMIN, &[(ROLL_BACK, Some(ErrorCode::NoQuorum))]);
+}
+
+#[test]
+fn a_partitioned_site_warns_if_it_cannot_store_the_version_for_a_waiting_node() {
+    let job = json!({"nodes": "n[1-2]", "deploy": {"profile": "compute"}, "canary": 1});
+    for (is_partitioned, of_n2) in [(false, "overlay2"), (true, "original")] {
+        let mut bench = running();
+        bench.prepare(&[&image(ADD, 2, 2)]);
+        bench.sync("n2");
+        if is_partitioned {
+            partition(&mut bench);
+        }
+        let preview = bench.ask(ADMIN, &format!("preview submit-job {}", json!({"job": job})));
+        assert_eq!(preview["notes"].to_string().contains("may return to an older overlay"), is_partitioned);
+        bench.submit(job.clone());
+        assert_eq!(bench.served("n2"), of_n2);
+    }
 }

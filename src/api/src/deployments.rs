@@ -135,7 +135,7 @@ pub struct Deployment {
     /// The version of the profile that the node has received.
     #[serde(default)]
     pub version: Option<String>,
-    /// Whether the profile has a newer system than that version.
+    /// Whether that version has neither the newest nor the released system of the profile.
     #[serde(default)]
     pub outdated: bool,
     /// Whether the node gets no secrets, because the collective did not start its boot.

@@ -28,6 +28,8 @@ pub const UNSENT: &str = "unsent";
 pub const FAILED: &str = "failed";
 /// The key, in the response to `profile-versions`, of the [`VersionState`].
 const STATE: &str = "state";
+/// The key, in the same response, of the time at which the version was stored.
+const STORED_MS: &str = "stored_ms";
 /// After the profile of a deployment, it selects the released versions.
 const RELEASED_SUFFIX: &str = "@released";
 /// The key of the images and overlays whose private files the node must not get, separated by commas.
@@ -46,6 +48,8 @@ pub enum JobWrite {
     Disarm,
     /// Records that the running revision has failed the job's check.
     Reject,
+    /// Releases the staged versions that have passed the job's check, if all nodes have them.
+    Promote,
 }
 
 /// Which versions a deployment assigns.
@@ -121,6 +125,8 @@ pub struct VersionStatus {
     pub running: usize,
     /// The number of nodes on which it has failed.
     pub failed: usize,
+    /// When it was first stored, in milliseconds since 1970; none if that is unknown.
+    pub stored_ms: Option<u64>,
 }
 
 impl VersionStatus {
@@ -134,6 +140,7 @@ impl VersionStatus {
             assigned: entry(found, ASSIGNED)?.parse().ok()?,
             running: entry(found, RUNNING)?.parse().ok()?,
             failed: entry(found, FAILED)?.parse().ok()?,
+            stored_ms: entry(found, STORED_MS).and_then(|text| text.parse().ok()),
         })
     }
 
@@ -146,7 +153,7 @@ impl VersionStatus {
             (FAILED, self.failed.to_string()),
         ];
         let mut attributes = BTreeMap::new();
-        for (key, value) in values {
+        for (key, value) in values.into_iter().chain(self.stored_ms.map(|ms| (STORED_MS, ms.to_string()))) {
             let value = AttributeValue { value: Some(value), ..AttributeValue::default() };
             attributes.insert(AttributeName::new(key).expect("a valid name"), value);
         }

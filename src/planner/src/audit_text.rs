@@ -75,6 +75,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         }
         Request::RecordOverlayGroups { profile, .. } => (profile.clone(), Vec::new()),
         Request::ArmForJob { nodes, write: JobWrite::Reject, .. } => (nodes.clone(), flag(true, "(failed check)")),
+        Request::ArmForJob { nodes, write: JobWrite::Promote, .. } => (nodes.clone(), flag(true, "(passed check)")),
         Request::ArmForJob { nodes, write: JobWrite::Disarm, .. } => (nodes.clone(), flag(true, "--cancel")),
         Request::ArmForJob { nodes, profile, .. } => (nodes.clone(), Vec::from_iter(profile.clone())),
         Request::RollBackProfile { profile, version } => (profile.clone(), Vec::from_iter(version.clone())),

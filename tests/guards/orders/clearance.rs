@@ -38,9 +38,12 @@ fn a_job_keeps_the_node_that_it_has_drained_when_another_one_forces_its_way_in()
 }
 
 #[test]
-fn a_new_overlay_pauses_only_a_job_that_assigns_overlays() {
-    for (action, expected) in [("os-sync", "done waiting"), ("repair", "done done")] {
+fn a_new_overlay_pauses_only_a_job_that_tests_overlays() {
+    for (action, overlay, expected) in
+        [("os-sync", 3, "done waiting"), ("os-sync", 1, "done done"), ("repair", 3, "done done")]
+    {
         let mut bench = running();
+        bench.prepare(&[&image(STAGE, 1, overlay)]);
         let job = bench.submit(json!({"nodes": "n[1-2]", "run": call(action), "canary": 1}));
         bench.work_with(&[("n1", QUEUED)]);
         bench.prepare(&[&image(STAGE, 1, 2)]);

@@ -97,6 +97,16 @@ fn the_preview_of_a_rollout_names_the_command_that_accepts_earlier_failures() {
 }
 
 #[test]
+fn no_preview_proposes_to_accept_the_units_that_a_staged_version_has_broken() {
+    let preview = r#"preview submit-job {"job":{"nodes":"n1","deploy":{"profile":"compute"},"canary":1}}"#;
+    play(&[
+        &format!("stage system2; deploy n1 compute; boot n1 failing munge; {preview} !~ ignoreunits"),
+        &format!("rollback; {preview} !~ ignoreunits"),
+        &format!("import slurm 2; boot n1 failing gpu; {preview} ~ ignoreunits=gpu.service"),
+    ]);
+}
+
+#[test]
 fn a_canary_whose_unit_has_also_failed_with_another_revision_may_keep_that_unit() {
     play_each_after(
         "rename n1 n5; deploy n4 compute; boot n4 failing munge; import system2",

@@ -1,19 +1,38 @@
 //! Which revision a node keeps while it waits for a rollout, and after a cancellation.
 
-use super::transcript::{play, play_each};
+use super::transcript::{play, play_each, play_each_after};
 
 #[test]
-fn a_waiting_node_keeps_its_last_sync_unless_that_has_failed_its_check() {
+fn a_waiting_node_keeps_its_overlay_until_the_released_one_is_in_service() {
+    play_each_after(
+        "import overlay2; roll-out n[2-3] os-sync; sync n2; sync n3; fail-check n3; import overlay3",
+        &["roll-out; served => overlay3 overlay2 overlay2", "sync n1; roll-out; served => overlay3 overlay3 overlay3"],
+    );
+}
+
+#[test]
+fn a_rollout_stores_the_old_system_with_the_new_overlay_for_its_waiting_nodes() {
     play(&[
-        "import overlay2; roll-out n[2-3] os-sync; sync n2; sync n3; fail-check n3",
-        "import overlay3; roll-out; served => overlay3 overlay2 original",
+        "import system2+overlay2; sync n2; running n2 => overlay2; roll-out; served => system2+overlay2 overlay2 overlay2",
+        "states => system2+overlay2 released 1/0/0, overlay2 retired 2/1/0, original retired 0/2/0",
     ]);
 }
 
 #[test]
-fn a_waiting_node_keeps_its_system_after_a_sync_with_the_overlay_of_a_newer_one() {
-    play(&["import system2+overlay2; sync n2; running n2 => overlay2; roll-out; \
-         served => system2+overlay2 original original"]);
+fn a_rollback_returns_to_such_a_version_only_if_a_node_has_booted_it() {
+    play_each_after(
+        "import system2+overlay2; sync n2; roll-out",
+        &["rollback; served n2 => original", "boot n3; rollback; served n2 => overlay2"],
+    );
+}
+
+#[test]
+fn the_rollout_of_a_sync_holds_nothing_that_is_in_service_unless_an_older_member_may_drive_it() {
+    const STEPS: &str = "stage slurm 2; roll-out n[1-3] os-sync with-failing-check; import overlay2";
+    play_each(&[
+        &format!("{STEPS}; served n3 => overlay2; unsent n3 !~ compute; order retry"),
+        &format!("beside-0.8; {STEPS}; served n3 => original"),
+    ]);
 }
 
 #[test]
@@ -45,9 +64,7 @@ fn a_waiting_node_keeps_a_staged_version_during_its_installation_or_after_a_canc
 
 #[test]
 fn a_second_rollout_keeps_the_holds_of_the_first() {
-    play(&[
-        "import system2; deploy n2 compute; roll-out; begin-boot n2; import system3; roll-out; served n2 => system2",
-    ]);
+    play(&["import system2; boot n2; roll-out; import system3; roll-out; served n2 => system2; served n3 => original"]);
 }
 
 #[test]

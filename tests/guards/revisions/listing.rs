@@ -1,6 +1,9 @@
 //! What `deploy --revisions` shows, and which revision a sync sends.
 
+use collective_api::revision::VersionStatus;
+
 use super::transcript::play;
+use super::*;
 
 #[test]
 fn a_node_is_listed_if_it_is_assigned_or_runs_a_diskless_profile() {
@@ -71,4 +74,36 @@ fn a_long_list_of_omitted_nodes_ends_with_a_whole_name() {
     // The limit of 200 characters would turn n345 into n3.
     let report = format!("n1 reports progress omitted nodes: {}n345", "n2,".repeat(66));
     play(&["begin-boot n1", &report, "reason n1 ~ n2, whose"]);
+}
+
+#[test]
+fn a_node_is_outdated_only_if_its_system_is_neither_the_newest_nor_the_released_one() {
+    play(&[
+        r#"stage system2; deploy n1 compute; boot n1; deployments n[1-2] !~ "outdated":true"#,
+        r#"import system3; deployments n1 ~ "outdated":true; deployments n2 ~ "outdated":true"#,
+    ]);
+}
+
+#[test]
+fn a_version_keeps_the_date_on_which_it_was_first_stored() {
+    let mut bench = running();
+    let first = dates(&mut bench)[0];
+    bench.now.wall.0 += 86_400_000;
+    let second = bench.now.wall.0;
+    bench.prepare(&[&image(ADD, 2, 1)]);
+    let stored = dates(&mut bench);
+    assert!(first < second && stored[0] >= second && stored[1] == first, "{stored:?}");
+
+    bench.now.wall.0 += 86_400_000;
+    bench.prepare(&[ROLL_BACK]);
+    assert_eq!(dates(&mut bench), [first, stored[0]]);
+}
+
+/// Returns when each version of `compute` was stored, the newest first.
+fn dates(bench: &mut Bench) -> Vec<u64> {
+    let Ok(Response::Attributes(found)) = bench.send(ADMIN, Request::ProfileVersions { job: None }) else {
+        panic!("no versions")
+    };
+    let versions = found.nodes.iter().filter_map(VersionStatus::from_entry).filter(|it| it.name == "compute");
+    versions.map(|it| it.stored_ms.expect("a date")).collect()
 }

@@ -1,7 +1,7 @@
 //! Which version a rollback returns to, and which named overlays return with it.
 
 use super::ROLL_BACK;
-use super::transcript::{play, play_each, play_each_after};
+use super::transcript::{play, play_each, play_each_after, version_of};
 
 #[test]
 fn a_version_has_worked_if_at_least_as_many_nodes_came_up_as_failed() {
@@ -34,13 +34,14 @@ fn a_version_with_failed_units_has_worked_if_no_version_has_done_better() {
 }
 
 #[test]
-fn a_synced_version_has_worked_unless_a_node_has_not_come_up_with_it() {
+fn a_synced_version_has_worked_unless_most_nodes_have_not_come_up_with_it() {
     play_each_after(
         "import overlay2; sync n1",
         &[
             "import overlay3; rollback; served n1 => overlay2",
-            "fail-boot n2; import overlay3; rollback; served n1 => original",
-            "begin-boot n2; import overlay3; rollback; served n1 => original",
+            "fail-boot n2; import overlay3; rollback; served n1 => overlay2",
+            "fail-boot n2; fail-boot n3; import overlay3; rollback; served n1 => original",
+            "fail-boot n2; begin-boot n3; import overlay3; rollback; served n1 => original",
         ],
     );
 }
@@ -118,7 +119,7 @@ fn a_rollback_to_the_default_ends_the_holds_of_a_rollout() {
 #[test]
 fn a_rollout_never_holds_a_node_on_a_staged_version_that_was_rolled_back() {
     play(&[
-        "stage system2; deploy n[1-2] compute; boot n1,n2; stage system3; deploy n2 compute; roll-out; \
+        "stage system2; deploy n[1-2] compute; boot n1,n2; stage system3; deploy n2 compute; boot n2; roll-out; \
          served => system3 system3 original",
         "rollback; served => system2 system2 original; import system4; served => system2 system2 original",
     ]);
@@ -147,10 +148,42 @@ fn an_image_that_has_worked_keeps_its_version_if_only_an_overlay_has_failed() {
 }
 
 #[test]
-fn a_staged_or_untested_image_returns_together_with_its_overlays() {
+fn an_image_returns_together_with_its_staged_overlays_only() {
     play_each(&[
         "stage system2; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => original",
-        "import system2; import slurm 2; fail-boot n1; rollback; served n1 => original",
+        "import system2; import slurm 2; fail-boot n1; rollback; served n1 => slurm2",
+    ]);
+}
+
+#[test]
+fn a_rollback_names_the_command_that_reverts_a_failed_release_which_it_leaves() {
+    let (original, slurm) = (version_of("11"), "collective os rollback slurm");
+    play_each(&[
+        &format!("import system2; import slurm 2; fail-boot n1; rollback ~ to revert it, too: {slurm}"),
+        &format!("import slurm 2; stage system2; deploy n1 compute; begin-boot n1; rollback ~ {slurm}"),
+        &format!("import system2; fail-boot n1; stage system3; rollback ~ collective os rollback compute {original}"),
+        "stage system2; deploy n1 compute; boot n1; to-all system2+overlay2; fail-boot n1; \
+         rollback ~ the staged image has failed with its overlay",
+    ]);
+}
+
+#[test]
+fn a_rollback_blames_no_release_for_a_staged_image_or_for_one_broken_node() {
+    play_each_after(
+        "import overlay2; import slurm 2; sync n1; sync n2",
+        &[
+            "stage system2+overlay2; deploy n1 compute; fail-boot n1; rollback !~ stays released",
+            "fail-boot n3; stage system2+overlay2; rollback !~ stays released",
+            "stage system2+overlay2; deploy n1 compute; boot n1; to-all system2+overlay3; rollback !~ stays released",
+        ],
+    );
+}
+
+#[test]
+fn the_version_beneath_an_untested_release_stays_stored_while_another_is_staged() {
+    play(&[
+        "import slurm 2; sync n1; import slurm 3; fail-boot n1; stage slurm 4; stage slurm 5",
+        "rollback slurm; served n1 => slurm3; rollback slurm; served n1 => slurm2",
     ]);
 }
 
@@ -177,12 +210,12 @@ fn the_rollback_of_an_overlay_spares_the_other_overlays() {
 }
 
 #[test]
-fn an_overlay_that_another_image_uses_returns_only_if_it_has_failed() {
+fn an_overlay_that_another_image_uses_stays_even_if_it_has_failed() {
     play_each_after(
         "import login original; deploy n3 login; import system2; import slurm 2",
         &[
             "rollback ~ overlay slurm stays; served => slurm2 slurm2 slurm2",
-            "fail-boot n1; rollback !~ overlay slurm stays; served => original original original",
+            "fail-boot n1; rollback ~ stays released, although it has failed on 1 node; served => slurm2 slurm2 slurm2",
         ],
     );
 }
@@ -196,11 +229,12 @@ fn a_rollback_warns_about_an_overlay_whose_former_version_is_deleted() {
 }
 
 #[test]
-fn a_version_that_was_replaced_while_staged_has_worked_only_if_a_node_has_booted_it() {
+fn a_version_that_was_replaced_while_staged_has_worked_if_a_healthy_node_runs_it() {
     play_each_after(
         "stage overlay2; roll-out n1 os-sync; sync n1; running n1 => overlay2",
         &[
-            "stage overlay3; rollback; served => original original original",
+            "stage overlay3; rollback; served => overlay2 original original",
+            "fail-check n1; stage overlay3; rollback; served => original original original",
             "boot n1; stage overlay3; rollback; served => overlay2 original original",
         ],
     );
@@ -230,17 +264,22 @@ fn the_preview_of_a_rollback_lists_the_image_and_its_overlays_and_changes_nothin
 }
 
 #[test]
-fn a_synced_version_has_not_worked_if_it_has_failed_the_check_of_one_node() {
-    play(&["import overlay2; roll-out n[1-2] os-sync; sync n1; sync n2; fail-check n2; import overlay3; rollback; \
-         served n3 => original"]);
+fn a_synced_version_has_not_worked_if_it_has_failed_the_check_of_most_nodes() {
+    play_each_after(
+        "import overlay2; roll-out n[1-3] os-sync; sync n1; sync n2; sync n3; fail-check n2",
+        &[
+            "import overlay3; rollback; served n3 => overlay2",
+            "fail-check n3; import overlay3; rollback; served n3 => original",
+        ],
+    );
 }
 
 #[test]
-fn a_rollback_warns_if_it_undoes_a_rollback_or_reverts_a_release() {
+fn a_rollback_warns_if_it_undoes_a_rollback_or_reverts_a_released_overlay() {
     play_each(&[
         "import system2; boot n1,n2,n3; rollback !~ undoes; rollback ~ this undoes the last rollback",
-        "stage system2; rollback !~ also reverts",
-        "import system2; stage system3; rollback ~ this also reverts the released version of compute",
+        "stage slurm 2; deploy n1 compute; rollback !~ this reverts",
+        "import slurm 2; fail-boot n1; rollback ~ this reverts the released version of slurm",
     ]);
 }
 

@@ -11,11 +11,20 @@ use crate::orders::QUEUED;
 
 const PARTS: [&str; 3] = ["compute", "slurm", "users"];
 
+/// What is wrong with a node, whatever it boots.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Defect {
+    FailedUnit,
+    FailedBoot,
+    Off,
+}
+
 struct Story {
     bench: Bench,
     nodes: BTreeSet<String>,
     /// The bad halves, by their places in the digits of a revision.
     bad: BTreeSet<(usize, char)>,
+    defects: BTreeMap<String, Defect>,
     job: String,
 }
 
@@ -24,7 +33,8 @@ impl Story {
         let mut bench = deployable();
         bench.prepare(&[&image(ADD, 1, 1), &slurm(ADD, 1), &publication(ADD, "users", "1")]);
         bench.prepare(&["set n[1-4] deployment.overlays=slurm,users"]);
-        let mut story = Self { bench, nodes: BTreeSet::new(), bad: BTreeSet::new(), job: String::new() };
+        let mut story =
+            Self { bench, nodes: BTreeSet::new(), bad: BTreeSet::new(), defects: BTreeMap::new(), job: String::new() };
         story.boot("n1,n2,n3");
         story
     }
@@ -41,12 +51,20 @@ impl Story {
             ["store", name, version, "--all"] => self.store(TO_ALL, name, version)?,
             ["release", name] => self.send(&format!("release-profile {}", json!({"profile": name})))?,
             ["rollback"] => self.send(ROLL_BACK)?,
+            ["rollback", name] => self.send(&format!("roll-back-profile {}", json!({"profile": name})))?,
             ["rollback", name, version] => {
                 let version = version_of(&numbers_in(version));
                 self.send(&format!("roll-back-profile {}", json!({"profile": name, "version": version})))?;
             }
             ["boot", names] => self.boot(names),
-            ["sync", names] => names.split(',').for_each(|name| self.bench.sync(name)),
+            ["sync", names] => names.split(',').for_each(|name| self.sync(name)),
+            ["break", "the", "GPU", "of", name] => self.set_defect(name, Defect::FailedUnit),
+            ["break", name] => self.set_defect(name, Defect::FailedBoot),
+            ["power", "off", name] => self.set_defect(name, Defect::Off),
+            ["repair", name] => {
+                self.defects.remove(name);
+                self.boot(name);
+            }
             ["deploy", names, "--prepare"] => self.send(&format!("deploy {names} compute"))?,
             ["deploy", names, ref flag @ ..] => {
                 self.send(&format!("deploy {names} compute{}", flag.concat().replace("--", "@")))?;
@@ -67,6 +85,10 @@ impl Story {
             }
             ["expect", "refused", ref step @ ..] => {
                 assert_eq!(self.step(step).map_err(|refusal| refusal.code), Err(ErrorCode::ConditionFailed));
+            }
+            ["expect", "a", "hint", "to", "release", name] => {
+                let listed = self.bench.ask(ADMIN, &format!("profile-versions {}", json!({"job": self.job})));
+                assert!(listed["nodes"].to_string().contains(&format!("{name}@")), "{listed}");
             }
             ["expect", key, name, version, "on", nodes] => {
                 for node in nodes.split(',') {
@@ -104,8 +126,31 @@ impl Story {
             if self.nodes.insert(name.to_owned()) {
                 self.bench.prepare(&[&format!("set {name} deployment.profile=compute")]);
             }
-            let units = if self.is_bad(name, "assigned") { MUNGE } else { "" };
-            self.bench.boot(name, units);
+            match self.defects.get(name).copied() {
+                Some(Defect::Off) => {}
+                Some(Defect::FailedBoot) => {
+                    let ticket = self.bench.begin_boot(name);
+                    self.bench.prepare(&[&format!("report {name} {ticket} failed panic")]);
+                }
+                _ if self.is_bad(name, "assigned") => self.bench.boot(name, MUNGE),
+                Some(Defect::FailedUnit) => self.bench.boot(name, "failed units: gpu.service"),
+                None => self.bench.boot(name, ""),
+            }
+        }
+    }
+
+    fn set_defect(&mut self, name: &str, defect: Defect) {
+        self.defects.insert(name.to_owned(), defect);
+        self.boot(name);
+    }
+
+    fn is_up(&self, name: &str) -> bool {
+        !matches!(self.defects.get(name), Some(Defect::FailedBoot | Defect::Off))
+    }
+
+    fn sync(&mut self, name: &str) {
+        if self.is_up(name) {
+            self.bench.sync(name);
         }
     }
 
@@ -123,14 +168,19 @@ impl Story {
     /// Finishes batches of the job, and leaves the next one draining.
     fn work(&mut self, batches: usize) {
         for _ in 0..batches {
-            let actions = self.bench.work_with(&["n1 probe", "n2 probe", "n3 probe"].map(|probe| (probe, QUEUED)));
+            let mut outcomes = Vec::new();
+            for name in &self.nodes {
+                outcomes.push((format!("{name} probe"), QUEUED));
+                outcomes.push((format!("{name} os-sync"), Ok(i32::from(!self.is_up(name)))));
+            }
+            let actions = self.work_with(&outcomes);
             if actions.is_empty() {
                 return;
             }
             for action in actions {
                 match action.split_once(' ') {
                     Some((name, "power boot")) => self.boot(name),
-                    Some((name, "os-sync")) => self.bench.sync(name),
+                    Some((name, "os-sync")) => self.sync(name),
                     _ => {}
                 }
             }
@@ -139,8 +189,12 @@ impl Story {
                 outcomes.push((format!("{name} probe"), Ok(i32::from(self.is_bad(name, "running")))));
                 outcomes.extend(["drain", "setboot"].map(|action| (format!("{name} {action}"), QUEUED)));
             }
-            self.bench.work_with(&Vec::from_iter(outcomes.iter().map(|(action, outcome)| (action.as_str(), *outcome))));
+            self.work_with(&outcomes);
         }
+    }
+
+    fn work_with(&mut self, outcomes: &[(String, Result<i32, ErrorCode>)]) -> Vec<String> {
+        self.bench.work_with(&Vec::from_iter(outcomes.iter().map(|(action, outcome)| (action.as_str(), *outcome))))
     }
 }
 

@@ -15,6 +15,8 @@ impl CoreView<'_> {
             others.lacks_revisions |=
                 facts.map_or(self.cx.links.contains_key(&id), |it| !it.has(Capability::Revisions));
             others.lacks_releases |= facts.is_some_and(|it| !it.has(Capability::Releases));
+            others.lacks_promotion |=
+                facts.map_or(self.cx.links.contains_key(&id), |it| !it.has(Capability::Promotion));
             others.has_other_files |= facts.is_none_or(|facts| facts.files != self.cx.files);
         }
         others

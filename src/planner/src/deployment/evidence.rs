@@ -165,12 +165,21 @@ impl BootData<'_> {
         self.rejected_revisions(node).contains(revision)
     }
 
-    /// Returns the put that forgets the failed check of a revision, which a newer order tries again or accepts.
-    pub(crate) fn forget_rejection(self, node: &NodeName, revision: &Revision) -> Option<Put> {
+    /// Returns the put that records a failed check of the revision that a node runs.
+    pub(crate) fn put_rejection(self, node: &NodeName, boot: &BootRecord, running: &Revision) -> Put {
+        // Earlier rejections can be dropped, except that of the booted revision, which could still be considered good.
         let mut rejected = self.rejected_revisions(node);
-        let place = rejected.iter().position(|other| other == revision)?;
-        rejected.remove(place);
-        Some(put_json(node, REJECTED_REVISIONS, &rejected))
+        rejected.retain(|revision| *revision == boot.booted_revision() && revision != running);
+        rejected.push(running.clone());
+        put_json(node, REJECTED_REVISIONS, &rejected)
+    }
+
+    /// Returns the put that forgets the failed checks of revisions, which a newer order tries again or accepts.
+    pub(crate) fn forget_rejections(self, node: &NodeName, revisions: &[Revision]) -> Option<Put> {
+        let mut rejected = self.rejected_revisions(node);
+        let before = rejected.len();
+        rejected.retain(|revision| !revisions.contains(revision));
+        (rejected.len() < before).then(|| put_json(node, REJECTED_REVISIONS, &rejected))
     }
 
     /// Returns whether a boot is running, has no newly failed units, and has failed no check.

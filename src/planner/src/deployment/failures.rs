@@ -8,6 +8,7 @@ use collective_db::Put;
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 
+use crate::deployment::profiles::Verdict;
 use crate::deployment::revisions::{Cause, Revisions};
 use crate::deployment::version_rules::{BootEvidence, BootResult, NodeEvidence, Survey};
 use crate::deployment::{BootData, BootRecord, put_json};
@@ -35,11 +36,11 @@ impl BootData<'_> {
         BootEvidence { booted: boot.booted_revision(), result, synced: boot.observed().synced, is_rejected }
     }
 
-    /// Returns whether a healthy node runs a version.
-    pub(super) fn is_in_service(self, name: &str, version: &String) -> bool {
+    /// Returns whether a healthy node runs a version that meets a condition.
+    pub(super) fn runs_on_healthy_node(self, name: &str, is_meant: impl Fn(&String) -> bool) -> bool {
         self.values.nodes().any(|node| {
             let boot = self.stored_boot(node).map(|boot| self.boot_evidence(node, &boot));
-            boot.is_some_and(|boot| boot.is_healthy() && boot.running().version_of(name) == Some(version))
+            boot.is_some_and(|boot| boot.is_healthy() && boot.running().version_of(name).is_some_and(&is_meant))
         })
     }
 
@@ -69,6 +70,22 @@ impl Revisions<'_> {
                 failed.insert(name.clone(), version.clone());
             }
         }
+    }
+
+    /// Returns whether a node's failed check still counts after a sync, which leaves the failed staged version in place.
+    /// A change of another overlay, such as the accounts, would otherwise make the node healthy.
+    pub(super) fn inherits_rejection(&self, node: &NodeName, running: &Revision, synced: &Revision) -> bool {
+        self.data.is_rejected(node, running)
+            && self.data.stored_failures(node).iter().any(|(name, version)| {
+                synced.version_of(name) == Some(version) && self.releases(name).is_some_and(|it| it.is_ahead(version))
+            })
+    }
+
+    /// Returns whether a revision has a part that is staged or was rolled back, and so would explain a failure.
+    pub(crate) fn has_doubtful_part(&self, revision: &Revision) -> bool {
+        revision.parts().any(|(name, version)| {
+            self.releases(name).is_some_and(|it| it.is_ahead(version) || it.has_verdict(version, Verdict::Rejected))
+        })
     }
 
     /// Returns the put that updates the failed versions of a node with the result of a boot.

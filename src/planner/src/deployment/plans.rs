@@ -10,8 +10,10 @@
 
 pub mod assignments;
 pub mod boots;
+pub mod holds;
 pub mod profiles;
 pub mod reports;
+mod rollbacks;
 pub mod trials;
 pub mod versions;
 
@@ -127,6 +129,7 @@ impl Planner {
                     JobWrite::Arm => deployer.arm_for_job(&job, &nodes),
                     JobWrite::Disarm => Ok(deployer.disarm_for_job(&job, &nodes)),
                     JobWrite::Reject => Ok(deployer.reject_revisions(&job, &nodes)),
+                    JobWrite::Promote => Ok(deployer.promote_checked(&nodes)),
                 }
             }
             Request::RecordOverlayGroups { profile, sha256, groups } => {

@@ -29,11 +29,24 @@ pub(crate) struct StoredVersion {
     /// The versions of the named overlays with which it has worked.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) overlays: BTreeMap<String, String>,
+    /// Whether it was replaced while it was staged. A rollback then returns to it only if it has worked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_staged: bool,
+    /// When it was first stored; none if a member of release 0.8 has written the record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stored_ms: Option<u64>,
 }
 
 impl StoredVersion {
     pub(crate) const fn new(order: u64, profile: OsProfile) -> Self {
-        Self { order, profile, verdict: Verdict::Untested, overlays: BTreeMap::new() }
+        Self {
+            order,
+            profile,
+            verdict: Verdict::Untested,
+            overlays: BTreeMap::new(),
+            was_staged: false,
+            stored_ms: None,
+        }
     }
 }
 
@@ -46,7 +59,8 @@ pub(crate) enum Verdict {
     Untested,
     /// Nodes have come up with it.
     Good,
-    /// It was replaced while it was staged, and no node has shown it to be good.
+    /// Only if nodes have booted it. It combines the system and the overlay of a node that waits for a rollout.
+    /// Release 0.8 also gives this verdict to a version that was replaced while it was staged.
     Abandoned,
     /// The version was rolled back.
     Rejected,

@@ -9,7 +9,7 @@ use collective_api::revision::Revision;
 use collective_api::{
     BootBucket, BootNode, BootNodes, BootSettings, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode, NODE_SECRETS,
     NodeSettings, OsProfile, ProfileSettings, ProfileVersion, Profiles, Refusal, SECURE_BOOT, SSH_AUTHORITY, Standing,
-    VersionRole, is_same_system,
+    VersionRole, is_same_system, stored_name,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY,
@@ -135,13 +135,11 @@ impl ReadSnapshot {
             Some(_) => !nodes.iter().all(|found| self.is_at_own_site(&found.node)),
             None => self.is_stale_for(&[]),
         };
-        let mut current_versions = BTreeMap::new();
+        let revisions = data.revisions();
         for found in &mut nodes {
             let Some(version) = &found.version else { continue };
-            let current = current_versions
-                .entry(found.profile.clone())
-                .or_insert_with(|| data.profile(&found.profile).map(|profile| profile.version()));
-            found.outdated = current.as_ref().is_some_and(|current| !is_same_system(version, current));
+            let Some(releases) = revisions.releases(stored_name(&found.profile)) else { continue };
+            found.outdated = !is_same_system(version, &releases.newest) && !is_same_system(version, &releases.default);
         }
         Ok(Deployments { schema: Default::default(), stale, nodes })
     }

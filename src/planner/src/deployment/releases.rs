@@ -5,13 +5,13 @@
 //! clock.
 
 use collective_api::revision::Channel;
-use collective_api::{OsProfile, is_same_system};
-use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX};
+use collective_api::{OVERLAY_FILE, OsProfile, is_same_system};
+use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
 use serde::{Deserialize, Serialize};
 
 use crate::deployment::BootData;
-use crate::deployment::profiles::{STAGED, StoredVersion, version_key};
+use crate::deployment::profiles::{STAGED, StoredVersion, Verdict, version_key};
 
 /// The numbers of the changes that overrule the assignments of nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -21,6 +21,9 @@ pub(crate) struct ChangeLog {
     pub(crate) last: u64,
     /// The newest version after that change. If it is another one now, a member of release 0.6 has made a change since.
     pub(crate) newest: String,
+    /// When that version was first stored; none from release 0.8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) newest_ms: Option<u64>,
     /// The change that has last made a version the default for all nodes.
     pub(crate) released: u64,
     /// The change since which the newest version has been staged.
@@ -82,6 +85,20 @@ impl BootData<'_> {
         log.has_legacy_staging = default != newest && (log.has_legacy_staging || log.newest != newest);
         Some(Releases { profile, newest, default, former, log })
     }
+
+    /// Returns when a version was first stored, if that is known.
+    pub(crate) fn stored_ms(self, releases: &Releases, version: &str) -> Option<u64> {
+        let Releases { profile, newest, log, .. } = releases;
+        if version != newest {
+            return releases.former_version(version)?.stored_ms;
+        }
+        if log.newest == *newest && log.newest_ms.is_some() {
+            return log.newest_ms;
+        }
+        // The first version of a name has no log.
+        let (_, written) = self.values.author(&Entity::Settings, &format!("{PROFILE_PREFIX}{}", profile.name))?;
+        Some(written.0)
+    }
 }
 
 impl Releases {
@@ -117,7 +134,34 @@ impl Releases {
         if version == self.newest {
             return Some(&self.profile);
         }
-        self.former.iter().find(|(name, _)| name == version).map(|(_, stored)| &stored.profile)
+        self.former_version(version).map(|stored| &stored.profile)
+    }
+
+    /// Returns the record of a version other than the newest one.
+    pub(crate) fn former_version(&self, version: &str) -> Option<&StoredVersion> {
+        self.former.iter().find(|(name, _)| name == version).map(|(_, stored)| stored)
+    }
+
+    pub(crate) fn has_verdict(&self, version: &str, verdict: Verdict) -> bool {
+        self.former_version(version).is_some_and(|stored| stored.verdict == verdict)
+    }
+
+    /// Returns the last version before the default that has worked, or else the last released one that is untested.
+    pub(crate) fn before_default(&self) -> Option<&String> {
+        let place = self.versions().position(|version| *version == self.default)?;
+        let older = &self.former[place..];
+        let good = older.iter().find(|(_, stored)| stored.verdict == Verdict::Good);
+        let untested = older.iter().find(|(_, stored)| stored.verdict == Verdict::Untested && !stored.was_staged);
+        good.or(untested).map(|(version, _)| version)
+    }
+
+    /// Makes the numbers of the former versions agree with their positions, and changes as few as possible.
+    pub(crate) fn renumber(&mut self) {
+        let mut lowest = 0;
+        for (_, stored) in self.former.iter_mut().rev() {
+            stored.order = stored.order.max(lowest);
+            lowest = stored.order + 1;
+        }
     }
 
     /// Makes the newest version the default, as part of the last change.
@@ -125,6 +169,19 @@ impl Releases {
         self.default.clone_from(&self.newest);
         self.log.released = self.log.last;
         self.log.has_legacy_staging = false;
+    }
+
+    /// Returns the puts that store the differences between the former versions of `old` and these.
+    pub(crate) fn put_former(&self, old: &Self) -> Vec<Put> {
+        let name = &self.profile.name;
+        let mut puts = Vec::new();
+        for (version, _) in old.former.iter().filter(|(version, _)| self.former_version(version).is_none()) {
+            puts.push(Put::setting(version_key(name, version), None));
+        }
+        for (version, stored) in self.former.iter().filter(|entry| !old.former.contains(entry)) {
+            puts.push(Put::setting(version_key(name, version), serde_json::to_string(stored).ok()));
+        }
+        puts
     }
 
     /// Returns the puts that store the default version and the log.
@@ -137,4 +194,12 @@ impl Releases {
             Put::setting(format!("{PROFILE_CHANGES_PREFIX}{name}"), serde_json::to_string(&log).ok()),
         ]
     }
+}
+
+/// Returns the system of one version of an image with the overlay of another.
+pub(crate) fn combine(system: &OsProfile, overlay: &OsProfile) -> OsProfile {
+    let mut profile = system.clone();
+    profile.files.remove(OVERLAY_FILE);
+    profile.files.extend(overlay.files.clone().remove_entry(OVERLAY_FILE));
+    profile
 }

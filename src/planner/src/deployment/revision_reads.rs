@@ -33,7 +33,8 @@ impl ReadSnapshot {
         let survey = revisions.survey();
         let mut nodes = Vec::new();
         for releases in data.profiles().iter().filter_map(|profile| revisions.releases(&profile.name)) {
-            let versions: Vec<_> = releases.versions().map(|version| survey.status(&releases, version)).collect();
+            let status = |version: &String| survey.status(&releases, version, data.stored_ms(&releases, version));
+            let versions: Vec<_> = releases.versions().map(status).collect();
             match &job {
                 Some(job) if awaits_release(job, &releases, &versions) => nodes.push(versions[0].to_entry()),
                 Some(_) => {}
@@ -48,12 +49,9 @@ impl ReadSnapshot {
 fn awaits_release(job: &StoredJob, releases: &Releases, versions: &[VersionStatus]) -> bool {
     let [newest, others @ ..] = versions else { return false };
     let is_own = job.versions().is_some_and(|own| own.parts.get(&newest.name) == Some(&newest.version));
-    let has_succeeded = match job.status.state() {
-        JobState::Done => newest.state != VersionState::Failed,
-        // A node that is off or out for repair fails the job, but says nothing about the version.
-        JobState::Failed => job.status.counts.done > 0 && newest.failed == 0,
-        _ => false,
-    };
+    // A node that is off or broken fails the job, but says little about the version.
+    let has_ended = matches!(job.status.state(), JobState::Done | JobState::Failed);
+    let has_succeeded = has_ended && job.status.counts.done > 0 && newest.state != VersionState::Failed;
     // A sync has not tried the system of a staged image.
     let is_tried = job.definition.spec.deploy.is_some()
         || releases.profile.is_overlay()

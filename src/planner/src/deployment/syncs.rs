@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::is_same_system;
-use collective_api::revision::{Revision, is_same_overlay};
+use collective_api::revision::{Channel, Revision, is_same_overlay};
 use collective_types::name::NodeName;
 
 use crate::deployment::releases::Releases;
@@ -37,9 +37,9 @@ impl Revisions<'_> {
     }
 
     /// Returns the revision that a rollout of a sync assigns to a node.
-    pub(super) fn for_sync_rollout(&self, node: &NodeName) -> Option<Revision> {
+    pub(super) fn for_sync_rollout(&self, node: &NodeName, job: Option<&Versions>) -> Option<Revision> {
         let assigned = self.assigned(node)?;
-        let mut revision = self.newest(node, &assigned.profile)?;
+        let mut revision = self.to_deploy(node, &assigned.profile, Channel::Newest, job)?;
         // The overlay of a staged image belongs to that image, which only a deployment assigns.
         if !is_same_system(&revision.version, &assigned.version) {
             revision.version = assigned.version;
@@ -47,13 +47,13 @@ impl Revisions<'_> {
         Some(revision)
     }
 
-    /// Returns the overlays that a rollout of a sync changes, each with the number of these nodes that it changes.
-    pub(crate) fn changes_of_sync(&self, nodes: &[NodeName]) -> BTreeMap<String, usize> {
+    /// Returns the overlays that a rollout of a sync tests, each with the number of these nodes that it changes.
+    pub(crate) fn changes_of_sync(&self, nodes: &[NodeName], job: &Versions) -> BTreeMap<String, usize> {
         let mut changes = BTreeMap::new();
         for node in nodes.iter().filter(|node| !self.data.is_deployment_pending(node)) {
             let Some(running) = running_boot(self.data, node).map(|boot| boot.running_revision()) else { continue };
-            let Some(revision) = self.for_sync_rollout(node) else { continue };
-            for (name, version) in revision.parts() {
+            let Some(revision) = self.for_sync_rollout(node, Some(job)) else { continue };
+            for (name, version) in revision.parts().filter(|(name, _)| !job.unpinned.contains(*name)) {
                 let is_newest = self.releases(name).is_some_and(|releases| is_same_overlay(&releases.newest, version));
                 if is_newest && !running.version_of(name).is_some_and(|old| is_same_overlay(old, version)) {
                     *changes.entry(name.clone()).or_default() += 1;

@@ -64,11 +64,16 @@ impl BootData<'_> {
 
     /// Returns a warning if nodes have failed units already that would stop a rollout.
     pub(crate) fn note_on_failed_units(self, nodes: &[NodeName]) -> Option<String> {
+        let revisions = self.revisions();
         let mut affected = Vec::new();
         let mut units = Units::new();
         let mut ignored = Units::new();
         for node in nodes {
             let Some(boot) = self.stored_boot(node) else { continue };
+            // These units are not unrelated: they show a bad version, which the rollout may be about to replace.
+            if self.has_new_failures(node, &boot) && revisions.has_doubtful_part(&boot.booted_revision()) {
+                continue;
+            }
             let unaccepted = &self.failed_units(node, &boot) - &self.accepted_after(node, &boot);
             if !unaccepted.is_empty() {
                 affected.push(node.clone());

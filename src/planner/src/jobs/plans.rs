@@ -24,7 +24,7 @@ use crate::jobs::holds::held_nodes;
 use crate::jobs::plans::validation::validate;
 use crate::jobs::reads::{find_job, report};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, Versions, one_line};
-use crate::jobs::steps::{Layout, Step, steps_of};
+use crate::jobs::steps::{Layout, Step};
 use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::{fold, some_of, unserved};
 use crate::planner::Planner;
@@ -46,6 +46,8 @@ pub struct OtherMembers {
     pub lacks_revisions: bool,
     /// Whether one is known to run release 0.7 or older, whose jobs pin the newest version of everything.
     pub lacks_releases: bool,
+    /// Whether one runs release 0.8 or older, whose syncs pin everything, and whose jobs lack [`Step::Promote`].
+    pub lacks_promotion: bool,
     /// Whether one may have other files of actions.
     pub has_other_files: bool,
 }
@@ -145,7 +147,7 @@ impl Planner {
             let message = "nothing was done: a selected name now belongs to another node";
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h"));
         }
-        let owners = self.owner_of_new_job(&nodes)?;
+        let mut owners = self.owner_of_new_job(&nodes)?;
         if self.lacks_locks_of(&owners) {
             return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
         }
@@ -162,7 +164,7 @@ impl Planner {
             notes = self.check_arming(&nodes, &deployment.profile, channel, spec.anyway)?;
             self.check_versions(&nodes, &deployment.profile, channel, spec.canary.is_some())?;
         }
-        let layout = self.layout_of(spec, actions);
+        let mut layout = self.layout_of(spec, actions);
         if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
             let message = "nothing was done: a firmware update with a reboot needs release 0.7 on all members, and the \
                            built-in action firmware-install";
@@ -179,30 +181,9 @@ impl Planner {
             self.withdraw_from_jobs(withdrawal, &reachable, &mut withdrawals);
         }
         let disarmed = self.disarm_older_installers(spec, &reachable, &mut withdrawals)?;
-        if request.is_dry_run() {
-            let message = format!("a job would start: {}", count(nodes.len(), "node"));
-            notes.extend(withdrawals.notes);
-            notes.extend(self.notes_on_job(&stored_spec, layout, &nodes));
-            let steps: Vec<_> = steps_of(&stored_spec, layout).iter().map(Step::label).collect();
-            let mut changes = vec![message.clone(), format!("{}: {}", fold(&nodes), steps.join(", "))];
-            if let Some(deployment) = &spec.deploy {
-                changes.extend(self.boot_data().preview_versions(&nodes, &deployment.profile, channel));
-            }
-            return Ok(Plan::Reply(Response::Done(Done {
-                changes,
-                changed: Some(true),
-                message,
-                notes,
-                dry_run: true,
-                ..Done::default()
-            })));
-        }
+        let versions = self.versions_of(spec, layout, &nodes, channel);
+        layout.promotes = spec.check.is_some() && !self.others.lacks_promotion && self.has_staged_part(&versions);
         let targets = self.targets_of(spec, layout, &nodes);
-        let versions = if spec.deploy.is_some() || layout.assigns_overlays {
-            self.boot_data().versions_of_job(spec, &nodes, channel, !self.others.lacks_releases)
-        } else {
-            self.boot_data().present_versions(spec, &Versions::default())
-        };
         let mut definition = Definition {
             spec: stored_spec,
             digest,
@@ -222,14 +203,54 @@ impl Planner {
         };
         let name = JobName::new(id, site);
         let new = name.put_new(&mut definition, &targets);
-        let mut puts = self.make_room(&definition, &new, site)?;
         let job = StoredJob::new(name, definition);
+        let holds = self.boot_data().plan_holds(&job, &reachable, &disarmed, self.sites.alone_at.is_some());
+        if request.is_dry_run() {
+            notes.extend(withdrawals.notes.into_iter().chain(holds.warning));
+            return Ok(self.preview_job(&job.definition, &nodes, channel, notes));
+        }
+        owners.collective |= !holds.version_puts.is_empty();
+        if self.lacks_locks_of(&owners) {
+            return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
+        }
+
+        let mut puts = self.make_room(&job.definition, &new, site)?;
         puts.extend(withdrawals.puts);
-        puts.extend(self.boot_data().puts_of_submission(&job, &reachable, &disarmed));
+        puts.extend(self.boot_data().put_consents(&job, &reachable));
+        puts.extend(holds.puts);
+        puts.extend(holds.version_puts);
         puts.extend(new);
         check_capacity(&self.values, &puts)?;
         let message = format!("job {id} started: {}", count(nodes.len(), "node"));
         self.write_job(puts, nodes, message, &job)
+    }
+
+    fn preview_job(&self, job: &Definition, nodes: &[NodeName], channel: Channel, mut notes: Vec<String>) -> Plan {
+        let message = format!("a job would start: {}", count(nodes.len(), "node"));
+        notes.extend(self.notes_on_job(&job.spec, job.layout, nodes));
+        let steps: Vec<_> = job.steps().iter().map(Step::label).collect();
+        let mut changes = vec![message.clone(), format!("{}: {}", fold(nodes), steps.join(", "))];
+        if let Some(deployment) = &job.spec.deploy {
+            changes.extend(self.boot_data().preview_versions(nodes, &deployment.profile, channel));
+        }
+        let done = Done { changes, changed: Some(true), message, notes, dry_run: true, ..Done::default() };
+        Plan::Reply(Response::Done(done))
+    }
+
+    fn versions_of(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName], channel: Channel) -> Versions {
+        let data = self.boot_data();
+        if spec.deploy.is_some() {
+            data.versions_of_job(spec, nodes, channel, !self.others.lacks_releases)
+        } else if layout.assigns_overlays {
+            data.versions_of_job(spec, nodes, channel, !self.others.lacks_promotion)
+        } else {
+            data.present_versions(spec, &Versions::default())
+        }
+    }
+
+    fn has_staged_part(&self, versions: &Versions) -> bool {
+        let data = self.boot_data();
+        versions.parts.iter().any(|(name, version)| data.releases(name).is_some_and(|it| it.is_ahead(version)))
     }
 
     fn targets_of(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName]) -> Vec<Target> {
@@ -258,7 +279,7 @@ impl Planner {
         let converges = can_converge(spec)
             && !self.others.lacks_revisions
             && actions.iter().any(|it| Some(&it.call) == spec.run.as_ref() && it.is_built_in);
-        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays, converges }
+        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays, converges, promotes: false }
     }
 
     fn write_job(

@@ -15,7 +15,7 @@
 //! counts.
 //!
 //! A job with steps that release 0.5 does not know has its definition under `!job/2`, so that no such member drives it.
-//! `!job/3` does the same for release 0.6, and `!job/4` for release 0.7.
+//! `!job/3` does the same for release 0.6, `!job/4` for release 0.7, and `!job/5` for release 0.8.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +35,7 @@ const DEFINITION: &str = "!job";
 const DEFINITION_2: &str = "!job/2";
 const DEFINITION_3: &str = "!job/3";
 const DEFINITION_4: &str = "!job/4";
+const DEFINITION_5: &str = "!job/5";
 const NODES: &str = "!job/nodes/";
 const ORDER: &str = "!job/order";
 const PROGRESS: &str = "!job/progress/";
@@ -118,7 +119,7 @@ pub struct Versions {
     /// The exact version of each profile and named overlay that it assigns; empty for a job of release 0.6.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<String, String>,
-    /// The named overlays that it neither pins nor watches. Its nodes follow their defaults.
+    /// The named overlays, and for a sync the images, that it neither pins nor watches. Its nodes follow their defaults.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unpinned: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Channel::is_newest")]
@@ -526,7 +527,9 @@ impl JobName {
         let is_for_all = definition.steps() == steps_of(&definition.spec, Layout::default())
             && !definition.spec.is_reboot()
             && !definition.spec.is_firmware_update();
-        let key = if definition.versions.as_ref().is_some_and(|own| own.channel == Channel::Released) {
+        let key = if definition.layout.promotes {
+            DEFINITION_5
+        } else if definition.versions.as_ref().is_some_and(|own| own.channel == Channel::Released) {
             DEFINITION_4
         } else if definition.layout.assigns_overlays || definition.layout.converges {
             DEFINITION_3
@@ -578,7 +581,7 @@ impl JobName {
     pub fn written_ms(&self, values: &Values) -> u64 {
         let entity = self.entity();
         let written = |key| values.author(&entity, key).map(|(_, time)| time.0);
-        [DEFINITION, DEFINITION_2, DEFINITION_3, DEFINITION_4, ORDER, STATUS]
+        [DEFINITION, DEFINITION_2, DEFINITION_3, DEFINITION_4, DEFINITION_5, ORDER, STATUS]
             .into_iter()
             .filter_map(written)
             .max()
@@ -586,7 +589,7 @@ impl JobName {
     }
 
     pub(crate) fn definition(&self, values: &Values) -> Option<Definition> {
-        let text = [DEFINITION_4, DEFINITION_3, DEFINITION_2, DEFINITION]
+        let text = [DEFINITION_5, DEFINITION_4, DEFINITION_3, DEFINITION_2, DEFINITION]
             .into_iter()
             .find_map(|key| self.text(values, key))?;
         serde_json::from_str(&text).ok()

@@ -28,6 +28,8 @@ pub enum Step {
     Arm(String),
     /// Assign the newest overlays, which the next step syncs.
     Assign,
+    /// Release the staged versions that all nodes have, now that this node has passed its check.
+    Promote,
     /// Wait up to this duration for the installer's report.
     Install(Duration),
     /// Note what identifies the node's present boot, unless a better source has done so.
@@ -99,6 +101,9 @@ pub struct Layout {
     /// Whether firmware or BIOS settings have the steps of `convergence.rs`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub converges: bool,
+    /// Whether [`Step::Promote`] follows the check.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) promotes: bool,
 }
 
 /// Returns the steps of a job, in their order.
@@ -134,6 +139,7 @@ pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
     }
     let check = Role::Check(Duration::from_millis(spec.check_timeout_ms.unwrap_or_default()));
     steps.extend(spec.check.clone().map(|action| Step::run(check, action)));
+    steps.extend(layout.promotes.then_some(Step::Promote));
     steps.extend(spec.after.clone().map(|action| Step::run(Role::After, action)));
     steps
 }
@@ -184,7 +190,12 @@ pub(crate) fn requests_of(spec: &JobSpec, nodes: &str) -> Vec<Request> {
         Step::Run(_, Call { action, .. }) => Some(Request::run(nodes, action.action, action.arguments)),
         Step::Arm(profile) => Some(Request::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }),
         // The right to deploy or to reboot covers these.
-        Step::Assign | Step::Attach(_) | Step::Install(_) | Step::NoteBoot(_) | Step::AwaitBoot { .. } => None,
+        Step::Assign
+        | Step::Promote
+        | Step::Attach(_)
+        | Step::Install(_)
+        | Step::NoteBoot(_)
+        | Step::AwaitBoot { .. } => None,
     };
     // Only this layout has the reboot after an update.
     steps_of(spec, Layout { converges: spec.is_firmware_update(), ..Layout::default() })
@@ -233,7 +244,15 @@ impl Step {
             }
             (Self::Run(_, call), _) => Some(call.action.clone()),
             (Self::Attach(url), _) => Some(JobAction::new(MEDIA, &["attach", &format!("{url}/{node}.iso")])),
-            (Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. }, _) => None,
+            (
+                Self::Arm(_)
+                | Self::Assign
+                | Self::Promote
+                | Self::Install(_)
+                | Self::NoteBoot(_)
+                | Self::AwaitBoot { .. },
+                _,
+            ) => None,
         }
     }
 
@@ -299,7 +318,8 @@ impl Step {
     /// the custom actions that are declared safe to repeat.
     pub(crate) fn is_repeatable(&self, declared: &BTreeSet<String>) -> bool {
         match self {
-            Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
+            Self::Arm(_) | Self::Assign | Self::Promote => true,
+            Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
             Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
             Self::Attach(_) => false,
             Self::Run(_, Call { operation, action }) => operation.is_repeatable(declared.contains(&action.action)),
@@ -321,7 +341,7 @@ impl Step {
     /// Returns whether the operation has succeeded by the time that this step runs.
     #[doc(hidden)]
     pub const fn follows_operation(&self) -> bool {
-        matches!(self, Self::Run(Role::Check(_) | Role::After, _))
+        matches!(self, Self::Run(Role::Check(_) | Role::After, _) | Self::Promote)
     }
 
     /// Returns its name for users.
@@ -338,6 +358,7 @@ impl Step {
             Self::Run(_, call) => one_line(&call.action.words()),
             Self::Attach(_) => format!("{MEDIA} attach"),
             Self::Assign => "assign".to_owned(),
+            Self::Promote => "record the check".to_owned(),
             Self::Arm(_) => "arm".to_owned(),
             Self::Install(_) => "install".to_owned(),
             Self::NoteBoot(_) => "identify the present boot".to_owned(),

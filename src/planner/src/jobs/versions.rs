@@ -34,6 +34,11 @@ impl Versions {
         versions
     }
 
+    /// Returns whether the job gives its nodes a profile or overlay, pinned or not.
+    pub(crate) fn covers(&self, name: &str) -> bool {
+        self.parts.contains_key(name) || self.unpinned.contains(name)
+    }
+
     /// Returns what differs in the present versions, the operation first.
     pub fn replacement(&self, present: &Self, spec: &JobSpec) -> Option<Replacement> {
         if let (Some(deployment), Some(own)) = (&spec.deploy, &self.profile)

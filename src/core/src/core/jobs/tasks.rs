@@ -153,6 +153,7 @@ impl Core {
             (TaskKind::Reject, _) => Some(Work::Write(JobWrite::Reject)),
             (TaskKind::PowerOn, _) => Some(run(power_on())),
             (_, Step::Arm(_) | Step::Assign) => Some(Work::Write(JobWrite::Arm)),
+            (_, Step::Promote) => Some(Work::Write(JobWrite::Promote)),
             (_, Step::Run(..) | Step::Attach(_)) => {
                 let action = step.action_for(name, &driver.targets[task.node])?;
                 self.view().prepare_action(driver, task, name, action).map(run)
@@ -206,7 +207,7 @@ impl Core {
         }
     }
 
-    /// Arms or disarms nodes, or records that they have failed their check.
+    /// Arms or disarms nodes, or records the result of their check.
     fn change_deployment(&mut self, driver: &mut Driver, write: JobWrite, tasks: Tasks) {
         let id = RequestId::of_job(self.cx.next_number());
         let names: Vec<_> = tasks.keys().cloned().collect();
@@ -302,7 +303,7 @@ impl Core {
                 };
             let result = ActionResult { error: refusal.cloned(), ..ActionResult::new(name, None) };
             match write {
-                JobWrite::Arm => {
+                JobWrite::Arm | JobWrite::Promote => {
                     self.on_outcome(driver, task, outcome, result);
                     continue;
                 }

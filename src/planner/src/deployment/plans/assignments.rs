@@ -1,10 +1,10 @@
-//! Plans what jobs write to their nodes: holds and consents at the submission, and assignments at each node's turn.
+//! Plans what jobs write to their nodes: consents at the submission, and assignments at each node's turn.
 
 use std::collections::BTreeSet;
 
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, Revision};
-use collective_api::{ErrorCode, JobSpec, Phase, Refusal, is_same_system, stored_name};
+use collective_api::{ErrorCode, JobSpec, Refusal, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
 use collective_nodes::attributes::Source;
@@ -22,7 +22,7 @@ use crate::plans::PlannedWrite;
 
 impl BootData<'_> {
     /// Returns what a new deployment or rollout of a sync rolls out. `may_unpin` is false while a member that might
-    /// drive the job would pin all overlays.
+    /// drive the job would pin everything.
     pub(crate) fn versions_of_job(
         self,
         spec: &JobSpec,
@@ -35,17 +35,18 @@ impl BootData<'_> {
         for name in self.parts_of_job(spec, nodes) {
             let Some(releases) = revisions.releases(&name) else { continue };
             let version = releases.version_for(channel);
-            // Such an overlay is not what a deployment tests, so its daily changes must neither pause the job nor wait
-            // for it.
-            let is_released_overlay = releases.profile.is_overlay() && *version == releases.default;
-            if may_unpin && spec.deploy.is_some() && is_released_overlay && self.is_in_service(&name, version) {
+            // What is in service is not what the job tests, so its daily changes must neither pause the job nor wait
+            // for it. But a deployment must keep its waiting nodes from booting its system.
+            let is_deployed = spec.deploy.is_some() && !releases.profile.is_overlay();
+            let is_released = *version == releases.default;
+            if may_unpin && !is_deployed && is_released && self.runs_on_healthy_node(&name, |it| it == version) {
                 versions.unpinned.insert(name);
             } else {
                 versions.parts.insert(name, version.clone());
             }
         }
         if spec.deploy.is_none() {
-            versions.changes = revisions.changes_of_sync(nodes);
+            versions.changes = revisions.changes_of_sync(nodes, &versions);
         }
         self.present_versions(spec, &versions)
     }
@@ -68,37 +69,15 @@ impl BootData<'_> {
         names
     }
 
-    /// Returns what a new job stores on its nodes: the consent to erase each, or the revision that each keeps until its
-    /// turn. The same write cancels the installers of the nodes in `disarmed`.
-    pub(crate) fn puts_of_submission(self, job: &StoredJob, nodes: &[NodeName], disarmed: &[NodeName]) -> Vec<Put> {
-        let deployed = job.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.as_str());
+    /// Returns the puts that store the consent to erase each node of a new job; none unless it installs or wipes.
+    pub(crate) fn put_consents(self, job: &StoredJob, nodes: &[NodeName]) -> Vec<Put> {
+        let Some(deployment) = job.definition.spec.deploy.as_ref().filter(|it| !it.persistent) else {
+            return Vec::new();
+        };
         let mut puts = Vec::new();
-        if let Some(name) = deployed.filter(|name| !self.is_diskless(name)) {
-            for node in nodes {
-                let consent = JobConsent { job: job.name.clone(), consent: Consent::new(self.values, node, name) };
-                puts.push(put_json(node, ERASE_CONSENT, &consent));
-            }
-        } else if deployed.is_some() || job.definition.layout.assigns_overlays {
-            let revisions = self.revisions();
-            let disarmed = BTreeSet::from_iter(disarmed);
-            for node in nodes {
-                let is_disarmed = disarmed.contains(node);
-                let old = if is_disarmed { self.assignment_without_installer(node) } else { self.assignment(node) };
-                let profile = value_of(self.values, node, PROFILE);
-                let Some(mut kept) = revisions.assigned_by(old.as_ref(), node, &profile) else { continue };
-                // A node that an earlier order is about to boot keeps what that order has assigned.
-                if is_disarmed || self.deployment(node).is_none_or(|found| found.phase() != Phase::Waiting) {
-                    kept = revision_to_hold(&revisions, node, &kept, deployed.is_some());
-                }
-                let mut hold = revisions.pin(node, &kept, Cause::Hold, Some(job));
-                hold.is_trial = old.as_ref().is_some_and(|old| old.is_trial);
-                hold.awaits_boot &= !is_disarmed;
-                // A deployment that the node has not booted may still be cancelled.
-                if self.last_boot(node).is_none() {
-                    hold.former = old.and_then(Assignment::before_deployment);
-                }
-                puts.push(put_json(node, ASSIGNED_REVISION, &hold));
-            }
+        for node in nodes {
+            let consent = Consent::new(self.values, node, &deployment.profile);
+            puts.push(put_json(node, ERASE_CONSENT, &JobConsent { job: job.name.clone(), consent }));
         }
         puts
     }
@@ -121,38 +100,6 @@ impl BootData<'_> {
         job.nodes(self.values)
             .any(|(id, progress)| id == *own_id && !matches!(progress, Progress::Running(_) | Progress::Done))
     }
-}
-
-/// Returns the revision that a node keeps while it waits for a rollout.
-fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, assigned: &Revision, is_deployment: bool) -> Revision {
-    let data = revisions.data;
-    let mut kept = assigned.clone();
-    let boot = data.stored_boot(node).filter(|boot| stored_name(&boot.profile) == assigned.profile);
-    let Some(boot) = boot else { return kept };
-    let mut last_ran = if data.is_good(node, &boot) || boot.phase == Phase::Started {
-        vec![boot.running_revision(), boot.booted_revision()]
-    } else if let Some(good) = data.good_revision(node) {
-        vec![good.revision]
-    } else {
-        Vec::from_iter((boot.phase == Phase::Booting).then(|| boot.booted_revision()))
-    };
-    last_ran.retain(|revision| !data.is_rejected(node, revision));
-    for (name, version) in assigned.parts() {
-        let Some(releases) = revisions.releases(name) else { continue };
-        // After a rollback, the node must not be held on the revision that was rolled back.
-        let follows_rollback = releases.log.last > 0 && releases.log.rolled_back == releases.log.last;
-        if releases.is_staged() || *version != releases.newest || follows_rollback {
-            continue;
-        }
-        // The version was not staged, but the node must not get it before the canaries have.
-        let former = last_ran.iter().filter_map(|it| it.version_of(name)).find(|it| releases.find(it).is_some());
-        if let Some(former) = former
-            && (is_deployment || releases.profile.is_overlay() || is_same_system(former, version))
-        {
-            kept.set(name, former.clone());
-        }
-    }
-    kept
 }
 
 impl Deployer<'_> {
@@ -180,7 +127,15 @@ impl Deployer<'_> {
         };
         assignment.former = former;
         let mut puts = vec![put_json(node, ASSIGNED_REVISION, &assignment)];
-        puts.extend(self.data.forget_rejection(node, revision));
+        let mut retried = vec![revision.clone()];
+        // The sync would otherwise inherit the failed check that the job is about to repeat.
+        if cause == Cause::Sync
+            && let Some(running) = self.data.stored_boot(node).map(|boot| boot.running_revision())
+            && revisions.inherits_rejection(node, &running, revision)
+        {
+            retried.push(running);
+        }
+        puts.extend(self.data.forget_rejections(node, &retried));
         puts
     }
 
@@ -222,7 +177,7 @@ impl Deployer<'_> {
         let revisions = self.data.revisions();
         let mut puts = Vec::new();
         for node in nodes {
-            let Some(revision) = revisions.for_sync_rollout(node) else { continue };
+            let Some(revision) = revisions.for_sync_rollout(node, job.versions()) else { continue };
             self.refuse_broken_revision(job, node, &revision)?;
             puts.extend(self.assign(&revisions, node, &revision, Cause::Sync));
         }
@@ -274,12 +229,18 @@ impl Deployer<'_> {
         let parts: Vec<_> = boot.version.split('.').take(1).chain(synced.version.split('.').skip(1)).collect();
         synced.version = parts.join(".");
         let omitted = crate::deployment::plans::reports::name_list(omitted);
-        let mut puts = Vec::from_iter(self.data.revisions().put_boot_result(node, &boot));
+
+        let revisions = self.data.revisions();
+        let mut puts = Vec::from_iter(revisions.put_boot_result(node, &boot));
+        let inherits_rejection = revisions.inherits_rejection(node, &boot.running_revision(), &synced);
+        if inherits_rejection {
+            puts.push(self.data.put_rejection(node, &boot, &synced));
+        }
         boot.observed = Some(Observed { synced: Some(synced.clone()), omitted, ..boot.observed() });
         puts.push(put_json(node, LAST_BOOT, &boot));
         let mut plan = plan(puts, format!("{node} runs {synced}"));
-        if self.data.is_good(node, &boot) {
-            self.promote(node, &synced, &mut plan);
+        if self.data.is_good(node, &boot) && !inherits_rejection {
+            self.promote(&revisions, node, &synced, &mut plan);
         }
         Ok(plan)
     }

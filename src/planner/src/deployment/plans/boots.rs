@@ -225,7 +225,7 @@ impl Deployer<'_> {
         let message = format!("{node}: {}{separator}{detail}", phase.word());
         let mut plan = plan(puts, message);
         if self.data.is_good(node, &boot) {
-            self.promote(node, &boot.running_revision(), &mut plan);
+            self.promote(&self.data.revisions(), node, &boot.running_revision(), &mut plan);
         }
         self.announce(plan, node, phase.word(), detail)
     }

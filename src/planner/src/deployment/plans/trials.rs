@@ -6,7 +6,7 @@ use collective_api::operation::DeployMode;
 use collective_api::revision::{Channel, Revision};
 use collective_api::{ErrorCode, Phase, Refusal};
 use collective_db::Put;
-use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT, REJECTED_REVISIONS};
+use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -94,19 +94,14 @@ impl Deployer<'_> {
         for node in nodes {
             let Some(boot) = running_boot(self.data, node) else { continue };
             let running = boot.running_revision();
-            if !job.versions().is_some_and(|own| own.parts.contains_key(&running.profile)) {
+            if !job.versions().is_some_and(|own| own.covers(&running.profile)) {
                 continue;
             }
             if self.data.stored_good_revision(node).is_some_and(|good| good.revision == running) {
                 puts.push(put(node, GOOD_REVISION, None));
             }
-            // Earlier rejections can be dropped, except that of the booted revision, which could still be considered
-            // good.
-            let mut rejected = self.data.rejected_revisions(node);
-            rejected.retain(|revision| *revision == boot.booted_revision() && *revision != running);
             puts.extend(revisions.put_failure(node, &running));
-            rejected.push(running);
-            puts.push(put_json(node, REJECTED_REVISIONS, &rejected));
+            puts.push(self.data.put_rejection(node, &boot, &running));
         }
         plan(puts, format!("the check has failed on {}", count(nodes.len(), "node")))
     }

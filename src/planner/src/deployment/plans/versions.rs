@@ -1,19 +1,22 @@
-//! Plans imports, releases and rollbacks: it stores what `version_rules` decides, and explains that to the user.
+//! Plans imports and releases: it stores what `version_rules` decides, and explains that to the user.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use collective_api::revision::{Revision, is_same_overlay};
-use collective_api::{ErrorCode, OsProfile, Refusal, WARNING_PREFIX, is_same_system, stored_name};
+use collective_api::revision::Revision;
+use collective_api::{ErrorCode, Refusal, WARNING_PREFIX, is_same_system, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::PROFILE_PREFIX;
+use collective_types::count::count;
 use collective_types::name::NodeName;
-use collective_types::safeguards::{RELEASE_TO_ALL, ROLLBACK_SPARES};
+use collective_types::safeguards::RELEASE_TO_ALL;
 
+use crate::deployment::BootData;
 use crate::deployment::plans::{Deployer, plan};
-use crate::deployment::profiles::version_key;
 use crate::deployment::releases::Releases;
 use crate::deployment::revisions::{Cause, Revisions};
 use crate::deployment::version_rules::{Change, Survey};
+use crate::jobs::record::{JobName, Progress, StoredJob};
+use crate::jobs::steps::{Role, Step};
 use crate::lookups::some_of;
 use crate::plans::PlannedWrite;
 
@@ -24,22 +27,31 @@ pub(super) fn store(change: Change<'_>, revisions: &Revisions<'_>, plan: &mut Pl
     if new.log.rolled_back == new.log.last {
         new.log.rolled_back_ms = revisions.data.now.0;
     }
+    let old = revisions.releases(&new.profile.name).expect("only stored versions change");
+    set_dates(revisions.data, &old, &mut new);
+
     let name = &new.profile.name;
-    let old = revisions.releases(name).expect("only stored versions change");
     plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), serde_json::to_string(&new.profile).ok()));
     plan.puts.extend(new.put_state());
-    for (version, _) in old.former.iter().filter(|(old, _)| new.former.iter().all(|(version, _)| version != old)) {
-        plan.puts.push(Put::setting(version_key(name, version), None));
-    }
-    for (version, stored) in new.former.iter().filter(|entry| !old.former.contains(entry)) {
-        plan.puts.push(Put::setting(version_key(name, version), serde_json::to_string(stored).ok()));
-    }
+    plan.puts.extend(new.put_former(&old));
     revisions.assume(new.clone());
     plan.notes.extend(if new.is_staged() {
         vec![note_on_staging(&new, survey)]
     } else {
         notes_on_holds(revisions, &new)
     });
+}
+
+/// Dates the versions that are new. The others keep their dates, also if a rollback has reordered them.
+fn set_dates(data: BootData<'_>, old: &Releases, new: &mut Releases) {
+    let date_of = |version: &str| match old.find(version) {
+        Some(_) => data.stored_ms(old, version),
+        None => Some(data.now.0),
+    };
+    new.log.newest_ms = date_of(&new.newest);
+    for (version, stored) in &mut new.former {
+        stored.stored_ms = date_of(version);
+    }
 }
 
 /// Explains how to roll out the newest version, which is staged.
@@ -70,31 +82,6 @@ pub(super) fn warn_about_failures(releases: &Releases, survey: &Survey) -> Optio
     ))
 }
 
-/// Warns if a rollback without a version does more, or something else, than to undo the last change.
-fn warn_about_target(releases: &Releases, target: &str) -> Option<String> {
-    let Releases { profile, default, former, log, .. } = releases;
-    if releases.is_staged() && target != default && !releases.is_ahead(target) {
-        return Some(warn_about_reverted_release(releases, "has not worked on any node yet"));
-    }
-    let follows_rollback = log.was_newest_good && log.rolled_back == log.last;
-    if follows_rollback && former.first().is_some_and(|(left, _)| left == target) {
-        return Some(format!(
-            "{WARNING_PREFIX}this undoes the last rollback; to go further back, name a version from: collective os \
-             show {}",
-            profile.name
-        ));
-    }
-    None
-}
-
-fn warn_about_reverted_release(releases: &Releases, reason: &str) -> String {
-    let Releases { profile: OsProfile { name, .. }, default, .. } = releases;
-    format!(
-        "{WARNING_PREFIX}this also reverts the released version of {name}, which {reason}; to get it back: collective \
-         os rollback {name} {default}"
-    )
-}
-
 /// Names the nodes that do not get the newest version, although it is released.
 fn notes_on_holds(revisions: &Revisions<'_>, releases: &Releases) -> Vec<String> {
     let mut held: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
@@ -114,7 +101,7 @@ fn notes_on_holds(revisions: &Revisions<'_>, releases: &Releases) -> Vec<String>
 }
 
 /// Names the nodes whose assigned revision differs from that in the survey.
-fn note_on_assignments(revisions: &Revisions<'_>, before: &Survey) -> String {
+pub(super) fn note_on_assignments(revisions: &Revisions<'_>, before: &Survey) -> String {
     let changed = before.nodes.iter().filter(|it| revisions.assigned(&it.node) != it.assigned);
     let nodes: Vec<_> = changed.map(|it| it.node.clone()).collect();
     let nodes = if nodes.is_empty() { "no node".to_owned() } else { some_of(&nodes) };
@@ -161,79 +148,51 @@ impl Deployer<'_> {
         Ok(plan)
     }
 
-    /// Returns a profile or overlay to an earlier version, and with an image the suspect overlays of its nodes.
-    pub(super) fn roll_back(&self, name: &str, version: Option<&str>) -> Result<PlannedWrite, Refusal> {
-        let name = stored_name(name);
-        self.data.profile_named(name)?;
+    /// Plans the step that follows the check of these nodes in a job.
+    pub(super) fn promote_checked(&self, nodes: &[NodeName]) -> PlannedWrite {
         let revisions = self.data.revisions();
-        let releases = revisions.releases(name).expect("the profile exists");
-        let survey = revisions.survey();
-        let mut change = Change::new(&releases, &survey);
-        let missing = |message| Refusal::new(ErrorCode::NotFound, message, format!("collective os show {name}"));
-        let mut plan = plan(Vec::new(), String::new());
-        let overlays = if version.is_none() { suspect_overlays(&revisions, &survey, name) } else { BTreeMap::new() };
-
-        if !overlays.is_empty() && change.is_established() {
-            plan.message = format!("profile {name} stays at version {}", releases.newest);
-        } else {
-            let target = version.map(str::to_owned).or_else(|| change.rollback_target());
-            let target =
-                target.ok_or_else(|| missing(format!("profile {name} has no previous version to return to")))?;
-            let profile = change.releases.find(&target).cloned();
-            let profile = profile.ok_or_else(|| missing(format!("version {target} of profile {name} not found")))?;
-            self.check_replacement(&profile)?;
-            if version.is_none() {
-                plan.notes.extend(warn_about_target(&releases, &target));
+        let mut plan = plan(Vec::new(), format!("the check has passed on {}", count(nodes.len(), "node")));
+        let mut tried = Vec::new();
+        for node in nodes {
+            let Some(boot) = self.data.stored_boot(node).map(|boot| self.data.boot_evidence(node, &boot)) else {
+                continue;
+            };
+            if boot.is_healthy() && !tried.contains(boot.running()) {
+                self.promote(&revisions, node, boot.running(), &mut plan);
+                tried.push(boot.running().clone());
             }
-            if profile.is_image() && !is_same_overlay(&target, &releases.newest) {
-                plan.notes.push(format!(
-                    "{WARNING_PREFIX}the overlay of that version returns with it, including any secret that was \
-                     replaced since"
-                ));
-            }
-            // The rollback of a staged image leaves the other nodes as they are.
-            if profile.is_image() && !change.releases.is_staged() {
-                plan.notes.extend(notes_on_spared_overlays(&revisions, &change.releases, &target, &overlays));
-            }
-            plan.message = format!("profile {name} is back at version {target}");
-            plan.changes.push(format!("{name}@{target}"));
-            change.roll_back(profile, version.is_some());
-            store(change, &revisions, &mut plan);
         }
-        for (overlay, (mut change, target)) in overlays {
-            if !change.releases.is_staged() {
-                plan.notes.push(warn_about_reverted_release(&change.releases, "a failed node has booted"));
-            }
-            plan.message += &format!("; overlay {overlay} is back at version {}", target.version());
-            plan.changes.push(format!("{overlay}@{}", target.version()));
-            change.roll_back(target, false);
-            store(change, &revisions, &mut plan);
-        }
-        plan.notes.push(note_on_assignments(&revisions, &survey));
-        Ok(plan)
+        plan
     }
 
     /// Makes each staged part of a revision the default, if all other nodes have it too. `node` has just succeeded with
     /// it.
-    pub(super) fn promote(&self, node: &NodeName, revision: &Revision, plan: &mut PlannedWrite) {
+    pub(super) fn promote(
+        &self,
+        revisions: &Revisions<'_>,
+        node: &NodeName,
+        revision: &Revision,
+        plan: &mut PlannedWrite,
+    ) {
         // A partitioned site cannot change settings. The next success after it has reconnected makes up for that.
         if self.is_partitioned_site {
             return;
         }
-        let revisions = self.data.revisions();
         for (name, version) in revision.parts() {
             if !revisions.releases(name).is_some_and(|it| it.is_staged() && it.newest == *version) {
                 continue;
             }
             // Rollouts go through the nodes in order, so the search from the end is short.
             let nodes: Vec<_> = self.data.values.nodes().collect();
-            let is_complete =
-                !nodes.iter().rev().any(|other| *other != node && lacks(&revisions, other, name, version));
-            if is_complete && let Some(releases) = revisions.releases(name) {
+            let is_complete = !nodes.iter().rev().any(|other| *other != node && lacks(revisions, other, name, version));
+            if is_complete
+                && !awaits_check(self.data, name)
+                && let Some(releases) = revisions.releases(name)
+            {
                 let survey = revisions.survey();
                 let mut change = Change::new(&releases, &survey);
                 change.releases.release();
-                store(change, &revisions, plan);
+                store(change, revisions, plan);
                 plan.message += &format!("; version {version} of {name} is now the default");
             }
         }
@@ -254,44 +213,17 @@ fn lacks(revisions: &Revisions<'_>, node: &NodeName, name: &str, version: &Strin
     assigned.version_of(name) != Some(version) || !has_received || has_failed
 }
 
-/// The named overlays that a rollback includes, each with the version that it returns to.
-type OverlayRollbacks<'a> = BTreeMap<String, (Change<'a>, OsProfile)>;
-
-/// Returns the named overlays whose newest version has reached nodes of an image, and is staged or has failed.
-fn suspect_overlays<'a>(revisions: &Revisions<'_>, survey: &'a Survey, image: &str) -> OverlayRollbacks<'a> {
-    let users = survey.nodes.iter().filter_map(|node| node.assigned.as_ref()).filter(|it| it.profile == image);
-    let assigned: BTreeSet<_> = users.flat_map(|revision| &revision.overlays).collect();
-    let mut found = OverlayRollbacks::new();
-    for (name, version) in assigned {
-        let Some(releases) = revisions.releases(name).filter(|it| it.newest == *version) else { continue };
-        let change = Change::new(&releases, survey);
-        if ROLLBACK_SPARES.requires(change.is_suspect())
-            && let Some(target) = change.rollback_target().and_then(|target| releases.find(&target).cloned())
-        {
-            found.insert(name.clone(), (change, target));
+/// Returns whether a job that assigns a profile or overlay has a node in progress whose check has yet to pass.
+fn awaits_check(data: BootData<'_>, name: &str) -> bool {
+    for job in JobName::all(data.values).filter_map(|job| StoredJob::read(data.values, job, data.generation)) {
+        if job.status.counts.running == 0 || !job.versions().is_some_and(|own| own.parts.contains_key(name)) {
+            continue;
+        }
+        let steps = job.definition.steps();
+        let Some(check) = steps.iter().rposition(|step| matches!(step, Step::Run(Role::Check(_), _))) else { continue };
+        if job.nodes(data.values).any(|(_, progress)| matches!(progress, Progress::Running(it) if it.step <= check)) {
+            return true;
         }
     }
-    found
-}
-
-/// Names the overlays that have changed since a version of an image last ran, and that do not return with it.
-fn notes_on_spared_overlays(
-    revisions: &Revisions<'_>,
-    image: &Releases,
-    version: &str,
-    returning: &OverlayRollbacks<'_>,
-) -> Vec<String> {
-    let Some((_, stored)) = image.former.iter().find(|(name, _)| name == version) else { return Vec::new() };
-    let mut notes = Vec::new();
-    for (name, former) in stored.overlays.iter().filter(|(name, _)| !returning.contains_key(*name)) {
-        let Some(overlay) = revisions.releases(name).filter(|it| it.default != *former) else { continue };
-        notes.push(match overlay.find(former) {
-            Some(_) => format!(
-                "overlay {name} stays; to return it to the version that this image ran with: \
-                 collective os rollback {name} {former}"
-            ),
-            None => format!("overlay {name} stays; its version {former}, which this image ran with, is deleted"),
-        });
-    }
-    notes
+    false
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::Artifact;
 use collective_api::revision::is_same_overlay;
-use collective_api::{OVERLAY_FILE, OsProfile, is_same_system};
+use collective_api::{OsProfile, is_same_system};
 use collective_types::safeguards::ROLLBACK_TO_GOOD;
 
 use super::Survey;
 use crate::deployment::profiles::{StoredVersion, Verdict};
-use crate::deployment::releases::{Releases, Substitution};
+use crate::deployment::releases::{Releases, Substitution, combine};
 
 /// How many substitutions of one profile are stored.
 const SUBSTITUTIONS_MAX: usize = 400;
@@ -62,15 +62,17 @@ impl<'a> Change<'a> {
         if profile == releases.profile {
             return;
         }
+        let was_staged = releases.is_staged();
         let old_version = std::mem::replace(&mut releases.newest, profile.version());
         let old = std::mem::replace(&mut releases.profile, profile);
         let order = releases.former.first().map_or(0, |(_, stored)| stored.order + 1);
         // A version that a rollback has restored is still known to be good, even if no node has booted it since.
         let verdict =
             if verdict == Verdict::Untested && releases.log.was_newest_good { Verdict::Good } else { verdict };
-        releases.former.insert(0, (old_version, StoredVersion { verdict, ..StoredVersion::new(order, old) }));
-        releases.log.was_newest_good =
-            releases.former.iter().any(|(version, it)| *version == releases.newest && it.verdict == Verdict::Good);
+        releases
+            .former
+            .insert(0, (old_version, StoredVersion { verdict, was_staged, ..StoredVersion::new(order, old) }));
+        releases.log.was_newest_good = releases.has_verdict(&releases.newest, Verdict::Good);
         releases.former.retain(|(version, _)| *version != releases.newest);
         self.record_evidence();
     }
@@ -89,11 +91,8 @@ impl<'a> Change<'a> {
         let version = profile.version();
         let was_staged = self.releases.is_staged();
         let is_own_overlay = self.releases.is_own_overlay(profile);
-        // An overlay that was given to the nodes of a staged image was not on trial itself, so its syncs count.
-        let was_given = self.releases.log.substitutions.iter().any(|it| it.to == self.releases.newest);
-        let verdict = if was_staged && !was_given { Verdict::Abandoned } else { Verdict::Untested };
 
-        self.replace_newest(profile.clone(), verdict);
+        self.replace_newest(profile.clone(), Verdict::Untested);
         match audience {
             Audience::Staged if was_staged => {}
             Audience::Staged => self.releases.log.staged = self.releases.log.last,
@@ -112,14 +111,14 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Gives the overlay of the newest version to the default and to each assigned version.
+    /// Gives the overlay of the newest version to the default, and to each staged or assigned version.
     fn spread_overlay(&mut self) {
-        for from in self.versions_in_service() {
+        for from in self.versions_on_offer() {
             let releases = &mut self.releases;
             let place = releases.former.iter().position(|(version, _)| *version == from).expect("a former version");
-            let mut profile = releases.former[place].1.profile.clone();
-            profile.files.remove(OVERLAY_FILE);
-            profile.files.extend(releases.profile.files.clone().remove_entry(OVERLAY_FILE));
+            let StoredVersion { profile, was_staged, .. } = &releases.former[place].1;
+            let was_staged = *was_staged;
+            let profile = combine(profile, &releases.profile);
             let to = profile.version();
             if to == from {
                 continue;
@@ -128,7 +127,8 @@ impl<'a> Change<'a> {
             match releases.former.iter().position(|(version, _)| *version == to) {
                 Some(known) if known > place => releases.former[place..=known].rotate_right(1),
                 None if to != releases.newest => {
-                    releases.former.insert(place, (to.clone(), StoredVersion::new(0, profile)));
+                    let stored = StoredVersion { was_staged, ..StoredVersion::new(0, profile) };
+                    releases.former.insert(place, (to.clone(), stored));
                 }
                 _ => {}
             }
@@ -137,15 +137,11 @@ impl<'a> Change<'a> {
             }
             releases.log.substitutions.push(Substitution { change: releases.log.last, from, to, moves_holds: true });
         }
-        let mut lowest = 0;
-        for (_, stored) in self.releases.former.iter_mut().rev() {
-            stored.order = stored.order.max(lowest);
-            lowest = stored.order + 1;
-        }
+        self.releases.renumber();
     }
 
-    /// Returns the former versions that nodes are assigned, or may be once a rollout or a partition has ended.
-    fn versions_in_service(&self) -> Vec<String> {
+    /// Returns the former versions that nodes are assigned, or may be after a rollout, a rollback or a partition.
+    fn versions_on_offer(&self) -> Vec<String> {
         let Releases { profile, former, newest, default, log } = &self.releases;
         let mut assigned = BTreeSet::from([newest, default]);
         for (version, tally) in self.survey.in_use(&profile.name) {
@@ -153,6 +149,12 @@ impl<'a> Change<'a> {
                 assigned.insert(version);
             }
         }
+        for (version, stored) in former.iter().take_while(|(version, _)| self.releases.is_ahead(version)) {
+            if stored.verdict != Verdict::Rejected && !self.is_superseded(version) {
+                assigned.insert(version);
+            }
+        }
+
         let mut found = Vec::new();
         for (version, _) in former {
             // The log is limited, so it gets no entry for a version whose nodes have moved on.
@@ -164,42 +166,47 @@ impl<'a> Change<'a> {
         found
     }
 
-    /// Returns the versions of the staged system that a rollback leaves together with the newest one.
-    ///
-    /// After an overlay was given to all versions, a return to one of them would revert that overlay on the canaries
-    /// alone, and the rest of the rollout would spread the old one. That is right only if the new overlay has failed.
-    fn superseded_versions(&self) -> BTreeSet<String> {
-        let Releases { profile, newest, default, log, .. } = &self.releases;
-        let was_given_to_all = is_same_overlay(newest, default)
-            && log.substitutions.iter().any(|it| it.change > log.staged && it.moves_holds && it.to == *default);
-        let has_failed = self.survey.tally(&profile.name, newest).is_some_and(|it| it.bad > 0);
-        if !was_given_to_all || has_failed {
-            return BTreeSet::new();
-        }
-        let staged = self.releases.versions().take_while(|version| *version != default);
-        staged.filter(|version| is_same_system(version, newest)).cloned().collect()
+    /// Returns whether a rollback or an overlay for all versions has replaced a version since staging began. A return
+    /// to it would revert that overlay on the canaries, and the rest of the rollout would spread the old one.
+    fn is_superseded(&self, version: &str) -> bool {
+        let log = &self.releases.log;
+        log.substitutions.iter().any(|it| it.moves_holds && it.change > log.staged && it.from == version)
     }
 
-    /// Returns the version that a rollback returns to by default: the last one that worked, or else the last untested
-    /// one.
+    /// Returns the version that a rollback returns to by default.
     pub(crate) fn rollback_target(&self) -> Option<String> {
-        let Releases { former, default, .. } = &self.releases;
-        let superseded = self.superseded_versions();
-        let last_with =
-            |verdict| former.iter().find(|(version, it)| it.verdict == verdict && !superseded.contains(version));
-        let is_back_at_good = self.releases.log.was_newest_good && !self.releases.is_staged();
-        let found = match last_with(Verdict::Good) {
+        let Releases { former, default, log, .. } = &self.releases;
+        let found = if self.releases.is_staged() {
+            let mut staged = former.iter().take_while(|(version, _)| version != default);
+            let good = staged.find(|(version, it)| it.verdict == Verdict::Good && !self.is_superseded(version));
+            Some(good.map_or(default, |(version, _)| version))
+        } else {
             // A repeated rollback must not leave a good version for one that nobody has tried.
-            None if is_back_at_good => None,
-            None => former.iter().find(|(version, _)| version == default).or_else(|| last_with(Verdict::Untested)),
-            good => good,
+            let is_allowed =
+                |version: &&String| !log.was_newest_good || self.releases.has_verdict(version, Verdict::Good);
+            self.releases.before_default().filter(is_allowed)
         };
-        ROLLBACK_TO_GOOD.prefers(found, || former.first()).map(|(version, _)| version.clone())
+        ROLLBACK_TO_GOOD.prefers(found, || former.first().map(|(version, _)| version)).cloned()
     }
 
-    /// Returns whether the newest version of a named overlay is rolled back together with the image of its nodes.
-    pub(crate) fn is_suspect(&self) -> bool {
-        self.releases.is_staged() || self.survey.has_failed(&self.releases.profile.name, &self.releases.newest)
+    /// Returns whether the newest version of a named overlay is rolled back together with the image of its nodes. A
+    /// released one is only if the image stays, because the user can then mean nothing else.
+    pub(crate) fn is_suspect(&self, image_stays: bool) -> bool {
+        let Releases { profile: OsProfile { name, .. }, newest, .. } = &self.releases;
+        self.releases.is_staged()
+            || (image_stays && self.survey.has_failed(name, newest) && !self.survey.is_healthy_somewhere(name, newest))
+    }
+
+    /// Returns whether a staged system has worked, but fails with the overlay that was given to all versions since.
+    pub(crate) fn has_common_overlay_failed(&self) -> bool {
+        let Releases { profile, newest, default, former, .. } = &self.releases;
+        let has_worked_before = former.iter().any(|(version, stored)| {
+            stored.verdict == Verdict::Good && is_same_system(version, newest) && self.is_superseded(version)
+        });
+        self.releases.is_staged()
+            && is_same_overlay(newest, default)
+            && has_worked_before
+            && self.survey.has_failed(&profile.name, newest)
     }
 
     /// Returns whether an image keeps its version if suspect overlays explain the rollback.
@@ -210,33 +217,40 @@ impl<'a> Change<'a> {
 
     /// Returns to a stored version. A version that the user has named becomes the default for all nodes.
     pub(crate) fn roll_back(&mut self, target: OsProfile, is_named: bool) {
-        if !is_named {
-            // Otherwise, the next rollback would release one of them.
-            let superseded = self.superseded_versions();
-            for (_, stored) in self.releases.former.iter_mut().filter(|(version, _)| superseded.contains(version)) {
-                stored.verdict = Verdict::Rejected;
-            }
+        let Releases { newest, profile, .. } = &self.releases;
+        if self.releases.is_staged() && !is_named {
+            return self.leave_staged_versions(target);
         }
-        let Releases { former, default, newest, profile, .. } = &self.releases;
-        let good = former.iter().filter(|(_, stored)| stored.verdict == Verdict::Good);
-        let mut spared: BTreeSet<_> = good.map(|(version, _)| version.clone()).collect();
-        let has_default_failed = self.survey.tally(&profile.name, default).is_some_and(|it| it.bad > 0);
-        if self.releases.is_ahead(&target.version()) && !has_default_failed {
-            spared.insert(default.clone());
-        }
-        // The target is an earlier staged version, which must not reach the nodes that have never had it.
-        let stays_staged = !is_named && spared.contains(default) && *default != target.version();
         let could_be_good = profile.is_overlay() || (profile.artifact() == Artifact::Diskless && profile.reports());
         let is_rejected =
             self.releases.is_staged() || (could_be_good && !self.survey.boots_well(&profile.name, newest));
         self.replace_newest(target, if is_rejected { Verdict::Rejected } else { Verdict::Untested });
-        if stays_staged {
-            self.substitute(true, |assigned| !spared.contains(assigned));
-        } else {
-            self.releases.release();
-            self.releases.log.rolled_back = self.releases.log.last;
-            self.releases.log.substitutions.clear();
+        self.assign_newest_to_all();
+    }
+
+    /// Rejects the staged versions that are newer than the target. The released version stays the same.
+    fn leave_staged_versions(&mut self, target: OsProfile) {
+        let version = target.version();
+        let left: BTreeSet<_> = self.releases.versions().take_while(|other| **other != version).cloned().collect();
+        let is_good_release = version == self.releases.default && self.releases.has_verdict(&version, Verdict::Good);
+        for (_, stored) in self.releases.former.iter_mut().filter(|(other, _)| left.contains(other)) {
+            stored.verdict = Verdict::Rejected;
         }
+
+        self.replace_newest(target, Verdict::Rejected);
+        if is_good_release {
+            self.assign_newest_to_all();
+        } else {
+            // The target is staged or untested, so it must not reach the nodes that a rollout keeps from it.
+            self.substitute(true, |assigned| left.contains(assigned));
+        }
+    }
+
+    /// Releases the newest version, and ends all assignments and holds of others.
+    fn assign_newest_to_all(&mut self) {
+        self.releases.release();
+        self.releases.log.rolled_back = self.releases.log.last;
+        self.releases.log.substitutions.clear();
     }
 
     /// Returns the newest version of a system that is known to work.
@@ -272,6 +286,10 @@ impl<'a> Change<'a> {
         let in_use = self.survey.in_use(&self.releases.profile.name);
         let mut kept: BTreeSet<_> = in_use.map(|(version, _)| version.clone()).collect();
         kept.extend(self.rollback_target());
+        // A bad release beneath a staged version needs a second rollback.
+        if self.releases.is_staged() && !self.releases.has_verdict(&self.releases.default, Verdict::Good) {
+            kept.extend(self.releases.before_default().cloned());
+        }
         if self.releases.profile.is_image() {
             self.releases.log.production = self.production_systems();
             kept.extend(self.releases.log.production.iter().filter_map(|it| self.working_version(it)).cloned());

@@ -70,8 +70,6 @@ pub(super) struct Tally {
     pub(super) good: usize,
     /// The nodes that run it now, and have not failed.
     healthy: usize,
-    /// A sync is weaker evidence than a boot: the files have arrived, but no service has read them.
-    synced: usize,
     /// The failed nodes that it is to blame for.
     pub(super) bad: usize,
     /// The same for the nodes that have loaded it, and have not come up so far.
@@ -138,7 +136,6 @@ impl Survey {
             let tally = self.tally_mut(name, version);
             tally.healthy += weight(name);
             if let Some(synced) = &boot.synced {
-                tally.synced += weight(name);
                 tally.overlays.extend(synced.overlays.clone());
             }
         }
@@ -171,8 +168,7 @@ impl Survey {
     ) -> Vec<(&'r String, &'r String)> {
         let mut suspects = Vec::new();
         for (name, version) in revision.parts() {
-            let is_in_service = self.tally(name, version).is_some_and(|it| it.healthy > 0);
-            if defaults.get(name) != Some(version) || !is_in_service {
+            if defaults.get(name) != Some(version) || !self.is_healthy_somewhere(name, version) {
                 suspects.push((name, version));
             }
         }
@@ -193,17 +189,25 @@ impl Survey {
         self.tally(name, version).is_some_and(|it| it.good > 0 && it.good >= it.bad)
     }
 
-    /// Returns whether a version boots well, or was synced and no node has failed to boot it.
+    /// Returns whether a version boots well, or runs on at least as many healthy nodes as have not come up with it.
     pub(super) fn has_worked(&self, name: &str, version: &str) -> bool {
         self.boots_well(name, version)
-            || self.tally(name, version).is_some_and(|it| it.synced > 0 && it.bad + it.booting == 0)
+            || self.tally(name, version).is_some_and(|it| it.healthy > 0 && it.healthy >= it.bad + it.booting)
     }
 
-    /// Returns whether a version has failed. A boot may hang without a report, but one that is merely in progress says
-    /// nothing against a version that is in service.
-    pub(super) fn has_failed(&self, name: &str, version: &str) -> bool {
-        !self.boots_well(name, version)
-            && self.tally(name, version).is_some_and(|it| it.bad > 0 || (it.booting > 0 && it.healthy == 0))
+    /// Returns whether most nodes have not come up with a version. A boot in progress counts, because it may hang
+    /// without a report.
+    pub(crate) fn has_failed(&self, name: &str, version: &str) -> bool {
+        !self.has_worked(name, version) && self.tally(name, version).is_some_and(|it| it.bad + it.booting > 0)
+    }
+
+    /// Returns the number of nodes whose failure counts against a version, without the boots in progress.
+    pub(crate) fn failures(&self, name: &str, version: &str) -> usize {
+        self.tally(name, version).map_or(0, |it| it.bad)
+    }
+
+    pub(super) fn is_healthy_somewhere(&self, name: &str, version: &str) -> bool {
+        self.tally(name, version).is_some_and(|it| it.healthy > 0)
     }
 
     /// Returns the nodes whose failures keep a version from reaching others; none if it is not blocked. It is not
@@ -237,12 +241,12 @@ impl Survey {
     }
 
     /// Returns the state of a stored version, for users.
-    pub(crate) fn status(&self, releases: &Releases, version: &String) -> VersionStatus {
+    pub(crate) fn status(&self, releases: &Releases, version: &String, stored_ms: Option<u64>) -> VersionStatus {
         let name = &releases.profile.name;
         let unused = Tally::default();
         let tally = self.tally(name, version).unwrap_or(&unused);
         let mut failed = self.nodes.iter().filter(|node| node.failed.get(name) == Some(version)).count().max(tally.bad);
-        let verdict = releases.former.iter().find(|(other, _)| other == version).map(|(_, stored)| stored.verdict);
+        let verdict = releases.former_version(version).map(|stored| stored.verdict);
         let is_on_offer = verdict.is_none() || tally.assigned > 0;
         let state = if *version == releases.default {
             VersionState::Released
@@ -256,6 +260,6 @@ impl Survey {
             VersionState::Retired
         };
         let Tally { assigned, running, .. } = *tally;
-        VersionStatus { name: name.clone(), version: version.clone(), state, assigned, running, failed }
+        VersionStatus { name: name.clone(), version: version.clone(), state, assigned, running, failed, stored_ms }
     }
 }

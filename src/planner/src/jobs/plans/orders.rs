@@ -99,7 +99,7 @@ impl Planner {
                 // job.
                 order.starts_over = deployment.persistent;
             } else if job.definition.layout.assigns_overlays {
-                present.changes = self.boot_data().revisions().changes_of_sync(&nodes);
+                present.changes = self.boot_data().revisions().changes_of_sync(&nodes, &present);
                 order.starts_over = true;
             }
         }
@@ -138,10 +138,13 @@ impl Planner {
             // Either the check runs again, or a user has confirmed that the node is healthy.
             if is_retried
                 && !order.starts_over
-                && job.versions().is_some_and(|own| !own.parts.is_empty())
+                && job.versions().is_some_and(|own| !own.parts.is_empty() || !own.unpinned.is_empty())
                 && let Some(boot) = self.boot_data().stored_boot(node)
             {
-                puts.extend(self.boot_data().forget_rejection(node, &boot.running_revision()));
+                let mut checked = vec![boot.running_revision()];
+                // The node may have been synced since the check of its deployment.
+                checked.extend(job.definition.spec.deploy.is_some().then(|| boot.booted_revision()));
+                puts.extend(self.boot_data().forget_rejections(node, &checked));
             }
             if is_retried && skips_step && matches!(&progress, Progress::Failed(it) if steps[it.step].is_wait()) {
                 puts.extend(self.boot_data().accept_failed_units(node));
