@@ -42,11 +42,18 @@ pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8
 pub(super) fn note_differences(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<(), Failure> {
     // A member of release 0.6 knows no revisions.
     let Some(found) = cx.call_optional(call::Revisions { nodes }, MANY_TIMEOUT) else { return Ok(()) };
-    for (values, nodes) in grouped(&found) {
-        if let [Some(assigned), Some(running), good, Some(reason)] = values {
-            let good = good.unwrap_or("none");
-            cx.note(&format!("{nodes}: assigned {assigned}, running {running}, last good {good}: {reason}"))?;
+    let mut nodes_by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for node in found.nodes.iter().filter(|node| entry(node, ASSIGNED).is_some() && entry(node, RUNNING).is_some()) {
+        if let Some(reason) = entry(node, REASON) {
+            nodes_by_reason.entry(reason).or_default().push(node.node.as_str());
         }
     }
-    Ok(())
+    if nodes_by_reason.is_empty() {
+        return Ok(());
+    }
+
+    for (reason, nodes) in nodes_by_reason {
+        cx.note(&format!("{}: {reason}", shortened(&fold_for_people(nodes))))?;
+    }
+    cx.note("to list their assigned, running and last good revisions: collective deploy --revisions")
 }

@@ -7,6 +7,7 @@ use collective_api::{ErrorCode, VersionRole, call};
 use collective_boot::overlay::{Content, Entry};
 use collective_boot::templates::render_all;
 use collective_nodes::secrets::HIDDEN;
+use collective_types::time::{WallTime, time_text};
 use serde_json::json;
 
 use super::availability::{Availability, poll_servers};
@@ -69,6 +70,7 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
             VersionRole::Staged => "uploading".to_owned(),
             _ => status.map(versions::describe).unwrap_or_default(),
         };
+        let stored_at = status.and_then(|it| it.stored_ms).map(|ms| time_text(WallTime(ms)));
         rows.push(vec![
             stored.version.clone(),
             stored.role.word().to_owned(),
@@ -76,14 +78,17 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
             ready_on,
             booted,
             state,
+            stored_at.clone().unwrap_or_else(|| "-".to_owned()),
         ]);
         let mut document = status.map_or_else(|| json!({ "version": stored.version }), versions::to_json);
         document["role"] = json!(stored.role);
         document["ready_on"] = json!(ready);
         document["nodes"] = json!(nodes);
+        document["stored"] = json!(stored_at);
         versions.push(document);
     }
-    let mut text = table(cx.header.then_some(&["VERSION", "ROLE", "SIZE", "READY ON", "NODES", "STATE"]), rows);
+    let mut text =
+        table(cx.header.then_some(&["VERSION", "ROLE", "SIZE", "READY ON", "NODES", "STATE", "STORED"]), rows);
     let mut files: Vec<_> = profile.files.keys().map(|name| vec![name.clone(), "file".to_owned()]).collect();
     files.extend(profile.templates.keys().map(|name| vec![name.clone(), "template".to_owned()]));
     let entries =
