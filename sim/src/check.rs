@@ -81,6 +81,8 @@ pub(crate) enum Rule {
     RollbackSpares,
     /// I33: a rollout can be resumed after an overlay has changed, and its release reaches absent and new nodes.
     RolloutFinishes,
+    /// I34: no node returns to an older overlay, unless a user has rolled back that overlay or its image.
+    NoOlderOverlay,
     /// I29: an acknowledged assignment of a manager takes effect once that member is available.
     AssignmentTakesEffect,
     /// I30: while a fit majority and a fit candidate exist, an action completes in bounded time.
@@ -132,6 +134,7 @@ impl Rule {
             Self::SyncDelivers => ("I31 sync delivers", 4),
             Self::RollbackSpares => ("I32 rollback spares", 2),
             Self::RolloutFinishes => ("I33 rollout finishes", 4),
+            Self::NoOlderOverlay => ("I34 no older overlay", 2),
             Self::DoneRunsVersion => ("I24 done runs version", 2),
             Self::AssignmentTakesEffect => ("I29 assignment takes effect", 4),
             Self::Progress => ("I30 progress", 4),

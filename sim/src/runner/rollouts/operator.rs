@@ -1,15 +1,15 @@
 //! A seeded operator, who gives one order after another while machines reboot by themselves and members fail.
 //!
-//! Some images and overlays hang at boot, and some boot with a failed unit. The invariants are in `ledger.rs` and
-//! `routine.rs`. An order
-//! whose outcome is unknown may take effect at any later time, so it ends the operator's session unless it can be
-//! repeated safely.
+//! Some images and overlays hang at boot, and some boot with a failed unit. Machines also fail for reasons of their
+//! own. The invariants are in `ledger.rs`, `routine.rs` and `rollbacks.rs`. An order whose outcome is unknown may take
+//! effect at any later time, so it ends the operator's session unless it can be repeated safely.
 
 mod boots;
 mod ledger;
+mod rollbacks;
 mod routine;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use collective_types::name::NodeName;
 
 pub(super) use self::ledger::Ledger;
 use self::ledger::{Build, Flaw, Part};
+use self::rollbacks::RunningOverlays;
 use super::boots::address_of;
 use super::{Fleet, MACHINES, POLL};
 use crate::check::Rule;
@@ -68,6 +69,9 @@ struct Operator<P: Platform> {
     jobs: Vec<Job>,
     /// The newest version of the named overlay with the accounts. It is never bad and never staged.
     accounts: String,
+    /// The number of each version of the accounts. Later ones have higher numbers.
+    account_numbers: BTreeMap<String, u64>,
+    running_overlays: RunningOverlays,
     /// The nodes of rollouts that began with untested accounts, and may therefore hold those back.
     may_lack_accounts: BTreeSet<NodeName>,
     /// The node that is out for repair, which syncs and rollouts of the rack leave out.
@@ -120,6 +124,8 @@ impl<P: Platform> Operator<P> {
             newest: Build::default(),
             jobs: Vec::new(),
             accounts: String::new(),
+            account_numbers: BTreeMap::new(),
+            running_overlays: RunningOverlays::new(),
             may_lack_accounts: BTreeSet::new(),
             absent: None,
             ordered: None,
@@ -245,7 +251,9 @@ impl<P: Platform> Operator<P> {
                 }
             }
             self.runner.lock().count("operator order");
+            self.check_overlays().await?;
             self.do_routine_work().await?;
+            self.check_overlays().await?;
             let most_ms = if self.draw(3) == 0 { 10_000 } else { 1_500 };
             let pause = Duration::from_millis(self.draw(most_ms) as u64);
             self.runner.sleep(pause).await;
@@ -430,27 +438,6 @@ impl<P: Platform> Operator<P> {
     /// Ends the run unless an invariant holds.
     fn require(&self, holds: bool, rule: Rule, what: &str) -> Option<()> {
         self.runner.stop_on_violation(if holds { Ok(()) } else { Err((rule, what.to_owned())) })
-    }
-
-    /// Rolls a bad version back, and reboots all machines.
-    async fn roll_back(&mut self) -> Option<()> {
-        if self.newest.is_sound() {
-            return Some(());
-        }
-        let name = self.image_name();
-        let witnesses = self.witnesses_of_accounts().await?;
-        let response = self.order(&Request::RollBackProfile { profile: name.clone(), version: None }).await?;
-        self.tell(&format!("rolls back: {response:?}"));
-        self.check_accounts_after_rollback(&witnesses).await?;
-        let target = self.newest_version(&name).await?;
-        self.newest = self.ledger(|ledger| ledger.build_of(&target));
-        self.replace_unproven_release(target).await?;
-        self.await_members().await?;
-        self.ledger(Ledger::on_rolled_back);
-        self.runner.lock().count("operator rollback");
-        self.fleet(|fleet| fleet.machines.values_mut().for_each(Machine::crash));
-        self.runner.sleep(Duration::from_secs(3)).await;
-        Some(())
     }
 
     async fn power_off(&mut self) -> Option<()> {

@@ -2,7 +2,7 @@
 
 use collective_api::{BootClient, InstallerReport, ProfileKind, Request, Response};
 
-use super::ledger::{Flaw, Ledger};
+use super::ledger::{Breakdown, Flaw, Ledger};
 use crate::machine::State;
 use crate::runner::rollouts::boots::{Boot, RETRY_AFTER};
 use crate::runner::rollouts::fleet::Verdict;
@@ -68,9 +68,19 @@ impl<P: Platform> Runner<P> {
         if build.flaws().any(|part| part.flaw == Some(Flaw::Hangs)) {
             return self.during(boot, |machine| machine.state = State::Hung);
         }
+        let breakdown = self.in_ledger(boot, |ledger| ledger.breakdown_of(&boot.node))?;
+        if breakdown == Some(Breakdown::Dead) {
+            self.during(boot, |machine| machine.state = State::Hung)?;
+            return self.send_report(boot, InstallerReport::Failed("memory error".to_owned())).await;
+        }
+
         self.during(boot, |machine| machine.state = State::Running)?;
         self.in_ledger(boot, |ledger| ledger.on_came_up(build))?;
-        let units: Vec<_> = build.flaws().map(|part| format!("part{}.service", part.number)).collect();
+        let mut units: Vec<_> = build.flaws().map(|part| format!("part{}.service", part.number)).collect();
+        if breakdown == Some(Breakdown::FailsUnit) {
+            units.push("gpu.service".to_owned());
+            self.in_ledger(boot, |ledger| ledger.degraded_boots.insert((boot.node.clone(), boot.number)))?;
+        }
         if !units.is_empty() {
             self.send_report(boot, InstallerReport::Progress(format!("failed units: {}", units.join(" ")))).await?;
         }

@@ -3,7 +3,8 @@
 //! - I25: a staged bad image or overlay runs on no more machines than its canaries, unless their failure was skipped.
 //! - I26: a disk is erased only under a consent that is still valid.
 //! - I27: a machine that the newest order has powered off stays off.
-//! - I28: after a rollback, every machine boots a revision that has been good.
+//! - I28: after a rollback, every machine boots a revision that has been good. The rollback of a staged version may
+//!   also leave a machine on the released one, or on an older one that a rollout holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,14 @@ use crate::runner::rollouts::fleet::Verdict;
 pub(super) enum Flaw {
     Hangs,
     FailsUnit,
+}
+
+/// How a machine fails whatever it boots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Breakdown {
+    /// It stays in service, as with a dead GPU.
+    FailsUnit,
+    Dead,
 }
 
 /// An image or an overlay.
@@ -37,6 +46,10 @@ pub(super) struct Build {
 impl Build {
     pub(super) const fn is_sound(self) -> bool {
         self.image.flaw.is_none() && self.overlay.flaw.is_none()
+    }
+
+    const fn is_no_newer_than(self, other: Self) -> bool {
+        self.image.number <= other.image.number && self.overlay.number <= other.overlay.number
     }
 
     /// Returns its bad parts.
@@ -72,6 +85,12 @@ pub(crate) struct Ledger {
     pub(crate) fencing: Option<NodeName>,
     /// The number of the last rollback, unless a version was published since.
     pub(super) rollback: Option<usize>,
+    /// The released build, if that rollback was of a staged one.
+    spared: Option<Build>,
+    /// The machine that fails for reasons of its own.
+    pub(super) broken: Option<(NodeName, Breakdown)>,
+    /// The boots in which such a machine has come up, by their numbers.
+    pub(super) degraded_boots: BTreeSet<(NodeName, u64)>,
     /// Whether the operator has stopped, possibly with an order of unknown outcome.
     pub(super) is_closed: bool,
 }
@@ -123,13 +142,19 @@ impl Ledger {
         }
     }
 
-    pub(super) fn on_rolled_back(&mut self) {
+    pub(super) fn on_rolled_back(&mut self, spared: Option<Build>) {
         self.rollback = Some(self.publications);
+        self.spared = spared;
+    }
+
+    pub(super) fn breakdown_of(&self, node: &NodeName) -> Option<Breakdown> {
+        self.broken.as_ref().filter(|(broken, _)| broken == node).map(|(_, breakdown)| *breakdown)
     }
 
     /// I25, I28: checks what a machine has loaded. `rollback` is the one that was in effect when the machine asked.
     pub(super) fn on_loaded(&mut self, node: &NodeName, build: Build, rollback: Option<usize>) -> Verdict {
-        if rollback.is_some() && rollback == self.rollback && !self.good.contains(&build) {
+        let is_spared = self.spared.is_some_and(|released| build.is_no_newer_than(released));
+        if rollback.is_some() && rollback == self.rollback && !self.good.contains(&build) && !is_spared {
             return self.violation(Rule::RollbackIsGood, format!("after a rollback, {node} boots {build:?}"));
         }
         for part in build.flaws() {
@@ -160,6 +185,12 @@ impl Ledger {
 
     pub(super) fn has_consent(&self, node: &NodeName) -> bool {
         self.consents.iter().any(|(other, _)| other == node)
+    }
+
+    /// Returns whether an overlay was staged, and a job may replace the assignment of its node with an installer.
+    pub(super) fn may_lose_to_installer(&self, node: &str, overlay: u64) -> bool {
+        self.consents.iter().any(|(other, _)| other.as_str() == node)
+            && self.staged.keys().any(|it| it.number == overlay)
     }
 
     /// I26: checks an installer that has started. `had_consent` is from the time when the machine asked for it.

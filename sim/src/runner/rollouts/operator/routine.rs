@@ -7,15 +7,13 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::revision::{
-    ASSIGNED, Channel, RUNNING, Revision, TO_SYNC, UNSENT, VersionState, VersionStatus, entry,
-};
+use collective_api::revision::{ASSIGNED, Channel, RUNNING, Revision, TO_SYNC, UNSENT, entry};
 use collective_api::{
     BOOT_SCRIPT, EntityAttributes, OVERLAY_FILE, OsProfile, Phase, ProfileFile, ProfileKind, Request, Response,
 };
 use collective_types::name::NodeName;
 
-use super::ledger::{Build, Part};
+use super::ledger::{Breakdown, Build, Part};
 use super::{FIRST_TURN, Operator};
 use crate::check::Rule;
 use crate::machine::{Evidence, Machine, State};
@@ -29,7 +27,7 @@ const NEW_MACHINES_MAX: usize = 2;
 /// A boot that has come up, by its node and its number.
 type Boot = (NodeName, u64);
 
-fn revision(node: &EntityAttributes, key: &str) -> Option<Revision> {
+pub(super) fn revision(node: &EntityAttributes, key: &str) -> Option<Revision> {
     Revision::parse(entry(node, key)?)
 }
 
@@ -47,6 +45,11 @@ impl<P: Platform> Operator<P> {
             10 => self.absent = Some(self.draw_node()),
             11 => self.change_key().await?,
             12 | 13 => self.release().await?,
+            14..=16 => self.break_or_repair(),
+            17 | 18 => {
+                self.change_key().await?;
+                self.sync().await?;
+            }
             _ => {}
         }
         Some(())
@@ -60,15 +63,15 @@ impl<P: Platform> Operator<P> {
         self.nodes.iter().filter(|node| self.absent.as_ref() != Some(*node)).cloned().collect()
     }
 
-    fn build_of(&self, version: &str) -> Build {
+    pub(super) fn build_of(&self, version: &str) -> Build {
         self.ledger(|ledger| ledger.build_of(version))
     }
 
-    fn noderange(&self) -> String {
+    pub(super) fn noderange(&self) -> String {
         Vec::from_iter(self.nodes.iter().chain(&self.ordered).map(NodeName::as_str)).join(",")
     }
 
-    async fn revisions(&mut self, nodes: String) -> Option<Vec<EntityAttributes>> {
+    pub(super) async fn revisions(&mut self, nodes: String) -> Option<Vec<EntityAttributes>> {
         let request = Request::Revisions { nodes: Some(nodes) };
         let Response::Attributes(found) = self.query(&request).await? else { return None };
         Some(found.nodes)
@@ -91,6 +94,7 @@ impl<P: Platform> Operator<P> {
             templates: [(BOOT_SCRIPT.to_owned(), String::new())].into(),
         };
         self.accounts = profile.version();
+        self.account_numbers.insert(self.accounts.clone(), self.draws);
         self.tell(&format!("changes the accounts to {}", self.accounts));
         matches!(self.order(&Request::AddProfile { profile }).await?, Response::Done(_)).then_some(())
     }
@@ -142,6 +146,7 @@ impl<P: Platform> Operator<P> {
         for node in &self.nodes {
             boots.extend(self.running_boot(node).map(|boot| (node.clone(), boot)));
         }
+        self.ledger(|ledger| boots.retain(|boot| !ledger.degraded_boots.contains(boot)));
         let request = Request::Deployments { nodes: Some(self.noderange()) };
         let Response::Deployments(deployments) = self.query(&request).await? else { return None };
         let revisions = self.revisions(self.noderange()).await?;
@@ -198,21 +203,23 @@ impl<P: Platform> Operator<P> {
         self.require(builds.iter().all(|build| *build == self.newest), Rule::RolloutFinishes, &what)
     }
 
-    /// Completes a rollback whose target has stayed staged beside a released version that has never worked. Only an
-    /// explicit order gives that target to the other nodes.
-    pub(super) async fn replace_unproven_release(&mut self, target: String) -> Option<()> {
-        let profile = self.image_name();
-        let Response::Attributes(found) = self.query(&Request::ProfileVersions { job: None }).await? else {
-            return None;
+    /// Repairs the broken machine, or else lets one fail for reasons of its own. It reboots in either case.
+    fn break_or_repair(&mut self) {
+        let node = match self.ledger(|ledger| ledger.broken.take()) {
+            Some((node, _)) => {
+                self.tell(&format!("repairs {node}"));
+                node
+            }
+            None => {
+                let node = self.draw_node();
+                let breakdown = if self.draw(3) == 0 { Breakdown::Dead } else { Breakdown::FailsUnit };
+                self.tell(&format!("finds {node} broken: {breakdown:?}"));
+                self.ledger(|ledger| ledger.broken = Some((node.clone(), breakdown)));
+                self.runner.lock().count("operator broken machine");
+                node
+            }
         };
-        let mut versions = found.nodes.iter().filter_map(VersionStatus::from_entry);
-        let released =
-            self.build_of(&versions.find(|it| it.name == profile && it.state == VersionState::Released)?.version);
-        if released != self.newest && !self.ledger(|ledger| ledger.good.contains(&released)) {
-            self.tell(&format!("releases {target} in place of {released:?}"));
-            self.order(&Request::RollBackProfile { profile, version: Some(target) }).await?;
-        }
-        Some(())
+        self.fleet(|fleet| fleet.machines.get_mut(&node).map(Machine::crash));
     }
 
     /// Arms a deployment for whenever the machine reboots.
@@ -221,7 +228,11 @@ impl<P: Platform> Operator<P> {
         let channel = if self.newest.is_sound() { Channel::Newest } else { Channel::Released };
         let profile = channel.name_for(&self.image_name());
         self.tell(&format!("prepares {profile} on {node}"));
-        self.order(&Request::Deploy { nodes: node.to_string(), profile, anyway: false, dry_run: false }).await.map(drop)
+        self.order(&Request::Deploy { nodes: node.to_string(), profile, anyway: false, dry_run: false }).await?;
+        if channel == Channel::Released {
+            self.give_up_staged_overlay(node.as_str()).await?;
+        }
+        Some(())
     }
 
     /// Defines a further node, and boots it if the released version is sound. A first boot sets the baseline of failed

@@ -1,0 +1,134 @@
+//! The operator's rollbacks, and the invariant that nothing else brings an older overlay back.
+//!
+//! I34: no node returns to an older overlay, unless the operator has rolled back that overlay or its image. The
+//! rollback of a staged version, and a deployment of the released one or of another profile, take back only staged
+//! overlays.
+//!
+//! It is checked on the revisions that a node would get at its next boot or sync. A member that lags behind serves its
+//! own copy, so what a machine has loaded proves nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use collective_api::revision::{ASSIGNED, RUNNING, Revision, TO_SYNC, VersionState, VersionStatus};
+use collective_api::{EntityAttributes, Request, Response};
+
+use super::Operator;
+use super::ledger::Build;
+use super::routine::revision;
+use crate::check::Rule;
+use crate::machine::Machine;
+use crate::runner::Platform;
+
+/// The two overlays of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Overlay {
+    OfImage,
+    Accounts,
+}
+
+/// For each node, the numbers of the overlays that it was seen running while they were assigned to it.
+pub(super) type RunningOverlays = BTreeMap<(String, Overlay), u64>;
+
+impl<P: Platform> Operator<P> {
+    /// Rolls a bad version back, and reboots all machines.
+    pub(super) async fn roll_back(&mut self) -> Option<()> {
+        if self.newest.is_sound() {
+            return Some(());
+        }
+        let spared = loop {
+            let released = self.released_build().await?;
+            let is_staged = released != self.newest;
+            self.roll_back_once(released).await?;
+            // A bad release beneath a staged version needs a second rollback.
+            if !is_staged || released.is_sound() {
+                break is_staged.then_some(released);
+            }
+        };
+
+        self.await_members().await?;
+        self.ledger(|ledger| ledger.on_rolled_back(spared));
+        self.runner.lock().count("operator rollback");
+        self.fleet(|fleet| fleet.machines.values_mut().for_each(Machine::crash));
+        self.runner.sleep(Duration::from_secs(3)).await;
+        Some(())
+    }
+
+    async fn roll_back_once(&mut self, released: Build) -> Option<()> {
+        let name = self.image_name();
+        let before = self.newest;
+        let accounts = self.accounts.clone();
+        let witnesses = self.witnesses_of_accounts().await?;
+        let response = self.order(&Request::RollBackProfile { profile: name.clone(), version: None }).await?;
+        self.tell(&format!("rolls back: {response:?}"));
+        self.check_accounts_after_rollback(&witnesses).await?;
+        let target = self.newest_version(&name).await?;
+        self.newest = self.build_of(&target);
+
+        // If the image stays, the rollback means the accounts that no healthy node runs.
+        let means_accounts = self.newest == before && self.accounts != accounts;
+        self.running_overlays.retain(|(_, overlay), number| match overlay {
+            Overlay::OfImage => released != before && *number <= released.overlay.number,
+            Overlay::Accounts => !means_accounts,
+        });
+        self.check_overlays().await
+    }
+
+    /// Notes that a deployment of the released versions takes a staged overlay from a node.
+    pub(super) async fn give_up_staged_overlay(&mut self, node: &str) -> Option<()> {
+        let released = self.released_build().await?;
+        let key = (node.to_owned(), Overlay::OfImage);
+        if self.running_overlays.get(&key).is_some_and(|number| *number > released.overlay.number) {
+            self.running_overlays.remove(&key);
+        }
+        Some(())
+    }
+
+    async fn released_build(&mut self) -> Option<Build> {
+        let name = self.image_name();
+        let Response::Attributes(found) = self.query(&Request::ProfileVersions { job: None }).await? else {
+            return None;
+        };
+        let mut versions = found.nodes.iter().filter_map(VersionStatus::from_entry);
+        Some(self.build_of(&versions.find(|it| it.name == name && it.state == VersionState::Released)?.version))
+    }
+
+    /// I34: checks that no node would get an older overlay than it runs.
+    pub(super) async fn check_overlays(&mut self) -> Option<()> {
+        for node in self.revisions(self.noderange()).await? {
+            self.check_overlay(&node, Overlay::OfImage)?;
+            self.check_overlay(&node, Overlay::Accounts)?;
+        }
+        Some(())
+    }
+
+    fn check_overlay(&mut self, node: &EntityAttributes, overlay: Overlay) -> Option<()> {
+        let key = (node.node.clone(), overlay);
+        let known = self.running_overlays.remove(&key);
+        let Some(running) = revision(node, RUNNING).and_then(|it| self.number_of(&it, overlay)) else {
+            return Some(());
+        };
+        if overlay == Overlay::OfImage && self.ledger(|ledger| ledger.may_lose_to_installer(&node.node, running)) {
+            return Some(());
+        }
+        let assigned = revision(node, ASSIGNED).and_then(|it| self.number_of(&it, overlay));
+        if known != Some(running) && assigned != Some(running) {
+            return Some(());
+        }
+
+        let sent = revision(node, TO_SYNC).and_then(|it| self.number_of(&it, overlay));
+        for next in assigned.into_iter().chain(sent) {
+            let what = format!("{} runs the overlay {running} ({overlay:?}), and would return to {next}", node.node);
+            self.require(known != Some(running) || next >= running, Rule::NoOlderOverlay, &what)?;
+        }
+        self.running_overlays.insert(key, running);
+        Some(())
+    }
+
+    fn number_of(&self, revision: &Revision, overlay: Overlay) -> Option<u64> {
+        match overlay {
+            Overlay::OfImage => Some(self.build_of(&revision.version).overlay.number),
+            Overlay::Accounts => self.account_numbers.get(revision.version_of(&self.accounts_name())?).copied(),
+        }
+    }
+}
