@@ -7,6 +7,7 @@ pub(crate) mod action_probes;
 pub(crate) mod actions;
 pub(crate) mod admin;
 mod assignments;
+pub(crate) mod audit_log;
 mod backup;
 mod clients;
 mod conditions;

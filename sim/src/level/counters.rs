@@ -25,6 +25,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
     (VIRTUAL, &[
         "action done", "service", "job step", "join disturbed", "renumbered", "managers compared",
         "stopped by the disk", "violated as expected", "start failed", "BMC unreached", "action beside a sick member",
+        "audit record refused",
     ]),
     (CORE, &[
         "seat", "link up", "reserved", "action refused", "action queued", "action withdrawn", "service stopped",

@@ -11,12 +11,13 @@ use collective_daemon::machine::{Done, Invoker, TellService};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::cluster::Cluster;
 use super::process::Process;
 use crate::runner::View as _;
 use crate::runner::actions::Action;
+use crate::runner::audit_log::{Append, AuditBatch};
 
 /// How often to check whether a service has stopped.
 const SERVICE_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -62,10 +63,31 @@ impl SimInvoker {
     }
 }
 
+/// Waits until a member's disk has stored or refused a batch of audit records, and returns the exit status.
+async fn await_audit_batch(cluster: Arc<Cluster>, member: usize, batch: AuditBatch) -> i32 {
+    loop {
+        let end = {
+            let mut state = cluster.lock();
+            let time = state.time();
+            match state.poll_audit_batch(time, member, batch) {
+                Append::PendingUntil(end) => state.moment(end),
+                Append::Ended(status) => return status,
+            }
+        };
+        sleep_until(end).await;
+    }
+}
+
 impl Invoker for SimInvoker {
     fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done) {
-        let time = self.cluster.lock().time();
-        let intercepted = self.cluster.lock().intercept(time, self.member, member.clone(), &invocation);
+        if let Work::Keep { lines } = &invocation.work {
+            let batch = self.cluster.lock().queue_audit_records(self.member, lines);
+            let status = await_audit_batch(self.cluster.clone(), self.member, batch);
+            let result = ActionResult::new(invocation.node, Some(member));
+            self.process.run(async move { done(ActionResult { status: Some(status.await), ..result }) });
+            return;
+        }
+        let intercepted = self.cluster.lock().intercept(self.member, member.clone(), &invocation);
         if let Some(end) = intercepted {
             self.process.run(async move {
                 sleep(end.takes).await;

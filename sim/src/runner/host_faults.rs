@@ -1,4 +1,4 @@
-//! What the faults of a host do to its invocations: programs that cannot start, unreachable BMCs and slow audit logs.
+//! What the faults of a host do to its invocations: programs that cannot start, and unreachable BMCs.
 
 use std::time::Duration;
 
@@ -45,7 +45,6 @@ impl Run {
     /// Returns how an invocation ends if a fault decides that, or if it is only a probe.
     pub(crate) fn intercept(
         &mut self,
-        time: u64,
         member: usize,
         name: MemberName,
         invocation: &Invocation,
@@ -77,7 +76,6 @@ impl Run {
                 let changes = action == CHANGING_PROBE;
                 result = ActionClass { changes, is_urgent: true, is_light: true, is_shutdown: false }.encode(result);
             }
-            Work::Keep { .. } => takes = Duration::from_nanos(self.active.disk_delay(member, time)?),
             _ => return None,
         }
         Some(Intercepted { takes, result })

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use super::actions::{Action, Reserved};
 use super::admin::Repair;
 use super::assignments::Assignments;
+use super::audit_log::AuditWriter;
 use super::fates::Fates;
 use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
@@ -71,6 +72,8 @@ pub(crate) struct Run {
     pub(crate) reserved: BTreeMap<NodeName, Reserved>,
     /// The effects of faults and administrators on each member.
     pub(crate) held: Vec<Held>,
+    /// The writer of each member's audit log.
+    pub(super) audit_writers: Vec<AuditWriter>,
     /// Members that lost their disk, each with the host that will re-invite it, and the step of the join at which that
     /// host crashes.
     pub(crate) disturbed: BTreeMap<usize, (usize, u64)>,
@@ -165,6 +168,7 @@ impl Run {
             planted: scenario.expect.planted.map(Planted::only).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
+            audit_writers: vec![AuditWriter::default(); scenario.machines()],
             has_renames: requests.clone().any(|what| matches!(what, What::Rename { .. })),
             has_sites: scenario.workload.sites_every_ms > 0
                 || !scenario.mesh.sites.is_empty()

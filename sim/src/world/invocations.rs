@@ -12,6 +12,7 @@ use crate::machine::Command;
 use crate::member::name;
 use crate::runner::View;
 use crate::runner::actions::Action;
+use crate::runner::audit_log::{Append, AuditBatch};
 use crate::runner::services::Served;
 use crate::trace::{Seen, seconds};
 
@@ -21,10 +22,30 @@ const SERVICE_POLL_INTERVAL: u64 = 20 * MS;
 impl World {
     /// Performs any invocation for a core.
     pub(super) fn invoke(&mut self, at: usize, id: InvocationId, invocation: Invocation, until: Instant) {
-        match self.run.intercept(self.time, at, self.hosts[at].name.clone(), &invocation) {
+        if let Work::Keep { lines } = &invocation.work {
+            let batch = self.run.queue_audit_records(at, lines);
+            let result = ActionResult::new(invocation.node, Some(self.hosts[at].name.clone()));
+            return self.await_audit_batch(at, id, batch, result);
+        }
+        match self.run.intercept(at, self.hosts[at].name.clone(), &invocation) {
             Some(end) => self.handle_later(end.takes.as_nanos() as u64, at, Event::JobDone { id, result: end.result }),
             None if invocation.work.is_for_node() => self.queue_or_run(at, id, invocation, until),
             None => self.do_duty(at, id, invocation),
+        }
+    }
+
+    /// Notifies a core once its disk has stored or refused a batch of audit records.
+    fn await_audit_batch(&mut self, at: usize, id: InvocationId, batch: AuditBatch, result: ActionResult) {
+        match self.run.poll_audit_batch(self.time, at, batch) {
+            Append::PendingUntil(end) => {
+                self.then_in_same_life(end - self.time, at, move |world| {
+                    world.await_audit_batch(at, id, batch, result);
+                });
+            }
+            Append::Ended(status) => {
+                let result = ActionResult { status: Some(status), ..result };
+                self.handle_later(0, at, Event::JobDone { id, result });
+            }
         }
     }
 
