@@ -135,6 +135,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
     "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
+    "job-driver-lost" "job-site-lost"
     "rollouts" "operators"
 };
 
@@ -225,6 +226,8 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::JobPaceForgotten, "job-failovers", 0..10, 0),
     Find::new(PlantedBug::StoppedJobGoesOn, "job-failovers", 0..10, 0),
     Find::new(PlantedBug::BegunNodesDropped, "job-failovers", 0..10, 0),
+    Find::new(PlantedBug::JobNotTakenOver, "job-driver-lost", 0..10, 0),
+    Find::new(PlantedBug::LostJobLooksCurrent, "job-site-lost", 0..10, 0),
     Find::new(PlantedBug::BootNotAwaited, "rollouts", 0..10, 1),
     Find::new(PlantedBug::VersionSpreads, "rollouts", 0..10, 2),
     Find::new(PlantedBug::QueuedNodesGoOn, "rollouts", 0..10, 2),

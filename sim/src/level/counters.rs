@@ -21,6 +21,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
         "job node untouched", "installation done", "deployed node reserved", "deployment locked",
         "deployment cancelled", "deployment unconfirmed", "boot after the end", "datagram cut", "datagram lost",
         "datagram dropped", "datagram doubled", "datagram held back", "datagram too large", "packet damaged",
+        "job without quorum",
     ]),
     (VIRTUAL, &[
         "action done", "service", "job step", "join disturbed", "renumbered", "managers compared",

@@ -45,8 +45,8 @@ enum Data {
 impl<P: Platform> Runner<P> {
     /// Waits until the members hold equal data, have quorum and manage their nodes. Returns how long that took.
     pub(super) async fn converge(&self, scenario: &Scenario) -> Option<u64> {
+        self.check_jobs().await;
         if self.has_survivors() {
-            self.check_jobs().await;
             self.await_rollouts().await;
         }
         self.lock().note(None, Seen::Calm);

@@ -3,8 +3,10 @@
 //! - I17: no step that is unsafe to repeat runs twice.
 //! - I18: never more nodes are in progress than the job allows.
 //! - I19: no node begins once the job shows as cancelled, or has reached its failure limit.
-//! - I20: once the faults end, every node is finished, untouched, or reported as failed or unknown. A paused job may
-//!   also report that a node has completed `before` and nothing else.
+//! - I20: a job whose owner has quorum comes to rest, and its report is then true. Otherwise each report of it
+//!   eventually is stale or refused; see `jobs/ending.rs`.
+
+mod ending;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -54,7 +56,10 @@ pub(crate) struct TrackedJob {
     /// The failure limit, if the operation fails on every node.
     max_failures: Option<usize>,
     /// Its ID, once a member has acknowledged it.
-    id: Option<String>,
+    pub(super) id: Option<String>,
+    /// The nodes that it names, and whether one site owned all of them before it was submitted.
+    pub(super) targets: Vec<NodeName>,
+    pub(super) was_at_site: bool,
     nodes: BTreeMap<NodeName, TrackedNode>,
     /// The nodes that were shown as waiting when the job was shown as cancelled.
     spared: BTreeSet<NodeName>,
@@ -160,14 +165,14 @@ impl<P: Platform> Runner<P> {
     async fn submit_and_control(&self, turn: u64, end: u64) -> Option<()> {
         let mix = self.lock().mix.fork(Purpose::Client, FIRST_TURN + turn);
         let draw = |index, of: usize| mix.bits(Purpose::Client, index) as usize % of;
-        let nodes: Vec<_> = self.lock().nodes.iter().map(|(node, _)| node.to_string()).collect();
+        let nodes: Vec<_> = self.lock().nodes.iter().map(|(node, _)| node.clone()).collect();
         // The first three nodes are those that a site may own.
         let nodes = if draw(1, 2) == 0 { &nodes[..nodes.len().min(3)] } else { &nodes[..] };
         let (at_once, max_failures) = (1 + draw(2, 3), (draw(3, 4) == 0).then(|| 1 + draw(4, 2)));
         // Jobs share their nodes with each other, and with the other actions of the workload.
         let action = |step| Some(JobAction::new(&format!("job-{turn}-{step}"), &[ANYWAY]));
         let job = JobSpec {
-            nodes: nodes.join(","),
+            nodes: nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(","),
             before: action(BEFORE),
             run: action(OPERATION),
             check: action(CHECK),
@@ -176,7 +181,9 @@ impl<P: Platform> Runner<P> {
             anyway: true,
             ..JobSpec::default()
         };
-        self.lock().jobs.insert(turn, TrackedJob { at_once, max_failures, ..TrackedJob::default() });
+        let was_at_site = ending::share_a_site(&*self.lock(), nodes);
+        let tracked = TrackedJob { at_once, max_failures, targets: nodes.to_vec(), was_at_site, ..Default::default() };
+        self.lock().jobs.insert(turn, tracked);
         let submit = Request::SubmitJob { job: Box::new(job), idempotency_key: Some(format!("turn {turn}")) };
         let id = self.ask_about_job(draw(5, 64), &submit, end).await?.id;
         self.lock().jobs.get_mut(&turn)?.id = Some(id.clone());
@@ -245,41 +252,6 @@ impl<P: Platform> Runner<P> {
             self.sleep(POLL).await;
         }
         None
-    }
-
-    /// I19, I20: waits until every acknowledged job is at rest, and checks what it reports.
-    pub(super) async fn check_jobs(&self) {
-        let end = self.lock().time() + AT_REST_WITHIN;
-        let ids: Vec<_> = self.lock().jobs.iter().filter_map(|(turn, job)| Some((*turn, job.id.clone()?))).collect();
-        for (turn, id) in ids {
-            let mut last = None;
-            for member in 0.. {
-                let Some(report) = self.ask_about_job(member, &report_request(&id), end).await else { break };
-                if last.insert(report).is_at_rest() {
-                    break;
-                }
-                self.sleep(POLL).await;
-            }
-            if self.is_over() {
-                return;
-            }
-            let verdict = match &last {
-                Some(report) if report.is_at_rest() => self.lock().jobs[&turn].check_report(report),
-                Some(report) => Err((Rule::JobEnds, format!("it does not come to rest: {}", report.counts.words()))),
-                None => Err((Rule::JobEnds, "no member reports it".to_owned())),
-            };
-            if let Err((rule, what)) = verdict {
-                return self.fail(rule, format!("job {turn}: {what}"));
-            }
-            for node in last.into_iter().flat_map(|report| report.nodes) {
-                self.lock().count(match node.state {
-                    JobNodeState::Done => "job node done",
-                    JobNodeState::Unknown => "job node unknown",
-                    JobNodeState::Failed => "job node failed",
-                    JobNodeState::Running | JobNodeState::Waiting => "job node untouched",
-                });
-            }
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests that the verdict on a user's scenario is true. Each case is a paragraph of `verdicts.txt`.
 
 mod conditions;
+mod jobs;
 mod probes;
 mod recovery;
 mod steps;

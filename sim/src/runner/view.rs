@@ -194,8 +194,12 @@ pub(crate) trait View: DerefMut<Target = Run> {
 
     /// Returns the members of the site that owns a node, if a site does.
     fn site_members(&self, node: &NodeName) -> Option<Vec<usize>> {
-        let site = self.newest_roster()?.sites().of_name(node)?;
-        Some((0..self.members()).filter(|at| self.id(*at).is_some_and(|id| site.members.contains(&id))).collect())
+        let roster = self.newest_roster()?;
+        // Members are found by name, because one that has lost its disk still counts toward the size of the site.
+        let members = roster.sites().of_name(node)?.members.iter().filter_map(|id| roster.member(*id));
+        let mut members: Vec<_> = members.filter_map(|member| find(member.name.as_str()).ok()).collect();
+        members.sort_unstable();
+        Some(members)
     }
 
     /// Returns the name of the site that owns a node, if a site does.

@@ -249,6 +249,10 @@ bugs! {
     RollbackRevertsOverlays = "rollback-reverts-overlays",
     /// A release reaches only the nodes that have a staged version already.
     ReleaseStaysStaged = "release-stays-staged",
+    /// Only the member to which a job was submitted ever drives it.
+    JobNotTakenOver = "job-not-taken-over",
+    /// The job of a site that is unreachable is reported as current.
+    LostJobLooksCurrent = "lost-job-looks-current",
 }
 
 impl Planted {

@@ -120,6 +120,10 @@ safeguards! {
     JOB_STOPS = StoppedJobGoesOn,
     /// I20: a new driver of a job continues the nodes that have begun.
     BEGUN_NODES_FINISH = BegunNodesDropped,
+    /// I20: any member that grants the lease of a job may take the job over.
+    JOB_FAILS_OVER = JobNotTakenOver,
+    /// I20: the job of an unreachable site is reported as stale.
+    LOST_JOB_IS_STALE = LostJobLooksCurrent,
     /// I21, I22: in a rollout, a reboot ends when the new boot has been seen.
     BOOT_IS_AWAITED = BootNotAwaited,
     /// I22: a node that a rollout has not reached boots what it last ran.

@@ -105,6 +105,11 @@ impl Stub {
         self.after(&Change::AddSite { site: testing::site("north", members, &["n0"]) })
     }
 
+    /// Like [`Self::with_site`], after the joint phase has ended.
+    pub(super) fn with_active_site(self, members: &[u8]) -> Self {
+        self.with_site(members).after(&Change::CompleteSite { name: "north".parse().expect("a name") })
+    }
+
     /// Begins faults, which are separated by semicolons and permanent by default. No member has noticed them yet.
     pub(super) fn under(mut self, faults: &str) -> Self {
         for fault in faults.split(';') {

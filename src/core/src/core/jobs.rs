@@ -23,6 +23,7 @@ use collective_planner::jobs::withdrawals::{Withdrawal, Withdrawn};
 use collective_planner::placement::manager_records::record_by_id;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
+use collective_types::safeguards::JOB_FAILS_OVER;
 use collective_types::time::{Instant, WallTime};
 
 use crate::context::{Context, Scope};
@@ -427,7 +428,7 @@ impl CoreView<'_> {
         }
         // Only those that grant the lease know when it is free. Failed ones keep their ranks, because members notice a
         // failure at different times, and two with the same rank would split the votes.
-        let rank = grantors.iter().position(|id| *id == cx.me)?;
+        let rank = JOB_FAILS_OVER.prefers(grantors.iter().position(|id| *id == cx.me), || None)?;
         Some(check_interval(cx) * (u32::try_from(rank).ok()? + 1))
     }
 }

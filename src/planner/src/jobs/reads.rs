@@ -8,6 +8,7 @@ use collective_api::{
 };
 use collective_db::{Entity, Values};
 use collective_types::name::NodeName;
+use collective_types::safeguards::LOST_JOB_IS_STALE;
 use collective_types::time::{WallTime, time_text};
 
 use crate::attributes::state_records::StateRecord;
@@ -38,7 +39,8 @@ impl ReadSnapshot {
         let is_current = |job: &StoredJob| match (job.name.site(), &self.sites.alone_at) {
             (site, Some(own)) => site.as_ref() == Some(own),
             (site, None) => {
-                self.standing == Standing::Seated && site.is_none_or(|site| !self.sites.unreachable.contains_key(&site))
+                let is_unreachable = site.is_some_and(|site| self.sites.unreachable.contains_key(&site));
+                self.standing == Standing::Seated && !LOST_JOB_IS_STALE.forbids(is_unreachable)
             }
         };
         let stale = if found.is_empty() { self.is_stale_for(&[]) } else { !found.iter().all(is_current) };
