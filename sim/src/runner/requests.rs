@@ -7,6 +7,7 @@ use collective_api::{ErrorCode, Request, Response};
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
+use super::action_probes::PROBE_WITHIN;
 use super::backup::{Command, Next};
 use super::fates::{self, Loss};
 use super::{LOOK, Platform, Runner, View, WITHIN};
@@ -46,7 +47,7 @@ impl<P: Platform> Runner<P> {
             What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
             What::AddSite { .. } | What::ChangeSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
             // An action that times out also gets a response, which must come too late for the step.
-            What::Run { .. } => WITHIN + allowed,
+            What::Run { .. } => PROBE_WITHIN + allowed,
             _ => WITHIN,
         };
         let command = {
