@@ -21,7 +21,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
         "job node untouched", "installation done", "deployed node reserved", "deployment locked",
         "deployment cancelled", "deployment unconfirmed", "boot after the end", "datagram cut", "datagram lost",
         "datagram dropped", "datagram doubled", "datagram held back", "datagram too large", "packet damaged",
-        "job without quorum",
+        "job without quorum", "write lost with a disk",
     ]),
     (VIRTUAL, &[
         "action done", "service", "job step", "join disturbed", "renumbered", "managers compared",
@@ -31,7 +31,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
     (CORE, &[
         "seat", "link up", "reserved", "action refused", "action queued", "action withdrawn", "service stopped",
         "join retried", "document merged", "shared turn", "save refused", "crash between effects",
-        "damaged packet readable", "damaged packet refused", "token lost with a disk", "write lost with a disk",
+        "damaged packet readable", "damaged packet refused", "token lost with a disk",
         "write changed its quorum", "acknowledged by a site alone", "machine boots", "profile replaced",
         "rollout stopped", "rollout resumed", "rollout node done", "rollout node unknown", "rollout node failed",
         "rollout node untouched", "superseded",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::fates::Loss;
+use super::fates::{self, Loss};
 use super::run::NOTICED_AFTER;
 use super::{LOOK, Platform, Runner, View};
 use crate::fault::MS;
@@ -94,10 +94,14 @@ impl<P: Platform> Runner<P> {
         // The process may still be stopping.
         self.die(member, Death::Power);
         self.put_site_at_risk(member, Loss::Disks);
+        let voters = self.lock().last_known_voters();
+        let guaranteed = fates::guaranteed_by(&*self.lock(), &voters);
         self.roll_back(member, fault);
+
         let mut state = self.lock();
         let time = state.time();
         state.held[member].set_back = Some(time);
+        fates::write_off(&mut *state, &guaranteed, &voters, Loss::Disks);
         state.histories.forget_before(time);
         state.checker.enrolled(member);
     }

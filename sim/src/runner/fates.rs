@@ -136,7 +136,7 @@ fn still_holds(state: &impl View, member: usize, write: &Write) -> bool {
         .kinds()
         .any(|kind| matches!(kind, Kind::Power { members, disk: fault::Fate::Wiped } if members.contains(&member)));
     let is_member = state.is_enrolled(member) && state.is_on_roster(member) != Some(false);
-    is_member && !is_destroyed && state.stores(member, write).unwrap_or(state.held[member].set_back.is_none())
+    is_member && !is_destroyed && stores(state, member, write)
 }
 
 /// Returns the nodes of the site to which a member belongs.
@@ -164,4 +164,30 @@ fn is_held_by_majority(state: &impl View, write: &Write) -> bool {
     let has_left = state.active.earliest().unwrap_or(state.time()) > write.asked + SECOND;
     let voters = state.voters();
     voters.iter().filter(|voter| state.stores(**voter, write).unwrap_or(has_left)).count() >= majority(voters.len())
+}
+
+/// Returns for each followed write whether it was acknowledged, and every quorum of these voters has it.
+pub(super) fn guaranteed_by(state: &impl View, voters: &[usize]) -> Vec<bool> {
+    let is_guaranteed = |write: &Write| {
+        // A voter that lost its disk never votes again, so a quorum needs one of the other holders.
+        let holders = voters.iter().filter(|voter| !state.has_member_disk(**voter) || stores(state, **voter, write));
+        write.outcome == Some(Outcome::Done) && holders.count() >= majority(voters.len())
+    };
+    state.writes.iter().chain(&state.set_by_steps).map(is_guaranteed).collect()
+}
+
+/// Puts the writes at risk that were guaranteed `before` a rollback or a recovery, and that a quorum of these voters may
+/// now lack. A write that had too few copies before stays acknowledged, because that event is not the cause.
+pub(super) fn write_off(state: &mut impl View, before: &[bool], voters: &[usize], loss: Loss) {
+    let after = guaranteed_by(state, voters);
+    assert_eq!(before.len(), after.len(), "no write may begin in between");
+    for number in (0..after.len()).filter(|number| before[*number] && !after[*number]) {
+        state.followed_write(number).at_risk = Some(loss);
+        state.count("write lost with a disk");
+    }
+}
+
+/// Returns whether the disk of a member has a write. One that cannot be observed has it unless it was rolled back.
+fn stores(state: &impl View, member: usize, write: &Write) -> bool {
+    state.stores(member, write).unwrap_or(state.held[member].set_back.is_none())
 }

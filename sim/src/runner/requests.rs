@@ -219,12 +219,16 @@ impl<P: Platform> Runner<P> {
             self.put_site_at_risk(left_out, Loss::Recovery);
         }
         self.stop_or_kill(member).await;
+        let voters = self.lock().last_known_voters();
+        let guaranteed = fates::guaranteed_by(&*self.lock(), &voters);
         let recovered = self.recover(member, &named(keep));
         self.boot(member);
         match recovered {
             Ok(()) => {
                 let mut state = self.lock();
-                // What only the lost members had is lost, too.
+                let kept_voters: Vec<_> = keep.iter().copied().filter(|kept| voters.contains(kept)).collect();
+                fates::write_off(&mut *state, &guaranteed, &kept_voters, Loss::Recovery);
+                // The members that were left out may have been the only ones with a command of any earlier time.
                 let time = state.time();
                 state.histories.forget_before(time);
                 state.count("recovered");

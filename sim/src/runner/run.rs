@@ -1,12 +1,13 @@
 //! The state of a run that all simulation levels share, and the final check of the scenario's expectations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use collective_api::Request;
 use collective_types::identity::{ClusterId, MemberId};
 use collective_types::name::NodeName;
 use collective_types::planted::Planted;
-use collective_types::roster::Role;
+use collective_types::roster::{Role, Roster};
 use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
@@ -55,6 +56,8 @@ pub(crate) struct Run {
     pub(crate) cluster: Option<ClusterId>,
     /// The state of each member after its last event, at levels that observe the cores.
     pub(crate) watched: Vec<Watched>,
+    /// The roster that was the newest when a member last adopted one. It stays while no member runs.
+    pub(super) last_roster: Option<Arc<Roster>>,
     /// Whether different rosters are in force.
     pub(super) has_many_rosters: bool,
     /// Whether a step renames a node. Then, as in rounds, machines are identified by their serial numbers.
@@ -243,6 +246,14 @@ impl Run {
     /// Returns whether a member has a permanent fault.
     pub(crate) fn is_lost(&self, member: usize) -> bool {
         self.faults.iter().any(|fault| fault.until.is_none() && fault.network.is_none() && fault.kind.breaks(member))
+    }
+
+    /// Returns a write by its position in `writes`, followed by `set_by_steps`.
+    pub(super) fn followed_write(&mut self, number: usize) -> &mut Write {
+        match number.checked_sub(self.writes.len()) {
+            Some(number) => &mut self.set_by_steps[number],
+            None => &mut self.writes[number],
+        }
     }
 
     pub(crate) fn count(&mut self, what: &'static str) {

@@ -7,6 +7,7 @@ use std::ops::DerefMut;
 use collective_api::Forecast;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
+use collective_types::roster::Roster;
 use collective_types::time::Instant;
 
 use super::run::{Held, Run};
@@ -188,8 +189,26 @@ pub(crate) trait View: DerefMut<Target = Run> {
 
     /// Returns the voters of the newest roster.
     fn voters(&self) -> Vec<usize> {
-        let members = self.newest_roster().into_iter().flat_map(|roster| roster.members());
-        members.filter(|member| member.is_voter()).filter_map(|member| find(member.name.as_str()).ok()).collect()
+        self.newest_roster().map(|roster| voters_of(roster)).unwrap_or_default()
+    }
+
+    /// Like [`Self::voters`], also while no member runs. A level that observes no rosters then assumes the first roles.
+    fn last_known_voters(&self) -> Vec<usize> {
+        let voters = self.voters();
+        match self.last_known_roster() {
+            _ if !voters.is_empty() => voters,
+            Some(roster) => voters_of(roster),
+            None => (0..self.members()).filter(|at| self.is_enrolled(*at) && self.roles[*at].votes()).collect(),
+        }
+    }
+
+    /// Returns whether a host still has the disk of a member of the collective, or an old copy of it.
+    fn has_member_disk(&self, member: usize) -> bool {
+        let was_on_roster = match (self.last_known_roster(), self.id(member)) {
+            (Some(roster), Some(id)) => roster.member(id).is_some(),
+            _ => self.is_enrolled(member),
+        };
+        self.held[member].set_back.is_some() || self.is_on_roster(member).unwrap_or(was_on_roster)
     }
 
     /// Returns the members of the site that owns a node, if a site does.
@@ -243,4 +262,9 @@ pub(crate) trait View: DerefMut<Target = Run> {
     fn managers_now(&self) -> BTreeMap<NodeName, Option<usize>> {
         self.nodes.iter().map(|(node, _)| (node.clone(), self.manager_of(node))).collect()
     }
+}
+
+fn voters_of(roster: &Roster) -> Vec<usize> {
+    let voters = roster.members().filter(|member| member.is_voter());
+    voters.filter_map(|member| find(member.name.as_str()).ok()).collect()
 }

@@ -212,6 +212,7 @@ impl Run {
         let known = self.watched.iter().filter_map(|watched| watched.roster.as_ref()).find(is_it).cloned();
         self.reset_quiescence();
         self.watched[at].roster = Some(known.unwrap_or_else(|| Arc::new(roster.clone())));
+        self.last_roster = self.last_known_roster().cloned();
         let newest = self.newest_roster().map(|newest| newest.version);
         let is_older = self.ours().any(|(_, _, roster)| Some(roster.version) != newest);
         self.has_many_rosters = is_older;
@@ -254,6 +255,11 @@ impl Run {
     /// Returns the newest roster in force anywhere.
     pub(crate) fn newest_roster(&self) -> Option<&Arc<Roster>> {
         self.ours().map(|(_, _, roster)| roster).max_by_key(|roster| roster.version)
+    }
+
+    /// Like [`Self::newest_roster`], and the last one while no member runs.
+    pub(crate) fn last_known_roster(&self) -> Option<&Arc<Roster>> {
+        self.newest_roster().or(self.last_roster.as_ref())
     }
 }
 

@@ -45,8 +45,6 @@ pub(super) struct PendingRequest {
 /// What the disks hold.
 #[derive(Debug)]
 pub(super) struct Copies {
-    /// Acknowledged writes that are on the disks of a majority of the voters, by number.
-    by_majority: BTreeSet<usize>,
     /// Writes without an answer so far that are on one host's disk.
     waiting: BTreeSet<usize>,
     /// Nodes whose latest fencing token is on the disks of a majority of the voters.
@@ -164,22 +162,16 @@ impl World {
         open.into_iter().for_each(|what| self.violate(Rule::Answered, what));
     }
 
-    /// Returns the writes and fencing tokens that may be lost with the disk of a host.
+    /// Returns the unanswered writes and the fencing tokens that may be lost with the disk of a host.
     pub(super) fn copies_at(&self, at: usize) -> Copies {
         let nobody = BTreeSet::new();
-        let voters = self.newest_roster().map_or(&nobody, |roster| roster.voters());
+        let voters = self.last_known_roster().map_or(&nobody, |roster| roster.voters());
         let has_token = |(node, token): &(&str, [u64; 3])| self.holds_token(voters, node, *token);
         let tokens = self.run.checker.tokens().filter(has_token).map(|(node, _)| node.to_owned()).collect();
-        let mut copies = Copies { by_majority: BTreeSet::new(), waiting: BTreeSet::new(), tokens };
+        let mut copies = Copies { waiting: BTreeSet::new(), tokens };
         for (number, write) in self.writes.iter().enumerate() {
-            match write.outcome {
-                Some(Outcome::Done) if self.copies(voters, write) >= majority(voters.len()) => {
-                    copies.by_majority.insert(number);
-                }
-                None if self.hosts[at].holders(write).any(|id| voters.contains(&id)) => {
-                    copies.waiting.insert(number);
-                }
-                _ => {}
+            if write.outcome.is_none() && self.hosts[at].holders(write).any(|id| voters.contains(&id)) {
+                copies.waiting.insert(number);
             }
         }
         copies
@@ -198,13 +190,10 @@ impl World {
     }
 
     /// Compares what the disks hold after one was rolled back or lost, which the other members may not notice (R9).
-    /// Writes and fencing tokens that had a majority of copies only before are no longer guaranteed. Writes that had
-    /// too few copies before stay acknowledged, because the disk is not the cause.
-    pub(super) fn write_off(&mut self, at: usize, before: &Copies, loss: Loss) {
+    /// Fencing tokens that had a majority of copies only before are no longer guaranteed, and an unanswered write may
+    /// be acknowledged with the copy that is gone.
+    pub(super) fn write_off(&mut self, at: usize, before: &Copies) {
         let now = self.copies_at(at);
-        for number in before.by_majority.difference(&now.by_majority) {
-            self.lose_with_a_disk(*number, loss);
-        }
         for number in before.waiting.difference(&now.waiting) {
             self.writes[*number].taken_back.insert(at);
         }
@@ -212,11 +201,6 @@ impl World {
             self.run.checker.forget_token(node);
             self.count("token lost with a disk");
         }
-    }
-
-    fn lose_with_a_disk(&mut self, number: usize, loss: Loss) {
-        self.writes[number].at_risk = Some(loss);
-        self.count("write lost with a disk");
     }
 
     /// Returns whether an acknowledged write lost its majority of copies to rolled back disks before the acknowledging
@@ -247,7 +231,8 @@ impl World {
         if let Some(copies) = copies {
             self.run.checker.acknowledged(self.time, &key, copies, voters.len());
         } else if is_taken_back {
-            self.lose_with_a_disk(number, Loss::Disks);
+            self.writes[number].at_risk = Some(Loss::Disks);
+            self.count("write lost with a disk");
         }
         self.note(Some(at), || Seen::Acknowledged { write: key.clone(), copies, voters: voters.len() });
         let now = self.hosts[at].now(self.time).boot.as_nanos();

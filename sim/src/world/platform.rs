@@ -21,7 +21,6 @@ use crate::fault::SECOND;
 use crate::host::Death;
 use crate::member::name;
 use crate::mix::Purpose;
-use crate::runner::fates::Loss;
 use crate::runner::{JOIN_WITHIN, Options, Platform, Runner, View};
 use crate::scenario::Scenario;
 use crate::trace::Seen;
@@ -155,7 +154,7 @@ impl Platform for Cores {
             world.violate(Rule::NothingLost, format!("the disk of {} cannot be restored: {error:#}", name(at)));
         }
         world.checker.enrolled(at);
-        world.write_off(at, &before, Loss::Disks);
+        world.write_off(at, &before);
     }
 
     fn wipe(&self, at: usize) {
@@ -210,7 +209,7 @@ impl Platform for Cores {
         });
         world.boot(at);
         // Data that only the lost members had is lost too, which the administrator accepted.
-        world.write_off(at, &before, Loss::Recovery);
+        world.write_off(at, &before);
         recovered
     }
 
