@@ -165,13 +165,18 @@ impl Host {
         self.documents()?.get(&Entity::Node(write.node.clone()), &write.key)
     }
 
+    /// Returns whether the host holds a write, whether or not the process runs.
+    pub(crate) fn holds(&self, write: &Write) -> bool {
+        write.is_shown_by(self.value_of(write))
+    }
+
     /// Returns the enrolments that hold a write durably. An enrolment with a lost disk still counts: it never votes
     /// again, so every majority needs the other members that hold the value.
     pub(crate) fn holders(&self, write: &Write) -> impl Iterator<Item = MemberId> {
         let entity = Entity::Node(write.node.clone());
         let now = self.me.zip(self.documents()).into_iter();
         let before = self.lost.iter().map(|(me, documents)| (*me, documents));
-        let holds = move |documents: &Documents| documents.get(&entity, &write.key) == Some(&write.value);
+        let holds = move |documents: &Documents| write.is_shown_by(documents.get(&entity, &write.key));
         now.chain(before).filter(move |(_, documents)| holds(documents)).map(|(me, _)| me)
     }
 

@@ -17,7 +17,7 @@ use collective_types::name::NodeName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::verdict::{dependence_on, verdict};
+pub(crate) use self::verdict::{dependence_on, safety, verdict};
 use crate::fault::{Kind, MS, SECOND};
 use crate::member::name;
 use crate::notation::units::in_seconds;
@@ -34,7 +34,7 @@ const FEW_PARTS: usize = 4;
 const MEMBERS_WIDTH: usize = 200;
 
 /// One statement at the top of a report.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Finding {
     pub(crate) label: Label,
     pub(crate) text: String,

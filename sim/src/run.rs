@@ -125,8 +125,8 @@ impl Report {
         }
     }
 
-    /// Adds the outages that a second run of the same seed has measured, and any guarantee that only that run has
-    /// violated. `command` repeats that run.
+    /// Adds the outages that a second run of the same seed has measured, and any loss of writes or violated
+    /// guarantee that only that run has. `command` repeats that run.
     pub(crate) fn add_probed(&mut self, probed: Self, command: &str) {
         self.availability = probed.availability;
         self.has_probe_run = true;
@@ -134,7 +134,11 @@ impl Report {
             self.verdict.extend(report::dependence_on(&probed.repairs));
         }
         let is_broken = |finding: &Finding| finding.label == Label::Broken;
-        if probed.first.is_none_or(Rule::is_expectation) || self.verdict.iter().any(is_broken) {
+        if self.verdict.iter().any(is_broken) {
+            return;
+        }
+        if probed.first.is_none_or(Rule::is_expectation) {
+            probed.writes.into_iter().for_each(|fates| self.adopt_if_worse(fates));
             return;
         }
         self.exit = probed.exit;
@@ -144,6 +148,17 @@ impl Report {
         self.verdict.extend(probed.verdict.into_iter().filter(is_broken));
         let text = format!("Only the run that measured the outages has this violation. To repeat it: {command}");
         self.verdict.push(Finding::new(Label::Note, text));
+    }
+
+    /// Replaces the fates of the writes by worse ones. The workload may miss a small site, which the probes never do.
+    fn adopt_if_worse(&mut self, probed: Fates) {
+        let Some(own) = &mut self.writes else { return };
+        if probed.are_worse_than(own) {
+            let outdated = report::safety(own);
+            self.verdict.retain(|finding| !outdated.contains(finding));
+            self.verdict.splice(..0, report::safety(&probed));
+            *own = probed;
+        }
     }
 
     /// Returns the sentences with which the report begins.

@@ -24,6 +24,7 @@ mod joins;
 pub(crate) mod life_cycle;
 mod load;
 mod manager_agreement;
+mod probe_writes;
 pub(crate) mod probes;
 mod progress;
 mod requests;
@@ -271,6 +272,7 @@ impl<P: Platform> Runner<P> {
             let _ = probing.await;
         }
         if options.skips_final_checks {
+            self.judge_writes_on_disks();
             return None;
         }
         self.converge(scenario).await
@@ -373,7 +375,7 @@ pub(crate) struct Options {
     pub(crate) trace: bool,
     /// Whether to probe availability once per second.
     pub(crate) probe: bool,
-    /// Whether the run only serves its probes, and so needs no final checks.
+    /// Whether the run only serves its probes, and so needs no final checks except the fates of its writes.
     pub(crate) skips_final_checks: bool,
     /// When to stop, in true milliseconds after load and faults begin; by default after convergence.
     pub(crate) until_ms: Option<u64>,

@@ -188,7 +188,7 @@ impl Default for Load {
     }
 }
 
-/// One write, to an attribute that no other write uses.
+/// One write whose fate is followed. Only probes share their attributes with other writes.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) node: NodeName,
@@ -205,8 +205,10 @@ pub(crate) struct Write {
     pub(crate) taken_back: BTreeSet<usize>,
     /// What took away the quorum of its copies, so that it need not be present any more.
     pub(crate) at_risk: Option<Loss>,
-    /// Whether its node may have another name by now.
-    pub(crate) is_renamed: bool,
+    /// Whether a later step may have renamed its node, or has set another value.
+    pub(crate) is_replaced: bool,
+    /// Whether it is a probe, whose value the later probes of the same member overwrite.
+    pub(crate) is_probe: bool,
     /// Whether a site acknowledged it without the collective's majority.
     pub(crate) is_at_site: bool,
 }

@@ -7,7 +7,7 @@ use crate::check::{Rule, Violation};
 use crate::fault::MS;
 use crate::notation::units::in_seconds;
 use crate::runner::admin::Repair;
-use crate::runner::fates::Loss;
+use crate::runner::fates::{Fates, Loss};
 use crate::runner::run::Run;
 
 /// States whether the guarantees held, and which expectations failed.
@@ -25,7 +25,7 @@ pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     if violations.iter().chain(&run.expected).all(|violation| violation.rule == Rule::BoundedTime) {
-        findings.extend(safety(run));
+        findings.extend(safety(&run.fates.clone().unwrap_or_default()));
     }
     findings.extend(run.expected.first().map(|violation| describe(violation, ", as the scenario expects")));
     findings.extend(violations.iter().map(|violation| describe(violation, "")));
@@ -60,8 +60,7 @@ pub(crate) fn dependence_on(repairs: &[Repair]) -> Option<Finding> {
 }
 
 /// States what held in a run without violations, from the fates of its writes.
-fn safety(run: &Run) -> Vec<Finding> {
-    let fates = run.fates.clone().unwrap_or_default();
+pub(crate) fn safety(fates: &Fates) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (loss, writes) in &fates.lost {
         let how = match loss {
@@ -73,14 +72,10 @@ fn safety(run: &Run) -> Vec<Finding> {
         findings
             .push(Finding::new(Label::Lost, format!("{} {verb} lost {how}.", count(*writes, "acknowledged write"))));
     }
-    let has_lost_disks = run.no_recovery.is_some() && run.faults.iter().any(|fault| !fault.kind.forgets().is_empty());
-    findings.push(if !fates.lost.is_empty() {
-        Finding::new(Label::Note, "No node had two managers.")
-    } else if (has_lost_disks || !run.nodes_at_risk.is_empty()) && fates.present == 0 {
-        // Without any write to follow, the counts say nothing about the other data on those disks.
-        Finding::new(Label::Note, "No node had two managers, but acknowledged writes may be lost with the disks.")
-    } else {
+    findings.push(if fates.lost.is_empty() {
         Finding::new(Label::Safe, "No node had two managers, and no acknowledged write was lost.")
+    } else {
+        Finding::new(Label::Note, "No node had two managers.")
     });
     for (site, writes) in &fates.waiting {
         let verb = if *writes == 1 { "is" } else { "are" };

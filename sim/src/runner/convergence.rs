@@ -168,6 +168,7 @@ impl<P: Platform> Runner<P> {
     /// Notes that a member is about to lose its copies of the writes to its site, if it belongs to one.
     pub(super) fn put_site_at_risk(&self, member: usize, loss: Loss) {
         let mut state = self.lock();
+        state.probe_keys.on_data_loss();
         if state.has_sites {
             let nodes = fates::nodes_at_site_of(&*state, member);
             fates::put_at_risk(&mut *state, &nodes, loss);

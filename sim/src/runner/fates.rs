@@ -51,6 +51,12 @@ enum Fate {
 }
 
 impl Fates {
+    /// Returns whether these fates have a kind of bad news that the others lack: a loss, or else waiting writes.
+    pub(crate) fn are_worse_than(&self, others: &Self) -> bool {
+        let rank = |fates: &Self| (!fates.lost.is_empty(), !fates.waiting.is_empty());
+        rank(self) > rank(others)
+    }
+
     fn add(&mut self, fate: Fate) {
         match fate {
             Fate::Present => self.present += 1,
@@ -66,7 +72,7 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
     let mut fates = Fates::default();
     let converged: Vec<_> = shown.keys().copied().collect();
     for (number, write) in state.writes.clone().iter().enumerate() {
-        let has = |member: &usize| shown[member].get(number).is_some_and(|found| found.as_ref() == Some(&write.value));
+        let has = |member: &usize| shown[member].get(number).is_some_and(|found| write.is_shown_by(found.as_deref()));
         match write.outcome {
             Some(Outcome::Done) => {
                 let lacking = converged.iter().copied().find(|member| !has(member));
@@ -79,6 +85,8 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
                     }
                 }
             }
+            // A later probe has the same attribute.
+            Some(Outcome::Refused(_)) if write.is_probe => {}
             Some(Outcome::Refused(_)) => {
                 if let Some(member) = converged.iter().copied().find(has) {
                     let what = format!("{} was refused, but {} has it", write.key, name(member));
@@ -93,6 +101,10 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
         // Other requests may write the same attribute. I8 decides whether they were entitled to replace this value.
         fates.add(fate_of(state, write, &converged, all_have_it).unwrap_or(Fate::Replaced));
     }
+    // The setup has defined each node with an acknowledged write, which every member has.
+    if !(0..state.members()).any(|member| keeps_its_disk(state, member)) {
+        state.nodes.iter().for_each(|_| fates.add(Fate::Lost(Loss::Disks)));
+    }
     state.fates = Some(fates);
 }
 
@@ -101,16 +113,20 @@ fn fate_of(state: &impl View, write: &Write, converged: &[usize], all_have_it: b
     if all_have_it && !converged.is_empty() {
         return Some(Fate::Present);
     }
-    if write.is_renamed || state.rewrites.counts_since(write.names(), write.asked, write.answered).is_none() {
+    if write.is_replaced || state.rewrites.counts_since(write.names(), write.asked, write.answered).is_none() {
         return Some(Fate::Replaced);
     }
     let holders: Vec<_> = (0..state.members()).filter(|member| still_holds(state, *member, write)).collect();
     if let Some(site) = state.site_members(&write.node)
-        && is_disconnected(&site, converged)
         && holders.iter().any(|member| site.contains(member))
-        && (!converged.is_empty() || holders.iter().all(|member| site.contains(member)))
+        && is_waiting(state, &site, &holders, converged)
     {
         return state.site_name(&write.node).map(Fate::Waiting);
+    }
+    // A site that was ended by force goes on acknowledging writes until it hears of that.
+    let is_on_removed_disk = (0..state.members()).any(|member| state.stores(member, write) == Some(true));
+    if holders.is_empty() && is_on_removed_disk && state.nodes_at_risk.contains(&write.node) {
+        return Some(Fate::Lost(write.at_risk.unwrap_or(Loss::Site)));
     }
     if !converged.is_empty() {
         return write.at_risk.map(Fate::Lost);
@@ -128,15 +144,27 @@ pub(super) fn is_disconnected(site: &[usize], members: &[usize]) -> bool {
     site.iter().filter(|member| !members.contains(member)).count() >= majority(site.len())
 }
 
-/// Returns whether a member could still deliver a write. A disk that cannot be observed is assumed to have it.
+/// Returns whether a write that some members of a site hold cannot reach the others.
+fn is_waiting(state: &impl View, site: &[usize], holders: &[usize], converged: &[usize]) -> bool {
+    if !converged.is_empty() {
+        return is_disconnected(site, converged);
+    }
+    let with_quorum: Vec<_> = (0..state.members()).filter(|member| state.is_quorate(*member)).collect();
+    is_disconnected(site, &with_quorum) && holders.iter().all(|member| site.contains(member))
+}
+
+/// Returns whether a member could still deliver a write.
 fn still_holds(state: &impl View, member: usize, write: &Write) -> bool {
+    keeps_its_disk(state, member) && stores(state, member, write)
+}
+
+fn keeps_its_disk(state: &impl View, member: usize) -> bool {
     // The disk is erased when the fault ends, which a permanent one never does.
     let is_destroyed = state
         .active
         .kinds()
         .any(|kind| matches!(kind, Kind::Power { members, disk: fault::Fate::Wiped } if members.contains(&member)));
-    let is_member = state.is_enrolled(member) && state.is_on_roster(member) != Some(false);
-    is_member && !is_destroyed && stores(state, member, write)
+    state.has_member_disk(member) && !is_destroyed
 }
 
 /// Returns the nodes of the site to which a member belongs.

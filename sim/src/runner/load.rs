@@ -65,19 +65,23 @@ impl<P: Platform> Runner<P> {
     pub(super) fn write(&self, member: usize, node: usize, again: bool) -> JoinHandle<Outcome> {
         let (number, request) = {
             let mut state = self.lock();
-            if !again || state.writes.is_empty() {
-                let number = state.writes.len();
-                let (key, value) = (format!("custom.w{number}"), format!("v{number}"));
-                let node = state.nodes[node].0.clone();
-                state.writes.push(Write::new(node, key, value));
-            }
+            let last = state.writes.iter().rposition(|write| !write.is_probe);
+            let number = match last {
+                Some(last) if again => last,
+                _ => {
+                    let number = state.writes.len();
+                    let node = state.nodes[node].0.clone();
+                    state.writes.push(Write::new(node, format!("custom.w{number}"), format!("v{number}")));
+                    number
+                }
+            };
             state.count(if again { "write said again" } else { "write" });
             state.unanswered += 1;
-            let (number, time) = (state.writes.len() - 1, state.time());
-            let Write { node, key, value, asked, at_risk, is_renamed, .. } = &mut state.writes[number];
+            let time = state.time();
+            let Write { node, key, value, asked, at_risk, is_replaced, .. } = &mut state.writes[number];
             *asked = time;
             *at_risk = None;
-            *is_renamed = false;
+            *is_replaced = false;
             (number, crate::step::set(node.as_str(), &format!("{key}={value}")))
         };
         let runner = self.clone();

@@ -12,7 +12,6 @@ use super::action_probes::{ActionSample, ActionState, PROBE_WITHIN};
 use super::{Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS, SECOND};
 use crate::outcome::Outcome;
-use crate::step::set;
 
 /// For how long after the scenario probes go on, while something is still missing.
 const LONGER: u64 = 30 * SECOND;
@@ -137,14 +136,16 @@ impl<P: Platform> Runner<P> {
             }
             // A write that the collective's quorum decides. A node that does not exist serves as well.
             let outside = state.nodes.iter().map(|(node, _)| node).find(|node| state.site_members(node).is_none());
-            let node = outside.map_or("nobody", NodeName::as_str);
+            let node = outside.cloned().unwrap_or_else(|| NodeName::new("nobody").expect("a valid name"));
             for members in probed_together(&*state, &probe) {
                 if let Some(own) = &probe.members[members[0]].site_node {
-                    self.probe_write(second, members.clone(), own.as_str(), |probe, member, is_done| {
+                    self.probe_write(second, members.clone(), own.clone(), |probe, member, is_done| {
                         probe.members[member].writes_in_site = is_done;
                     });
                 }
-                self.probe_write(second, members, node, |probe, member, is_done| probe.writes[member] = Some(is_done));
+                self.probe_write(second, members, node.clone(), |probe, member, is_done| {
+                    probe.writes[member] = Some(is_done);
+                });
             }
             state.probes.push(probe);
         }
@@ -172,17 +173,12 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Writes through the first of these members, and records the result for each of them.
-    fn probe_write(&self, second: usize, members: Vec<usize>, node: &str, record: fn(&mut Probe, usize, bool)) {
+    fn probe_write(&self, second: usize, members: Vec<usize>, node: NodeName, record: fn(&mut Probe, usize, bool)) {
         let runner = self.clone();
-        let via = members[0];
-        let write = set(node, &format!("custom.probe{via}={second}"));
         tokio::spawn(async move {
-            // A host that lost its disk may run a collective of its own.
-            let is_outsider = runner.lock().is_on_roster(via) == Some(false);
-            let response = if is_outsider { None } else { runner.request(via, write, WITHIN).await };
+            let outcome = runner.send_probe_write(members[0], node).await;
             // A step may have removed the node. Only a member that accepts writes returns that error.
-            let outcome = response.as_ref().map(Outcome::of);
-            let is_done = matches!(outcome, Some(Outcome::Done | Outcome::Refused(ErrorCode::NotFound)));
+            let is_done = matches!(outcome, Outcome::Done | Outcome::Refused(ErrorCode::NotFound));
             for member in members {
                 record(&mut runner.lock().probes[second], member, is_done);
             }

@@ -58,7 +58,7 @@ impl<P: Platform> Runner<P> {
                 state.nodes.retain(|(name, _)| name.as_str() != node);
                 // The workload's writes are looked up by the node's name.
                 for write in state.writes.iter_mut().filter(|write| write.node.as_str() == node) {
-                    write.is_renamed = true;
+                    write.is_replaced = true;
                 }
                 state.set_by_steps.retain(|write| write.node.as_str() != node);
             }

@@ -18,6 +18,7 @@ use super::fates::Fates;
 use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
+use super::probe_writes::{PROBE_KEY, ProbeKeys, probe_number};
 use super::probes::Probe;
 use super::rollouts::Fleet;
 use super::steps::StepResult;
@@ -138,6 +139,7 @@ pub(crate) struct Run {
     pub(crate) events: u64,
     /// What users could do in each second, if that is probed.
     pub(crate) probes: Vec<Probe>,
+    pub(super) probe_keys: ProbeKeys,
     /// Whether `--story` is set, and its lines so far.
     pub(crate) has_story: bool,
     pub(crate) story: Vec<String>,
@@ -274,7 +276,8 @@ impl Write {
             answered: 0,
             taken_back,
             at_risk: None,
-            is_renamed: false,
+            is_replaced: false,
+            is_probe: false,
             is_at_site: false,
         }
     }
@@ -282,7 +285,16 @@ impl Write {
     /// Returns the number of the write that a request asks for.
     pub(crate) fn number_in(request: &Request) -> Option<usize> {
         let Request::SetAttributes { assignments, .. } = request else { return None };
-        assignments.first()?.strip_prefix("custom.w")?.split_once('=')?.0.parse().ok()
+        let (key, value) = assignments.first()?.split_once('=')?;
+        if key.starts_with(PROBE_KEY) { probe_number(value) } else { key.strip_prefix("custom.w")?.parse().ok() }
+    }
+
+    /// Returns whether a stored value shows that the write has arrived. A later probe stands for the earlier ones.
+    pub(crate) fn is_shown_by(&self, stored: Option<&str>) -> bool {
+        if self.is_probe {
+            return stored.and_then(probe_number) >= probe_number(&self.value);
+        }
+        stored == Some(&self.value)
     }
 
     /// Returns the node, the attribute and the value of the write.
@@ -292,7 +304,7 @@ impl Write {
 
     /// Returns the time from which every member with a seat must hold the write, if it must.
     pub(crate) fn counts_since(&self, rewrites: &Rewrites) -> Option<u64> {
-        let is_done = self.outcome == Some(Outcome::Done) && self.at_risk.is_none() && !self.is_renamed;
+        let is_done = self.outcome == Some(Outcome::Done) && self.at_risk.is_none() && !self.is_replaced;
         if is_done { rewrites.counts_since(self.names(), self.asked, self.answered) } else { None }
     }
 }

@@ -120,6 +120,7 @@ impl World {
         let write = Write::number_in(&request).filter(|number| *number < self.writes.len());
         match (&request, write) {
             (_, Some(number)) if outcome == Outcome::Done => self.on_acknowledged(at, number),
+            (_, Some(number)) if self.writes[number].is_probe => {}
             (_, Some(number)) => self.note_answer(at, format!("the write of {}", self.writes[number].key), &outcome),
             (Request::DefineNodes { .. } | Request::Gencert { .. }, None) => {
                 self.note_answer(at, kind.to_owned(), &outcome);
@@ -151,6 +152,14 @@ impl World {
     fn note_answer(&mut self, at: usize, what: String, outcome: &Outcome) {
         let answer = outcome.to_string();
         self.note(Some(at), || Seen::Answered { what, answer });
+    }
+
+    /// Adds an acknowledged write to the trace, which probes would flood.
+    fn note_acknowledged(&mut self, at: usize, number: usize, copies: Option<usize>, voters: usize) {
+        if !self.writes[number].is_probe {
+            let write = self.writes[number].key.clone();
+            self.note(Some(at), || Seen::Acknowledged { write, copies, voters });
+        }
     }
 
     /// Checks at the end of a run that these members have answered every request.
@@ -223,7 +232,7 @@ impl World {
         // A write that was overwritten while it waited may no longer be on any disk.
         let is_there = self.run.rewrites.counts_since(write.names(), write.asked, self.time).is_some();
         let is_taken_back = is_there && self.is_taken_back(at, write, copies, voters.len());
-        if is_there && self.hosts[at].value_of(write) != Some(&write.value) {
+        if is_there && !self.hosts[at].holds(write) {
             let what = format!("{} acknowledged {key} before it shows it", name(at));
             self.violate(Rule::NothingLost, what);
         }
@@ -234,7 +243,7 @@ impl World {
             self.writes[number].at_risk = Some(Loss::Disks);
             self.count("write lost with a disk");
         }
-        self.note(Some(at), || Seen::Acknowledged { write: key.clone(), copies, voters: voters.len() });
+        self.note_acknowledged(at, number, copies, voters.len());
         let now = self.hosts[at].now(self.time).boot.as_nanos();
         let actor = Authority { member: at, me, voters: &voters, timing };
         self.run.checker.authority(self.time, actor, now, &format!("acknowledges {key}"));
@@ -252,7 +261,7 @@ impl World {
             self.count("acknowledged by a site alone");
             self.writes[number].is_at_site = true;
         }
-        self.note(Some(at), || Seen::Acknowledged { write: write.key.clone(), copies: None, voters: voters.len() });
+        self.note_acknowledged(at, number, None, voters.len());
         let now = self.hosts[at].now(self.time).boot.as_nanos();
         let actor = Authority { member: at, me, voters, timing: roster.timing };
         self.run.checker.site_authority(self.time, actor, &site.members, now, &format!("acknowledges {}", write.key));
@@ -319,7 +328,7 @@ impl World {
         let is_missing = |write: &&Write| {
             !write.is_at_site
                 && write.counts_since(&self.rewrites).is_some_and(|counts| counts < since)
-                && self.hosts[at].value_of(write) != Some(&write.value)
+                && !self.hosts[at].holds(write)
                 && (!has_twin || self.is_held_by_others(at, write))
         };
         let missing = self.writes.iter().find(is_missing).map(|write| write.key.clone());

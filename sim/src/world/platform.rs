@@ -243,7 +243,7 @@ impl View for World {
     }
 
     fn stores(&self, at: usize, write: &Write) -> Option<bool> {
-        Some(self.hosts[at].value_of(write) == Some(&write.value))
+        Some(self.hosts[at].holds(write))
     }
 
     fn is_up(&self, at: usize) -> bool {

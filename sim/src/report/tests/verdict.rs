@@ -30,6 +30,28 @@ fn the_verdict_follows_from_the_fates_of_the_writes() {
 }
 
 #[test]
+fn the_worse_fates_of_the_two_runs_decide_the_verdict() {
+    let present = Fates { present: 3, ..Fates::default() };
+    let waiting = Fates { waiting: [("north".to_owned(), 1)].into(), ..Fates::default() };
+    let lost = Fates { lost: [(Loss::Disks, 8)].into(), ..Fates::default() };
+    let with = |fates: &Fates| {
+        let mut run = Run::default();
+        run.fates = Some(fates.clone());
+        report(run, None)
+    };
+    for (checked, probed, expected) in [
+        (&present, &waiting, &waiting),
+        (&waiting, &lost, &lost),
+        (&lost, &present, &lost),
+        (&present, &present, &present),
+    ] {
+        let mut both = with(checked);
+        both.add_probed(with(probed), "the command");
+        assert_eq!((both.writes.as_ref(), &both.verdict), (Some(expected), &with(expected).verdict));
+    }
+}
+
+#[test]
 fn a_violation_decides_the_exit_code_in_whichever_run_it_occurs() {
     for (checked, probed, exit, expected) in [
         (None, None, 0, &[Label::Safe][..]),
