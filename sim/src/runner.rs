@@ -31,6 +31,7 @@ mod requests;
 mod rollouts;
 pub(crate) mod run;
 pub(crate) mod services;
+mod set_steps;
 mod setup;
 pub(crate) mod steps;
 #[cfg(test)]

@@ -78,11 +78,7 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
                 let lacking = converged.iter().copied().find(|member| !has(member));
                 match fate_of(state, write, &converged, lacking.is_none()) {
                     Some(fate) => fates.add(fate),
-                    None => {
-                        let who = lacking.map_or_else(|| "the collective".to_owned(), name);
-                        let what = format!("{} was acknowledged, but {who} does not have it", write.key);
-                        state.violate(Rule::NothingLost, what);
-                    }
+                    None => report_missing(state, write, lacking),
                 }
             }
             // A later probe has the same attribute.
@@ -96,16 +92,25 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
             Some(Outcome::Unknown) | None => {}
         }
     }
-    for write in &state.set_by_steps {
-        let all_have_it = converged.iter().all(|member| state.stores(*member, write) == Some(true));
-        // Other requests may write the same attribute. I8 decides whether they were entitled to replace this value.
-        fates.add(fate_of(state, write, &converged, all_have_it).unwrap_or(Fate::Replaced));
+    for write in &state.set_by_steps.clone() {
+        let lacking = converged.iter().copied().find(|member| state.stores(*member, write) != Some(true));
+        match fate_of(state, write, &converged, lacking.is_none()) {
+            Some(fate) => fates.add(fate),
+            // I8 decides whether the other request was entitled to replace this value.
+            None if state.may_be_overwritten(write) => fates.add(Fate::Replaced),
+            None => report_missing(state, write, lacking),
+        }
     }
     // The setup has defined each node with an acknowledged write, which every member has.
     if !(0..state.members()).any(|member| keeps_its_disk(state, member)) {
         state.nodes.iter().for_each(|_| fates.add(Fate::Lost(Loss::Disks)));
     }
     state.fates = Some(fates);
+}
+
+fn report_missing(state: &mut impl View, write: &Write, lacking: Option<usize>) {
+    let who = lacking.map_or_else(|| "the collective".to_owned(), name);
+    state.violate(Rule::NothingLost, format!("{} was acknowledged, but {who} does not have it", write.key));
 }
 
 /// Returns the fate of an acknowledged write, or `None` if it is missing for no reason.

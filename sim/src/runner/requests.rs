@@ -1,6 +1,5 @@
 //! Sends the request of a step, as an administrator would with the command line.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response};
@@ -10,13 +9,12 @@ use collective_types::roster::Role;
 use super::action_probes::PROBE_WITHIN;
 use super::backup::{Command, Next};
 use super::fates::{self, Loss};
+use super::run::Run;
 use super::{LOOK, Platform, Runner, View, WITHIN};
 use crate::host::Death;
 use crate::member::name;
-use crate::notation::values::node_names;
 use crate::outcome::Outcome;
 use crate::step::{What, named};
-use crate::workload::Write;
 
 impl<P: Platform> Runner<P> {
     /// Sends the request of a step, and returns what the command line would report.
@@ -56,11 +54,11 @@ impl<P: Platform> Runner<P> {
                 state.new_names.insert(to.clone());
                 // Its name depends on the outcome.
                 state.nodes.retain(|(name, _)| name.as_str() != node);
-                // The workload's writes are looked up by the node's name.
-                for write in state.writes.iter_mut().filter(|write| write.node.as_str() == node) {
+                // Writes are looked up by the node's name.
+                let Run { writes, set_by_steps, .. } = &mut **state;
+                for write in writes.iter_mut().chain(set_by_steps).filter(|write| write.node.as_str() == node) {
                     write.is_replaced = true;
                 }
-                state.set_by_steps.retain(|write| write.node.as_str() != node);
             }
             if let What::Rename { .. } | What::RenameGroup { .. } = what {
                 // Registers are checked by name.
@@ -74,12 +72,7 @@ impl<P: Platform> Runner<P> {
         }
         let Some(request) = what.request() else { return Outcome::Unknown };
         if let What::Set { .. } | What::Clear { .. } = what {
-            let asked = self.lock().time();
-            let outcome = self.edit(via, request).await;
-            if outcome == Outcome::Done {
-                self.track_values(via, &what, asked);
-            }
-            return outcome;
+            return self.edit_in_step(via, &what, request).await;
         }
         if let What::EndSite { site, is_gone: true } = &what {
             return self.end_site_by_force(via, site, request, within).await;
@@ -92,31 +85,6 @@ impl<P: Platform> Runner<P> {
             Outcome::Refused(ErrorCode::TryAgain) if matches!(what, What::AddSite { .. }) => send().await,
             outcome => outcome,
         }
-    }
-
-    /// Records the values that an acknowledged step has set, so that they get a fate, and forgets those it replaced.
-    fn track_values(&self, via: usize, what: &What, asked: u64) {
-        let (key, value) = match what {
-            What::Set { assignment, .. } => assignment.split_once('=').unwrap_or((assignment, "")),
-            What::Clear { attribute, .. } => (attribute.as_str(), ""),
-            _ => return,
-        };
-        let mut state = self.lock();
-        let mut tracked = std::mem::take(&mut state.set_by_steps);
-        let named: BTreeSet<_> = what.nodes().and_then(|nodes| node_names(nodes).ok()).into_iter().flatten().collect();
-        tracked.retain(|write| write.key != key || !named.contains(&write.node));
-        // The noderange may name groups, so the member's data shows which nodes it has selected.
-        for (node, _) in &state.nodes {
-            let mut write = Write::new(node.clone(), key.to_owned(), value.to_owned());
-            if state.stores(via, &write) == Some(true) {
-                write.asked = asked;
-                write.answered = state.time();
-                tracked.push(write);
-            }
-        }
-        tracked.sort_by(|one, other| one.names().cmp(&other.names()));
-        tracked.dedup_by(|one, other| one.names() == other.names());
-        state.set_by_steps = tracked;
     }
 
     /// R20: ends a site without its consent, which gives up the writes that only the site has.

@@ -21,6 +21,7 @@ use super::manager_agreement::Quiet;
 use super::probe_writes::{PROBE_KEY, ProbeKeys, probe_number};
 use super::probes::Probe;
 use super::rollouts::Fleet;
+use super::set_steps::StepEdit;
 use super::steps::StepResult;
 use super::watch::Watched;
 use crate::check::{Checker, Rule, Violation};
@@ -120,6 +121,8 @@ pub(crate) struct Run {
     pub(crate) writes: Vec<Write>,
     /// The values that `set` steps have written, where the disks show them.
     pub(super) set_by_steps: Vec<Write>,
+    /// All `set` and `clear` steps that have begun.
+    pub(super) step_edits: Vec<StepEdit>,
     /// The nodes whose site has lost copies of their data.
     pub(crate) nodes_at_risk: BTreeSet<NodeName>,
     /// What became of the acknowledged writes, once the final check has run.

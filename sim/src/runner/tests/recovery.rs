@@ -7,6 +7,7 @@ use crate::check::Rule;
 use crate::outcome::Outcome;
 use crate::runner::Platform as _;
 use crate::runner::fates::{self, Fates, Loss};
+use crate::runner::set_steps::StepEdit;
 use crate::workload::Write;
 
 /// Plays the recovery phase, and checks its violation, or else the reason why none is reported.
@@ -148,4 +149,24 @@ fn a_missing_write_needs_a_disconnected_site_or_a_stated_reason() {
     }
     let survived = judge_write(stub(""), Outcome::Done, Some(Loss::Disks), true);
     assert_eq!(survived, Ok(Fates { present: 1, ..Fates::default() }));
+}
+
+#[test]
+fn a_missing_value_of_a_step_is_replaced_only_if_another_request_may_have_written_it() {
+    let edit = |attribute: Option<&str>, until| StepEdit { attribute: attribute.map(str::to_owned), until };
+    for (key, other, is_replaced) in [
+        ("info.note", edit(Some("info.note"), Some(12)), true),
+        ("info.note", edit(None, Some(u64::MAX)), true),
+        ("collective.manager", edit(None, None), true),
+        ("info.note", edit(Some("info.note"), Some(9)), false),
+        ("info.note", edit(Some("info.note"), None), false),
+        ("info.note", edit(Some("custom.a"), Some(12)), false),
+    ] {
+        let mut state = stub("");
+        let write = Write::new("n0".parse().expect("a name"), key.to_owned(), "1".to_owned());
+        state.set_by_steps.push(Write { asked: 10, ..write });
+        state.step_edits = vec![edit(Some(key), Some(11)), other];
+        fates::judge(&mut state, &[(0, Vec::new())].into());
+        assert_eq!(state.checker.violations.is_empty(), is_replaced, "{:?}", state.step_edits);
+    }
 }
