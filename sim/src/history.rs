@@ -25,6 +25,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use collective_api::Request;
@@ -56,6 +57,16 @@ enum Scope {
     Register(Register),
 }
 
+impl Scope {
+    /// Returns a node of the scope. The nodes of a round always belong to the same site.
+    fn node(&self) -> Option<NodeName> {
+        match self {
+            Self::Round(round) => NodeName::new(&format!("c{round}a")).ok(),
+            Self::Register(register) => NodeName::new(&register.node).ok(),
+        }
+    }
+}
+
 /// One command and its outcome. Times are in nanoseconds.
 #[derive(Clone, Debug)]
 struct Entry {
@@ -80,6 +91,8 @@ struct Observed {
 struct History {
     entries: Vec<Entry>,
     observed: Vec<Observed>,
+    /// Whether no member can show the state to which the commands have led.
+    hides_final_state: bool,
 }
 
 /// The entries of a request that has no response yet.
@@ -123,8 +136,8 @@ pub(crate) struct Histories {
     origin: u64,
     /// The latest timestamp.
     clock: u64,
-    /// Scopes with commands that began earlier are not checked.
-    reliable_since: u64,
+    /// The periods in which a quorum may have forgotten what it had confirmed. Scopes that overlap one are not checked.
+    unreliable: Vec<RangeInclusive<u64>>,
     /// The values that each member has shown for each machine, in order.
     shown: BTreeMap<(usize, String), Vec<Option<String>>>,
     regressions: Vec<Finding>,
@@ -196,10 +209,17 @@ impl Histories {
         }
     }
 
-    /// Stops checking the scopes with earlier commands, for example because a disk was rolled back or copied.
-    pub(crate) fn forget_before(&mut self, time: u64) {
-        self.reliable_since = self.stamp(time);
+    /// Stops checking the scopes that were in use between two times, because a disk has forgotten that period, or
+    /// existed twice in it. Any of their commands may have counted on that disk: responses do not name their quorums.
+    pub(crate) fn forget_between(&mut self, from: u64, to: u64) {
+        let period = from.saturating_sub(self.origin)..=self.stamp(to);
+        self.unreliable.push(period);
         self.shown.clear();
+    }
+
+    /// Stops checking the scopes with earlier commands.
+    pub(crate) fn forget_before(&mut self, time: u64) {
+        self.forget_between(0, time);
     }
 
     /// Notes that a member starts with an empty disk.
@@ -253,7 +273,7 @@ impl Histories {
     pub(crate) fn check(&self, facts: &Facts, is_exempt: impl Fn(&str) -> bool) -> Checked {
         let mut checked = Checked::default();
         for (scope, history) in &self.scopes {
-            let is_unreliable = history.entries.iter().any(|entry| entry.began < self.reliable_since);
+            let is_unreliable = self.unreliable.iter().any(|period| history.overlaps(period));
             if is_unreliable || matches!(scope, Scope::Register(register) if is_exempt(&register.node)) {
                 continue;
             }
@@ -267,15 +287,16 @@ impl Histories {
         checked
     }
 
-    /// Forgets the commands on some nodes. The nodes of a round always belong to the same site.
+    /// Forgets the commands on some nodes.
     pub(crate) fn forget_nodes(&mut self, is_meant: impl Fn(&NodeName) -> bool) {
-        self.scopes.retain(|scope, _| {
-            let node = match scope {
-                Scope::Round(round) => NodeName::new(&format!("c{round}a")),
-                Scope::Register(register) => NodeName::new(&register.node),
-            };
-            !node.is_ok_and(|node| is_meant(&node))
-        });
+        self.scopes.retain(|scope, _| !scope.node().is_some_and(|node| is_meant(&node)));
+    }
+
+    /// Limits the check of the commands on some nodes to their outcomes, because their final state is unknown.
+    pub(crate) fn hide_final_state(&mut self, is_meant: impl Fn(&NodeName) -> bool) {
+        for (scope, history) in &mut self.scopes {
+            history.hides_final_state |= scope.node().is_none_or(|node| is_meant(&node));
+        }
     }
 
     /// Returns a value that a member has shown although no effective command wrote it.
@@ -298,6 +319,13 @@ impl Histories {
 }
 
 impl History {
+    /// Returns whether a command or an action was in progress during a period.
+    fn overlaps(&self, period: &RangeInclusive<u64>) -> bool {
+        let commands = self.entries.iter().map(|entry| entry.began..=entry.ended);
+        let actions = self.observed.iter().map(|observed| observed.began..=observed.ended);
+        commands.chain(actions).any(|span| span.start() <= period.end() && span.end() >= period.start())
+    }
+
     /// Returns whether a command that may have taken effect wrote a value.
     fn has_written(&self, value: &str) -> bool {
         let mut effective = self.entries.iter().filter(|entry| matches!(entry.reply, Reply::Ok | Reply::Unknown(_)));
@@ -306,6 +334,7 @@ impl History {
 
     fn check(&self, scope: &Scope, initial: &State, expected: &Facts, checked: &mut Checked) {
         let entries = &self.entries;
+        let expected = (!self.hides_final_state).then_some(expected);
         let problem = Problem { initial, entries, observed: None, expected, late_writes: LateWrites::Yield };
         match problem.solve() {
             Verdict::Undecided => return checked.undecided += 1,
@@ -319,7 +348,8 @@ impl History {
                     Scope::Round(_) => (Rule::SerialOrder, "no serial order explains these commands"),
                     Scope::Register(register) => (register.rule(), "no serial order explains these writes"),
                 };
-                let story = format!("{what}; in the closest order, {closest}{self}\n    final state: {expected}");
+                let state = expected.map_or_else(|| "unknown".to_owned(), ToString::to_string);
+                let story = format!("{what}; in the closest order, {closest}{self}\n    final state: {state}");
                 checked.findings.push((rule, story));
             }
         }

@@ -331,7 +331,7 @@ impl<P: Platform> Runner<P> {
     /// # Errors
     /// Returns why it did not join.
     pub(crate) async fn join(&self, joiner: usize, via: usize, token: String) -> Result<(), String> {
-        self.put_site_at_risk(joiner, fates::Loss::Disks);
+        self.before_data_loss(&[joiner], fates::Loss::Disks);
         P::join(self, joiner, via, token).await
     }
 

@@ -29,7 +29,8 @@ pub(super) struct Problem<'a> {
     pub(super) initial: &'a State,
     pub(super) entries: &'a [Entry],
     pub(super) observed: Option<&'a Observed>,
-    pub(super) expected: &'a Facts,
+    /// `None` if any final state will do.
+    pub(super) expected: Option<&'a Facts>,
     pub(super) late_writes: LateWrites,
 }
 
@@ -87,7 +88,8 @@ impl Problem<'_> {
             let open: Vec<_> = self.open(&position).collect();
             let mut differences = Vec::new();
             if open.is_empty() {
-                differences = position.state.facts().differences(self.expected);
+                differences
+                    .extend(self.expected.into_iter().flat_map(|facts| position.state.facts().differences(facts)));
                 if differences.is_empty() && !position.needs_observation {
                     return Verdict::Explained;
                 }

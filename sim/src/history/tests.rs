@@ -42,7 +42,7 @@ fn round(lines: &[Line]) -> Histories {
     let first = [(define("c1a", "a"), 1, 2, OK), (define("c1b", "b"), 3, 4, OK)];
     let entries = first.into_iter().chain(lines.iter().cloned());
     let entries = entries.map(|(command, began, ended, reply)| Entry { member: 0, command, began, ended, reply });
-    let history = History { entries: entries.collect(), observed: Vec::new() };
+    let history = History { entries: entries.collect(), ..History::default() };
     Histories { scopes: BTreeMap::from([(Scope::Round(1), history)]), ..Histories::default() }
 }
 
@@ -164,10 +164,23 @@ fn a_value_must_not_return_on_one_member() {
 }
 
 #[test]
-fn writes_that_a_disk_rollback_may_have_lost_are_not_checked() {
-    let mut histories = round(&[(set("c1a", "x"), 10, 20, OK)]);
-    histories.forget_before(30);
-    assert_eq!(violated(&histories, &[]), None);
+fn only_the_writes_that_a_disk_rollback_may_have_lost_are_not_checked() {
+    for (from, to, rule) in
+        [(15, 30, None), (8, 12, None), (21, 30, Some(Rule::SerialOrder)), (5, 9, Some(Rule::SerialOrder))]
+    {
+        let mut histories = round(&[(set("c1a", "x"), 10, 20, OK)]);
+        histories.forget_between(from, to);
+        assert_eq!(violated(&histories, &[]), rule, "{from} to {to}");
+    }
+}
+
+#[test]
+fn outcomes_are_checked_without_a_final_state() {
+    for (second, rule) in [(Reply::Rejected(Reason::Exists), None), (OK, Some(Rule::SerialOrder))] {
+        let mut histories = round(&[(define("c1c", "x"), 10, 20, OK), (define("c1c", "y"), 30, 40, second)]);
+        histories.hide_final_state(|_| true);
+        assert_eq!(violated(&histories, &[]), rule);
+    }
 }
 
 #[test]

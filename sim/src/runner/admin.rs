@@ -78,31 +78,35 @@ impl<P: Platform> Runner<P> {
 
     /// Erases the disk of a machine. The daemon must not be running.
     pub(super) fn lose_disk(&self, member: usize) {
-        self.put_site_at_risk(member, Loss::Disks);
+        self.before_data_loss(&[member], Loss::Disks);
         self.wipe(member);
         let mut state = self.lock();
         let held = &mut state.held[member];
-        let (set_back, cloned_by) = (held.set_back.take(), held.cloned_by.take());
-        if set_back.is_some() || cloned_by.is_some() {
+        let set_back = held.set_back.take();
+        let cloned_by = held.cloned_by.take();
+        let cloned_at = cloned_by.map(|fault| state.begun.unwrap_or(0) + state.faults[fault].at);
+        // R9: until now, members may have counted the vote of an old or second copy of the disk.
+        if let Some(since) = set_back.into_iter().chain(cloned_at).min() {
             let time = state.time();
-            state.histories.forget_before(time);
+            state.histories.forget_between(since, time);
         }
     }
 
-    /// Restores an earlier state of a machine's disk.
-    pub(super) fn bring_back_disk(&self, member: usize, fault: usize) {
+    /// Restores the state that a machine's disk had `age_ms` before a fault began.
+    pub(super) fn bring_back_disk(&self, member: usize, fault: usize, age_ms: u64) {
         // The process may still be stopping.
         self.die(member, Death::Power);
-        self.put_site_at_risk(member, Loss::Disks);
+        self.before_data_loss(&[member], Loss::Disks);
         let voters = self.lock().last_known_voters();
         let guaranteed = fates::guaranteed_by(&*self.lock(), &voters);
         self.roll_back(member, fault);
 
         let mut state = self.lock();
         let time = state.time();
-        state.held[member].set_back = Some(time);
+        let copied_at = state.begun.unwrap_or(0) + state.faults[fault].at.saturating_sub(age_ms * MS);
+        let earlier = state.held[member].set_back.replace(time);
         fates::write_off(&mut *state, &guaranteed, &voters, Loss::Disks);
-        state.histories.forget_before(time);
+        state.histories.forget_between(copied_at.min(earlier.unwrap_or(time)), time);
         state.checker.enrolled(member);
     }
 
@@ -136,8 +140,8 @@ impl<P: Platform> Runner<P> {
         self.lose_disk(on);
         let mut state = self.lock();
         let time = state.time();
-        if was_up {
-            state.held[member].set_back = Some(time);
+        if was_up && let Some(earlier) = state.held[member].set_back.replace(time) {
+            state.histories.forget_between(earlier, time);
         }
     }
 }
@@ -168,7 +172,7 @@ fn host_for(state: &impl View, member: usize) -> Option<usize> {
 }
 
 /// Returns whether the roster has a member of this name in a site.
-fn is_in_site(state: &impl View, member: usize) -> bool {
+pub(super) fn is_in_site(state: &impl View, member: usize) -> bool {
     let Some(roster) = state.newest_roster() else { return false };
     roster.members().any(|it| it.name.as_str() == name(member) && roster.sites().of_member(it.id).is_some())
 }

@@ -162,22 +162,21 @@ impl<P: Platform> Runner<P> {
         }
         let Some(facts) = agreed else { return };
         let mut state = self.lock();
-        // The final state of a node is unknown while its site keeps writes to itself, or after it has lost some.
+        // The final state of a node is unknown while its site keeps writes to itself.
         let mut histories = std::mem::take(&mut state.histories);
-        histories.forget_nodes(|node| {
-            state.nodes_at_risk.contains(node)
-                || state.site_members(node).is_some_and(|site| is_disconnected(&site, core))
-        });
+        histories.hide_final_state(|node| state.site_members(node).is_some_and(|site| is_disconnected(&site, core)));
         state.histories = histories;
-        // A step may have named a group, or a node that was removed or restored.
-        let nodes = state.nodes.iter().map(|(node, _)| node).filter(|node| !state.rewrites.have_touched(node));
-        // The history of a renamed node lacks the writes that were in progress under its old name.
-        let nodes: BTreeSet<_> = nodes.map(NodeName::as_str).filter(|node| !state.new_names.contains(*node)).collect();
-        let checked = state.histories.check(&facts, |node| !nodes.contains(node));
         state.count("last writes compared");
-        (0..checked.decided).for_each(|_| state.count("history checked"));
-        (0..checked.undecided).for_each(|_| state.count("history undecided"));
-        checked.findings.into_iter().for_each(|(rule, what)| state.violate(rule, what));
+        judge_histories(&mut *state, &facts);
+    }
+
+    /// I12 to I14: checks the histories of a run whose members have not converged, and so have no final state.
+    pub(super) fn check_outcomes_of_histories(&self) {
+        let mut state = self.lock();
+        if !state.is_over() {
+            state.histories.hide_final_state(|_| true);
+            judge_histories(&mut *state, &Facts::default());
+        }
     }
 
     async fn final_facts(&self, member: usize) -> Option<Facts> {
@@ -190,6 +189,23 @@ impl<P: Platform> Runner<P> {
         }
         None
     }
+}
+
+/// Checks the histories against the final state, and records the violations.
+fn judge_histories(state: &mut impl View, facts: &Facts) {
+    // The commands that follow a loss at a site may contradict those before it.
+    let Run { histories, nodes_at_risk, .. } = &mut **state;
+    histories.forget_nodes(|node| nodes_at_risk.contains(node));
+
+    // A step may have named a group, or a node that was removed or restored.
+    let nodes = state.nodes.iter().map(|(node, _)| node).filter(|node| !state.rewrites.have_touched(node));
+    // The history of a renamed node lacks the writes that were in progress under its old name.
+    let nodes: BTreeSet<_> = nodes.map(NodeName::as_str).filter(|node| !state.new_names.contains(*node)).collect();
+    let checked = state.histories.check(facts, |node| !nodes.contains(node));
+
+    (0..checked.decided).for_each(|_| state.count("history checked"));
+    (0..checked.undecided).for_each(|_| state.count("history undecided"));
+    checked.findings.into_iter().for_each(|(rule, what)| state.violate(rule, what));
 }
 
 impl Run {

@@ -9,6 +9,7 @@ use collective_api::Request;
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;
 
+use super::admin::is_in_site;
 use super::fates::{self, Loss, Shown};
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::check::{Rule, unconverged};
@@ -54,11 +55,20 @@ impl<P: Platform> Runner<P> {
         let healthy = self.lock().healthy();
         let end = healed + scenario.expect.converge_ms * MS;
         let mut since = None;
-        let (core, obstacle) = loop {
+        let mut had_core = false;
+        let (core, is_required, obstacle) = loop {
             let left = end.saturating_sub(self.lock().time());
             self.sleep(Duration::from_nanos(left.min(COMPARED_EVERY))).await;
             self.look_after_processes();
-            let core = with_majority(&*self.lock(), &healthy);
+            let mut core = with_majority(&*self.lock(), &healthy);
+            let is_required = !core.is_empty();
+            if !is_required {
+                core = recovered_anyway(&*self.lock(), &healthy);
+            }
+            if had_core == core.is_empty() {
+                had_core = !had_core;
+                since = None;
+            }
             // A step whose outcome was unknown may have taken effect by now.
             if let Some(first) = core.first()
                 && since.is_none()
@@ -72,14 +82,16 @@ impl<P: Platform> Runner<P> {
             }
             let obstacle = obstacle(&*state, &core, Data::Equal);
             let now = state.time();
-            since = if obstacle.is_none() { since.or(Some(now)) } else { None };
+            let may_still_recover = core.is_empty() && healthy.iter().any(|at| state.held[*at].set_back.is_some());
+            since = if obstacle.is_none() && !may_still_recover { since.or(Some(now)) } else { None };
             if now >= end || since.is_some_and(|since| now >= since + STABLE_FOR) {
-                break (core, obstacle);
+                break (core, is_required, obstacle);
             }
         };
-        if core.is_empty() || (obstacle.is_some() && stays_unreliable(scenario)) {
+        if core.is_empty() || (obstacle.is_some() && (!is_required || stays_unreliable(scenario))) {
             self.lock().no_recovery = Some(why_no_recovery(scenario));
             self.judge_writes_on_disks();
+            self.check_outcomes_of_histories();
             return None;
         }
         if let Some(why) = obstacle {
@@ -165,16 +177,24 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Notes that a member is about to lose its copies of the writes to its site, if it belongs to one.
-    pub(super) fn put_site_at_risk(&self, member: usize, loss: Loss) {
+    /// Notes that these members are about to lose some or all of their data.
+    pub(super) fn before_data_loss(&self, members: &[usize], loss: Loss) {
         let mut state = self.lock();
         state.probe_keys.on_data_loss();
         if state.has_sites {
-            let nodes = fates::nodes_at_site_of(&*state, member);
-            fates::put_at_risk(&mut *state, &nodes, loss);
-            state.nodes_at_risk.extend(nodes);
+            fates::put_sites_at_risk(&mut *state, members, loss);
         }
     }
+}
+
+/// Returns the healthy members that have a seat although nothing required that, if they include a majority of the
+/// voters. Members that were all rolled back, for example, cannot notice it (R9).
+fn recovered_anyway(state: &impl View, healthy: &[usize]) -> Vec<usize> {
+    let mut seated = healthy.to_vec();
+    seated.retain(|at| state.is_on_roster(*at) == Some(true) && state.is_seated(*at) && state.is_quorate(*at));
+    let voters = state.voters();
+    let votes = voters.iter().filter(|voter| seated.contains(voter)).count();
+    if votes >= majority(voters.len()) { seated } else { Vec::new() }
 }
 
 /// Returns those of the healthy members that can reach a majority of the voters.
@@ -190,10 +210,11 @@ fn with_majority(state: &impl View, healthy: &[usize]) -> Vec<usize> {
     // converge.
     let electorates = [state.voters(), state.voters_before_loss.clone()];
     let mut core = healthy.to_vec();
-    if !state.has_admin {
-        // Nobody brings a member back that has lost its disk.
-        core.retain(|at| intact.contains(at) || state.faults.iter().all(|fault| !fault.kind.forgets().contains(at)));
-    }
+    core.retain(|at| {
+        let has_lost_disk = !intact.contains(at) && state.faults.iter().any(|fault| fault.kind.forgets().contains(at));
+        // Only an administrator brings such a member back, and none can invite a member of a site.
+        !has_lost_disk || (state.has_admin && !is_in_site(state, *at))
+    });
     core.retain(|at| electorates.iter().any(|voters| reached(state, *at, voters, &intact) >= majority(voters.len())));
     core
 }

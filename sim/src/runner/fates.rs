@@ -1,7 +1,7 @@
 //! Gives each acknowledged write one fate at the end of a run: it is present, waits at its site, or was lost for a
 //! stated reason. A write that is missing for no such reason violates I3.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;
@@ -84,7 +84,8 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
             // A later probe has the same attribute.
             Some(Outcome::Refused(_)) if write.is_probe => {}
             Some(Outcome::Refused(_)) => {
-                if let Some(member) = converged.iter().copied().find(has) {
+                let mut on_disks = (0..state.members()).filter(|member| state.stores(*member, write) == Some(true));
+                if let Some(member) = converged.iter().copied().find(has).or_else(|| on_disks.next()) {
                     let what = format!("{} was refused, but {} has it", write.key, name(member));
                     state.violate(Rule::RefusedStaysOut, what);
                 }
@@ -172,19 +173,49 @@ fn keeps_its_disk(state: &impl View, member: usize) -> bool {
     state.has_member_disk(member) && !is_destroyed
 }
 
-/// Returns the nodes of the site to which a member belongs.
-pub(super) fn nodes_at_site_of(state: &impl View, member: usize) -> Vec<NodeName> {
-    let nodes = state.nodes.iter().map(|(node, _)| node);
-    nodes.filter(|node| state.site_members(node).is_some_and(|site| site.contains(&member))).cloned().collect()
+/// R20: notes that these members are about to lose their copies of the data of their sites.
+///
+/// A write is at risk if it has not left its site, and no longer stays on a majority of the site's disks. The commands
+/// on a site's nodes stay checked unless a majority of its disks is gone. They cannot be told apart after that, because
+/// a response does not say whether its command has left the site.
+pub(super) fn put_sites_at_risk(state: &mut impl View, losing: &[usize], loss: Loss) {
+    let mut sites: BTreeMap<Vec<usize>, BTreeSet<NodeName>> = BTreeMap::new();
+    for (node, _) in &state.nodes {
+        if let Some(site) = state.site_members(node).filter(|site| site.iter().any(|at| losing.contains(at))) {
+            sites.entry(site).or_default().insert(node.clone());
+        }
+    }
+
+    for (site, nodes) in sites {
+        let mut intact = site.clone();
+        intact.retain(|at| !losing.contains(at) && keeps_its_disk(state, *at) && state.held[*at].set_back.is_none());
+        put_at_risk(state, &nodes, loss, |state, write| {
+            let copies = intact.iter().filter(|at| state.stores(**at, write) == Some(true)).count();
+            copies >= majority(site.len())
+        });
+        if is_disconnected(&site, &intact) {
+            state.nodes_at_risk.extend(nodes);
+        }
+    }
 }
 
-/// R20: notes that the site of these nodes is about to lose its copies. Only the writes that a majority of the voters
-/// does not hold yet may be lost with them.
-pub(super) fn put_at_risk(state: &mut impl View, nodes: &[NodeName], loss: Loss) {
+/// R20: notes that the site of these nodes was ended by force, which gives up all its disks.
+pub(super) fn give_up_site(state: &mut impl View, nodes: BTreeSet<NodeName>) {
+    put_at_risk(state, &nodes, Loss::Site, |_, _| false);
+    state.nodes_at_risk.extend(nodes);
+}
+
+/// Puts the writes to these nodes at risk, except those that a majority of the voters holds, or that stay at the site.
+fn put_at_risk<V: View>(
+    state: &mut V,
+    nodes: &BTreeSet<NodeName>,
+    loss: Loss,
+    stays_at_site: impl Fn(&V, &Write) -> bool,
+) {
     let mut writes = std::mem::take(&mut state.writes);
     let mut set_by_steps = std::mem::take(&mut state.set_by_steps);
     for write in writes.iter_mut().chain(&mut set_by_steps) {
-        if nodes.contains(&write.node) && !is_held_by_majority(state, write) {
+        if nodes.contains(&write.node) && !is_held_by_majority(state, write) && !stays_at_site(state, write) {
             write.at_risk.get_or_insert(loss);
         }
     }
@@ -195,7 +226,7 @@ pub(super) fn put_at_risk(state: &mut impl View, nodes: &[NodeName], loss: Loss)
 fn is_held_by_majority(state: &impl View, write: &Write) -> bool {
     // Where disks cannot be observed, a write must have left its site if it preceded all active faults.
     let has_left = state.active.earliest().unwrap_or(state.time()) > write.asked + SECOND;
-    let voters = state.voters();
+    let voters = state.last_known_voters();
     voters.iter().filter(|voter| state.stores(**voter, write).unwrap_or(has_left)).count() >= majority(voters.len())
 }
 

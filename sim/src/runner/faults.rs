@@ -86,7 +86,7 @@ impl<P: Platform> Runner<P> {
             Kind::Crash(member) | Kind::Restore { member, .. } => self.crash_all(&[*member], Death::Killed, number),
             Kind::Power { members, disk: Fate::Torn } => self.crash_all(members, Death::Torn, number),
             Kind::Power { members, disk: Fate::Wiped } => {
-                members.iter().for_each(|member| self.put_site_at_risk(*member, Loss::Disks));
+                self.before_data_loss(members, Loss::Disks);
                 self.crash_all(members, Death::Power, number);
             }
             Kind::Power { members, .. } => self.crash_all(members, Death::Power, number),
@@ -131,13 +131,13 @@ impl<P: Platform> Runner<P> {
                     match disk {
                         Fate::Clean | Fate::Torn => {}
                         Fate::Wiped => self.lose_disk(*member),
-                        Fate::Stale(_) => self.bring_back_disk(*member, number),
+                        Fate::Stale(age_ms) => self.bring_back_disk(*member, number, *age_ms),
                     }
                 }
                 self.bring_up(members);
             }
-            Kind::Restore { member, .. } => {
-                self.bring_back_disk(*member, number);
+            Kind::Restore { member, age_ms } => {
+                self.bring_back_disk(*member, number, *age_ms);
                 self.bring_up(&[*member]);
             }
             Kind::Upgrade(member) => self.restart(*member),

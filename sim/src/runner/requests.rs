@@ -89,16 +89,14 @@ impl<P: Platform> Runner<P> {
 
     /// R20: ends a site without its consent, which gives up the writes that only the site has.
     async fn end_site_by_force(&self, via: usize, site: &str, request: Request, within: Duration) -> Outcome {
-        let nodes: Vec<_> = {
+        let nodes = {
             let state = self.lock();
             let all = state.nodes.iter().map(|(node, _)| node);
             all.filter(|node| state.site_name(node).as_deref() == Some(site)).cloned().collect()
         };
         let outcome = self.request(via, request, within).await.as_ref().map_or(Outcome::Unknown, Outcome::of);
         if !matches!(outcome, Outcome::Refused(_)) {
-            let mut state = self.lock();
-            fates::put_at_risk(&mut *state, &nodes, Loss::Site);
-            state.nodes_at_risk.extend(nodes);
+            fates::give_up_site(&mut *self.lock(), nodes);
         }
         outcome
     }
@@ -183,9 +181,8 @@ impl<P: Platform> Runner<P> {
     /// restarts it.
     async fn recover_with(&self, member: usize, keep: &[usize]) -> Outcome {
         let members = self.lock().members();
-        for left_out in (0..members).filter(|other| !keep.contains(other)) {
-            self.put_site_at_risk(left_out, Loss::Recovery);
-        }
+        let left_out: Vec<_> = (0..members).filter(|other| !keep.contains(other)).collect();
+        self.before_data_loss(&left_out, Loss::Recovery);
         self.stop_or_kill(member).await;
         let voters = self.lock().last_known_voters();
         let guaranteed = fates::guaranteed_by(&*self.lock(), &voters);

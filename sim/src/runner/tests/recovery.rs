@@ -35,11 +35,16 @@ async fn only_a_member_that_reaches_a_majority_must_recover() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_that_lost_its_disk_does_not_count() {
-    let mut state = Stub { outsiders: vec![1], ..under("power = 'm1', disk = 'wiped', for = '1s'") };
-    state.held[1].downs = 0;
-    state.held[2].set_back = Some(0);
-    assert_recovery(state, "disks are intact").await;
+async fn a_voter_that_lost_its_disk_does_not_count_unless_it_has_a_seat_again() {
+    for (locked, diverged, expected) in
+        [(vec![2], vec![], "disks are intact"), (vec![], vec![2], "disks are intact"), (vec![], vec![], "recovered")]
+    {
+        let mut state =
+            Stub { outsiders: vec![1], locked, diverged, ..under("power = 'm1', disk = 'wiped', for = '1s'") };
+        state.held[1].downs = 0;
+        state.held[2].set_back = Some(0);
+        assert_recovery(state, expected).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,5 +173,20 @@ fn a_missing_value_of_a_step_is_replaced_only_if_another_request_may_have_writte
         state.step_edits = vec![edit(Some(key), Some(11)), other];
         fates::judge(&mut state, &[(0, Vec::new())].into());
         assert_eq!(state.checker.violations.is_empty(), is_replaced, "{:?}", state.step_edits);
+    }
+}
+
+#[test]
+fn the_commands_on_a_site_stay_checked_until_it_loses_a_majority_of_its_disks() {
+    for (site, losing, is_exempt) in [
+        (&[0, 1, 2][..], &[2][..], false),
+        (&[1, 2], &[2], false),
+        (&[2], &[1], false),
+        (&[0, 1, 2], &[1, 2], true),
+        (&[2], &[2], true),
+    ] {
+        let mut state = stub("").with_site(site);
+        fates::put_sites_at_risk(&mut state, losing, Loss::Disks);
+        assert_eq!(!state.nodes_at_risk.is_empty(), is_exempt, "{site:?} loses {losing:?}");
     }
 }
