@@ -189,7 +189,8 @@ impl<'a> Samples<'a> {
     /// Returns whether a gap is hardly more than a period in which no member could write.
     fn is_part_of(&self, gap: &Gap, total: &Gap) -> bool {
         let overlaps = gap.from <= total.to && gap.to > total.from;
-        overlaps && gap.from + 1 >= total.from && gap.to <= total.to + self.failover_s()
+        let begins_with_it = (total.from.saturating_sub(1)..=total.from + self.failover_s()).contains(&gap.from);
+        overlaps && begins_with_it && gap.to.abs_diff(total.to) <= self.failover_s()
     }
 
     /// Returns the members, except those that are stopped for the whole run.

@@ -29,6 +29,15 @@ fn a_node_is_reported_separately_unless_a_total_outage_explains_its_wait() {
 }
 
 #[test]
+fn a_short_wait_of_nodes_keeps_its_own_times_during_a_long_total_outage() {
+    for managers in ["000000..0000", "..0000000000", "000000......"] {
+        let found = observed("", &["............"], &[managers]);
+        assert_eq!(notices(&found)[0], (true, "from 0 s onwards no member can write"));
+        assert_eq!(found.notices.len(), 2, "{managers}");
+    }
+}
+
+#[test]
 fn a_total_outage_hides_no_other_outage_and_ignores_spare_hosts() {
     let found = observed("", &["w.wwww", "w.ww.?", "------"], &["000000"]);
     assert_eq!(
