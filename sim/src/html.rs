@@ -63,6 +63,9 @@ fn escape(text: &str) -> String {
 /// An interval in which a member managed a node: its start, its end, the member, and the end of the lease.
 type Tenure = (f64, f64, usize, f64);
 
+/// The lane of some nodes: their names, their managers, and the seconds in which they could not be controlled.
+type NodeLane<'a> = (String, &'a [Tenure], &'a [[usize; 2]]);
+
 /// The data of the page. Times are in seconds after load and faults began.
 #[derive(Debug, Default)]
 struct Picture {
@@ -180,20 +183,26 @@ impl Picture {
         }
     }
 
-    /// Returns one lane for all nodes that had the same managers at the same times, to half a second.
-    fn grouped_nodes(&self, availability: Option<&Availability>) -> Vec<(String, &[Tenure])> {
+    /// Returns one lane for all nodes that had the same managers at the same times, to half a second, and that could not
+    /// be controlled in the same seconds.
+    fn grouped_nodes<'a>(&'a self, availability: Option<&'a Availability>) -> Vec<NodeLane<'a>> {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter_map(|(node, tenures)| Some((NodeName::new(node).ok()?, node, tenures))).collect();
         nodes.sort_by(|a, b| a.0.cmp(&b.0));
-        let mut groups: IndexMap<Vec<_>, (Vec<&str>, &[Tenure])> = IndexMap::new();
+        let mut groups: IndexMap<_, (Vec<&str>, &[Tenure])> = IndexMap::new();
         for (node, name, tenures) in nodes {
             let history = tenures.iter().map(|(from, to, member, _)| ((from * 2.0) as u64, (to * 2.0) as u64, *member));
-            let (names, _) = groups.entry(history.collect()).or_insert((Vec::new(), tenures));
+            let stalls = availability.and_then(|availability| availability.uncontrollable.get(&node));
+            let stalls = stalls.map_or(&[][..], Vec::as_slice);
+            let (names, _) = groups.entry((history.collect::<Vec<_>>(), stalls)).or_insert((Vec::new(), tenures));
             let represented = availability.and_then(|availability| availability.represented.get(&node));
             names.push(name);
             names.extend(represented.into_iter().flatten().map(NodeName::as_str));
         }
-        groups.into_values().map(|(names, tenures)| (report::list(&names, "node"), tenures)).collect()
+        groups
+            .into_iter()
+            .map(|((_, stalls), (names, tenures))| (report::list(&names, "node"), tenures, stalls))
+            .collect()
     }
 
     fn json(&self, head: &Head, availability: Option<&Availability>) -> Value {
@@ -277,6 +286,20 @@ mod tests {
         let picture = Picture::of(&head, &lines);
         assert_eq!(picture.nodes["n1"], [(1.0, 2.0, 1, 3.0)]);
         assert_eq!(picture.lanes[1], [(0.0, 2.0, "isolated"), (2.0, 7.0, "down")]);
+    }
+
+    #[test]
+    fn a_node_that_cannot_be_controlled_gets_a_lane_of_its_own() {
+        let text = "mesh.members = 1\nmesh.nodes = 3\nworkload = { for = '1s', every = '0s' }\n\
+            fault = [{ at = '1s', for = '8s', bmc-link = { members = 'm0', nodes = 'n2' } }]";
+        let options = Options { trace: true, probe: true, skips_final_checks: true, ..Options::default() };
+        let report = run_with(&crate::scenario::Scenario::parse(text).expect("valid"), 1, &options);
+        let (head, lines) = report.trace.as_ref().expect("a trace was asked for");
+
+        let picture = Picture::of(head, lines);
+        let lanes = picture.grouped_nodes(report.availability.as_ref());
+        let stalls: Vec<_> = lanes.iter().map(|(names, _, stalls)| (names.as_str(), *stalls)).collect();
+        assert_eq!(stalls, [("n[0-1]", &[][..]), ("n2", &[[1, 9]])]);
     }
 
     #[test]

@@ -76,6 +76,9 @@ pub(crate) struct Availability {
     pub(crate) timeline: Vec<timeline::Row>,
     /// For each member, the periods in which it could not write: the first second, and the one after the last.
     pub(crate) cannot_write: BTreeMap<String, Vec<[usize; 2]>>,
+    /// For each node, the periods in which it had a manager but could not be controlled.
+    #[serde(skip)]
+    pub(crate) uncontrollable: BTreeMap<NodeName, Vec<[usize; 2]>>,
     /// The nodes that were left out of a sample, by the simulated node that stands for them.
     #[serde(skip)]
     pub(crate) represented: BTreeMap<NodeName, Vec<NodeName>>,
@@ -96,6 +99,7 @@ impl Availability {
             notices: notices::of(&samples),
             timeline: timeline::of(&samples, repairs),
             cannot_write: (0..scenario.machines()).map(|member| (name(member), periods(member))).collect(),
+            uncontrollable: samples.nodes().into_iter().map(|node| (node.clone(), samples.stalls(node))).collect(),
             represented: samples.represented,
         })
     }
@@ -184,6 +188,12 @@ impl<'a> Samples<'a> {
             }
         }
         gaps
+    }
+
+    /// Returns the periods in which the actions on a node failed although it had a manager.
+    fn stalls(&self, node: &NodeName) -> Vec<[usize; 2]> {
+        let gaps = self.gaps(|probe| probe.nodes.get(node)?.err().filter(|cause| cause.has_manager()));
+        gaps.iter().map(|gap| [gap.from, gap.to]).collect()
     }
 
     /// Returns whether a gap is hardly more than a period in which no member could write.

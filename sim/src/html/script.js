@@ -110,7 +110,7 @@ run.members.forEach((member, number) => {
 });
 
 name(places.nodes + 1, "nodes", "heading");
-run.nodes.forEach(([node, bars], number) => {
+run.nodes.forEach(([node, bars, stalls], number) => {
   const y = places.nodes + HEADING + number * (LANE + GAP);
   name(y + 3, node);
   svg.append(make("rect", { class: "track", x: x(0), y, width: x(run.end) - x(0), height: LANE, rx: 4 }));
@@ -127,6 +127,8 @@ run.nodes.forEach(([node, bars], number) => {
       svg.append(make("line", { class: "lease-end", x1: x(lease), x2: x(lease), y1: y, y2: y + LANE, stroke: colour(who) }));
     }
   }
+  for (const [from, to] of stalls) if (from < run.end)
+    hint(bar("stalled", from, Math.min(to, run.end), y + 3, LANE - 6, "cannot be controlled", "on-acts"), `${node} cannot be controlled, ${from} s to ${to} s`);
 });
 
 svg.append(...labels.map(([label]) => label));
@@ -152,6 +154,7 @@ function explain(shapes, text) {
 const used = new Set(run.lanes.flat().map(bar => bar[2]));
 for (const [word, text] of WORDS) if (used.has(word)) explain([make("rect", { class: "bar " + word, width: 18, height: 14 })], text);
 if (svg.querySelector(".no-writes")) explain([make("rect", { class: "no-writes", y: 5, width: 18, height: 4 })], "writes fail");
+if (svg.querySelector(".stalled")) explain([make("rect", { class: "stalled", width: 18, height: 14 })], "has a manager, but actions fail");
 if (run.faults.some(fault => fault[3].length)) explain([make("rect", { class: "cut", width: 18, height: 14 })], "partitioned from others");
 if (run.nodes.some(([, bars]) => bars.some(bar => bar[3] > bar[1])))
   explain([make("rect", { class: "lease", x: 1, y: 2, width: 14, height: 10, stroke: "currentColor" }), make("line", { class: "lease-end", x1: 16, x2: 16, y1: 0, y2: 14, stroke: "currentColor" })], "a lease that still runs, and its end");
@@ -180,10 +183,12 @@ function show() {
     const bar = now(run.lanes[number], time), word = bar ? bar[2] : "down";
     return [`${member} ${word}`, `var(--${word})`];
   });
-  const nodes = run.nodes.map(([node, bars]) => {
+  const nodes = run.nodes.map(([node, bars, stalls]) => {
     const bar = now(bars, time), held = bars.find(([, to, , lease]) => to <= time && time < lease);
     const acting = bars.filter(([from, to]) => from <= time && time < to).map(bar => run.members[bar[2]]);
     if (acting.length > 1) return [`${node}: ${acting.join(" and ")} act`, "var(--violation)"];
+    const isStalled = stalls.some(([from, to]) => from <= time && time < to);
+    if (bar && isStalled) return [`${node}: managed by ${run.members[bar[2]]}, but cannot be controlled`, "var(--violation)"];
     if (bar) return [`${node}: managed by ${run.members[bar[2]]}`, colour(bar[2])];
     if (held) return [`${node}: nobody; ${run.members[held[2]]}'s lease ends at ${seconds(held[3])}`, "var(--down)"];
     return [`${node}: nobody`, "var(--down)"];
