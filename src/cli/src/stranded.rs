@@ -1,10 +1,14 @@
 //! Describes the nodes that would have no manager if a member failed, was drained or left.
 
 use collective_api::text::stranded_note;
-use collective_api::{Forecast, call};
+use collective_api::{Forecast, StrandedNodes, call};
+use collective_nodes::noderange::with_dashes;
+use collective_types::count::count;
 use collective_types::name::MemberName;
 
+use crate::commands::what_if::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::render::shortened;
 
 /// Notes which nodes nobody can take over from a member, before it gives them up.
 pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName, keeps_vote: bool) -> Result<(), Failure> {
@@ -16,7 +20,7 @@ pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName, keeps_v
         // The forecast is that of a failure, but the other candidates keep their quorum.
         forecast.stranded.retain(|group| group.allowed == name.as_str() || !group.draining.is_empty());
     }
-    describe_stranded(&forecast).iter().try_for_each(|line| cx.note(line))
+    describe_stranded(cx, &forecast).iter().try_for_each(|line| cx.note(line))
 }
 
 /// Returns whether the failure of a member would take the quorum from some of the others, but not from all.
@@ -27,6 +31,26 @@ fn is_needed_for_its_vote(cx: &mut Context<'_, '_>, forecast: &Forecast, name: &
 }
 
 /// Returns one line for each group of nodes that would have no manager.
-pub(crate) fn describe_stranded(forecast: &Forecast) -> Vec<String> {
-    forecast.stranded.iter().map(stranded_note).collect()
+pub(crate) fn describe_stranded(cx: &mut Context<'_, '_>, forecast: &Forecast) -> Vec<String> {
+    if forecast.stranded.is_empty() {
+        return Vec::new();
+    }
+    let faults = KnownFaults::read(cx);
+    let describe =
+        |group| note_on_unfit_standbys(group, &forecast.lost, &faults).unwrap_or_else(|| stranded_note(group));
+    forecast.stranded.iter().map(describe).collect()
+}
+
+/// Returns the note on nodes whose remaining candidates have faults, if they do. The remedy is then a repair.
+fn note_on_unfit_standbys(group: &StrandedNodes, lost: &[MemberName], faults: &KnownFaults) -> Option<String> {
+    if group.site.is_some() || !group.draining.is_empty() {
+        return None;
+    }
+    let standbys: Vec<_> = group.allowed.split(',').filter(|name| lost.iter().all(|it| it.as_str() != *name)).collect();
+    let causes = faults.of_standbys(&standbys)?;
+
+    let nodes = count(group.nodes.len(), "node");
+    let get = if group.nodes.len() == 1 { "gets" } else { "get" };
+    let names = shortened(&with_dashes(&group.folded));
+    Some(format!("{nodes} {get} no working manager because {causes}: {names}; for the remedy: collective status"))
 }

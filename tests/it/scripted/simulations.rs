@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use collective_api::{Groups, ManagerStatus, Managers};
+use collective_api::{Forecast, Groups, ManagerStatus, Managers};
 use collective_types::roster::Role;
 use serde_json::Value;
 
@@ -130,4 +130,55 @@ fn a_forecast_names_what_is_down_already_and_the_refusals_that_no_check_has_caug
         .map(|(line, answer, passed)| json!({ "line": line, "what": "a write", "answer": answer, "passed": passed }));
     let text = simulate(without_mgt3(), &json!({ "exit": 0, "verdict": [], "steps": steps })).good();
     assert_shows(&text, &["simulation: mgt3", "them: 1 node", "line 2", "no further outage"], &["line 1", "line 3"]);
+}
+
+#[test]
+fn the_scenario_starts_from_the_known_faults_and_warns_of_those_that_it_lacks() {
+    let mut status = healthy(4);
+    status.members[3].old_disk = true;
+    let alert = json!({ "code": "bmc-program", "severity": "warning", "message": "mgt1 cannot run bmc", "hint": "" });
+    status.health.push(from_value(alert).expect("an alert"));
+    let settings = "full_disks=mgt1,mgt2 hung_disks=mgt3 slow_disks=mgt2 no_programs=mgt1 no_bmcs=mgt2 some_bmcs=mgt3";
+    let output = start(status, Some(settings)).run("what-if --print-scenario");
+    let faults = [
+        "disk-full = \"mgt1\"",
+        "disk-full = \"mgt2\"",
+        "slow-disk = { member = \"mgt3\", fsync = \"1h\" }",
+        "slow-disk = { member = \"mgt2\", fsync = \"6s\" }",
+        "start-error = \"mgt1\"",
+        "bmc-link = { members = [\"mgt2\"] }",
+        "stop = \"mgt4\"",
+    ];
+    assert_shows(&output.stdout, &faults, &["members = [\"mgt3\"]"]);
+    assert_shows(
+        &output.stderr,
+        &["not simulated: mgt3 cannot reach some BMCs", "not simulated: mgt1 cannot run bmc"],
+        &["older release"],
+    );
+}
+
+#[test]
+fn the_faults_that_an_older_member_only_reports_are_named_in_a_warning() {
+    let alert = json!({ "code": "member-store", "severity": "warning", "message": "mgt1 cannot write", "hint": "" });
+    let status = Status { health: vec![from_value(alert).expect("an alert")], ..healthy(3) };
+    let warnings = |settings| start(status.clone(), Some(settings)).run("what-if --print-scenario").stderr;
+    assert_shows(&warnings(""), &["not simulated", "mgt1 cannot write"], &[]);
+    assert_eq!(warnings("full_disks=mgt1"), "");
+}
+
+#[test]
+fn a_forecast_blames_the_fault_of_a_standby_and_not_the_list_of_candidates() {
+    let stranded = json!([
+        { "nodes": ["n1"], "folded": "n1", "allowed": "mgt1,mgt2" },
+        { "nodes": ["n2"], "folded": "n2", "allowed": "mgt1" },
+    ]);
+    let lost = vec!["mgt1".parse().expect("a name")];
+    let forecast = Forecast { lost, stranded: from_value(stranded).expect("nodes"), ..Forecast::default() };
+    let member = ScriptedMember::start(move |request| match request {
+        Request::WhatIf { .. } => Some(Response::Forecast(forecast.clone())),
+        Request::VoterSettings => Some(attributes("voters", "no_bmcs=mgt2 full_disks=mgt1")),
+        _ => describe(&healthy(3), request),
+    });
+    let shown = ["because mgt2 cannot reach its BMCs: n1", "limited to mgt1: n2"];
+    assert_shows(&member.run("what-if --lose mgt1").stdout, &shown, &["full disk"]);
 }

@@ -1,5 +1,6 @@
 //! `collective what-if`: predicts the effect of member failures on the live collective.
 
+mod known_faults;
 mod model;
 mod simulate;
 mod survey;
@@ -12,6 +13,7 @@ use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::MemberName;
 
+pub(crate) use self::known_faults::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::Format;
 use crate::render::{Form, shortened};
@@ -25,8 +27,8 @@ Without an option, every single member failure and every partition of a site is 
 points are listed.
 
 --cut and --simulate run collective-sim with your members, roles, voter settings, sites, timing and
-nodes. Nothing is repaired: members and links that are down now stay down, and a member that loses
-its disk is not invited again. Each outage is reported with its duration and its nodes;
+nodes. Nothing is repaired: the present faults of members, links and disks stay, and a member that
+loses its disk is not invited again. Each outage is reported with its duration and its nodes;
 -v adds the simulator's full report. A scenario file uses your own names and has no [mesh] section.
 A [[step]] adds an expectation:
 
@@ -71,7 +73,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
     let is_good = forecast.quorum.is_none_or(|then| then.quorate) && forecast.stranded.is_empty();
     if matches!(cx.format, Format::Table | Format::Wide) {
         let report = cx.call_optional(call::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT);
-        cx.print_text(&text(&forecast, &report.unwrap_or_default()))?;
+        let stranded = describe_stranded(cx, &forecast);
+        cx.print_text(&text(&forecast, &report.unwrap_or_default(), &stranded))?;
     } else {
         cx.print(&Response::Forecast(forecast), Form::Plain)?;
     }
@@ -83,7 +86,7 @@ fn members_of(cx: &mut Context<'_, '_>, expression: &str) -> Result<Vec<MemberNa
     Ok(found.members.into_iter().map(|member| member.name).collect())
 }
 
-fn text(forecast: &Forecast, report: &QuorumReport) -> String {
+fn text(forecast: &Forecast, report: &QuorumReport, stranded: &[String]) -> String {
     let tolerance = report.tolerance_then.as_ref();
     let mut text = Text::default();
     if let Some(then) = forecast.quorum {
@@ -124,7 +127,7 @@ fn text(forecast: &Forecast, report: &QuorumReport) -> String {
             shortened(&with_dashes(&moves.folded))
         ));
     }
-    describe_stranded(forecast).iter().for_each(|line| text.line(line));
+    stranded.iter().for_each(|line| text.line(line));
     if forecast.moves.is_empty() && forecast.stranded.is_empty() {
         text.line("No nodes would move.");
     }

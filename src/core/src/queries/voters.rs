@@ -6,6 +6,7 @@ use collective_api::{AttributeValue, Attributes, Done, EntityAttributes, Respons
 use collective_planner::placement::elastic::VoterPolicy;
 use collective_planner::placement::vote_obstacles::{VoteObstacle, obstacle_to_promotion};
 use collective_planner::placement::voters::{VoterPool, VoterSettings, in_words, sorted_names};
+use collective_protocols::fitness::{Condition, Fault, Fitness};
 use collective_types::identity::MemberId;
 use collective_types::name::{AttributeName, MemberName};
 use collective_types::roster::{Member, Role};
@@ -82,7 +83,7 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the voter settings in a form that programs can read.
+    /// Returns the voter settings, and the known faults of links and members, in a form that programs can read.
     pub(crate) fn voter_settings(&self) -> Attributes {
         let settings = VoterSettings(self.data.documents.values());
         let policy = settings.policy();
@@ -100,11 +101,29 @@ impl CoreView<'_> {
             ("standbys", (!standbys.is_empty()).then(|| standbys.join(","))),
             ("unreached", (!broken_links.is_empty()).then(|| broken_links.join(","))),
         ];
-        let attributes = values.into_iter().filter_map(|(name, value)| {
+        let attributes = values.into_iter().chain(self.members_by_fault()).filter_map(|(name, value)| {
             Some((AttributeName::new(name).ok()?, AttributeValue { value: Some(value?), ..AttributeValue::default() }))
         });
         let entry = EntityAttributes { node: "voters".to_owned(), attributes: attributes.collect() };
         Attributes { nodes: vec![entry], ..Attributes::default() }
+    }
+
+    /// Returns the lists of the live members that have published each fault from which forecasts must start.
+    fn members_by_fault(&self) -> [(&'static str, Option<String>); 6] {
+        let with = |has_fault: fn(&Condition) -> bool| {
+            let live = self.cx.roster.members().filter(|member| self.is_live(member.id));
+            let affected = live.filter(|member| has_fault(self.peers.condition(self.cx, member.id)));
+            let names: Vec<_> = affected.map(|member| member.name.as_str()).collect();
+            (!names.is_empty()).then(|| names.join(","))
+        };
+        [
+            ("full_disks", with(has_full_disk)),
+            ("hung_disks", with(has_hung_disk)),
+            ("slow_disks", with(|condition| condition.has(Fault::DiskSlow) && !has_hung_disk(condition))),
+            ("no_programs", with(|condition| condition.has(Fault::CannotStartPrograms))),
+            ("no_bmcs", with(|condition| condition.fitness == Fitness::LacksBmcs)),
+            ("some_bmcs", with(lacks_some_bmcs)),
+        ]
     }
 
     /// Reports how many voters are wanted, and whether each member votes.
@@ -187,4 +206,20 @@ impl CoreView<'_> {
             "it is still catching up with the data, which usually takes seconds".to_owned()
         }
     }
+}
+
+/// The database has space in reserve, so the audit log is the first to notice a full disk.
+fn has_full_disk(condition: &Condition) -> bool {
+    condition.has(Fault::DiskFull) || (condition.has(Fault::AuditLogUnwritable) && !has_hung_disk(condition))
+}
+
+/// A slow disk that is no longer used has the same effects as a hung one.
+fn has_hung_disk(condition: &Condition) -> bool {
+    condition.has(Fault::DiskHung) || (condition.has(Fault::DiskSlow) && condition.refuses_writes)
+}
+
+/// Returns whether a member reports unreachable BMCs, but still counts as a standby for all nodes.
+fn lacks_some_bmcs(condition: &Condition) -> bool {
+    let has_fault = condition.has(Fault::BmcsUnreachable) || condition.has(Fault::BmcsSilent);
+    has_fault && condition.fitness != Fitness::LacksBmcs
 }

@@ -8,6 +8,7 @@ use collective_nodes::schema::MANAGER;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Role, Timing};
 
+use super::known_faults::{Fault, KnownFaults};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::format::fold_for_people;
 use crate::timeouts::MANY_TIMEOUT;
@@ -36,6 +37,7 @@ pub(super) struct Model {
     pub(super) status: Status,
     /// The answer to `VoterSettings`; none from an older release.
     pub(super) voter_settings: Option<EntityAttributes>,
+    pub(super) faults: KnownFaults,
     pools: BTreeMap<Pool, Vec<NodeName>>,
     /// The noderanges of the groups that the scenario mentions.
     groups: BTreeMap<String, String>,
@@ -57,10 +59,18 @@ impl Model {
             found.iter().flat_map(|found| &found.nodes).map(|entry| (entry.node.as_str(), entry)).collect();
         let voter_settings =
             cx.call_optional(call::VoterSettings, ANSWER_TIMEOUT).and_then(|mut found| found.nodes.pop());
-        let mut model =
-            Self { status, voter_settings, pools: BTreeMap::new(), groups: BTreeMap::new(), left_out: BTreeSet::new() };
+        let faults = KnownFaults::of(voter_settings.as_ref(), &status.members);
+        let mut model = Self {
+            status,
+            voter_settings,
+            faults,
+            pools: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            left_out: BTreeSet::new(),
+        };
         let members = model.members(|_| true);
-        let able = model.members(|member| !is_down(member) && member.role.manages() && !member.draining);
+        let mut able = model.members(|member| !is_down(member) && member.role.manages() && !member.draining);
+        able.retain(|member| !model.faults.any_of(member, |fault| fault == Fault::OldDisk));
         for node in managers.nodes {
             if let Some(pool) = Pool::of(&node, policies.get(node.node.as_str()).copied(), &members, &able) {
                 model.pools.entry(pool).or_default().push(node.node);
@@ -118,11 +128,11 @@ impl Model {
             let _ = writeln!(mesh, "\n[[mesh.sites]]\nname = {:?}", site.name.as_str());
             let _ = writeln!(mesh, "members = {}\nnodes = {:?}", list(&site.members), site.nodes);
         }
-        for member in self.members(is_down) {
-            let _ = writeln!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nstop = {:?}", member.as_str());
-        }
-        for link in self.broken_links() {
-            let _ = writeln!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nlink = {}", list(&link));
+        let stops = self.members(is_down).into_iter().map(|member| format!("stop = {:?}", member.as_str()));
+        let links = self.broken_links().into_iter().map(|link| format!("link = {}", list(&link)));
+        let others = self.faults.iter().filter_map(|(member, fault)| fault.scenario_key(member));
+        for key in stops.chain(links).chain(others) {
+            let _ = writeln!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\n{key}");
         }
         mesh
     }
@@ -207,7 +217,7 @@ pub(super) fn is_down(member: &MemberStatus) -> bool {
     member.state != "alive"
 }
 
-fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
+pub(super) fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
     entry?.attributes.iter().find(|(name, _)| name.as_str() == attribute)?.1.value.as_deref()
 }
 

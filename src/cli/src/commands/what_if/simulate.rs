@@ -9,6 +9,7 @@ use collective_types::count::count;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::known_faults::Fault;
 use super::model::{Model, is_down, list};
 use super::{WhatIfArgs, members_of};
 use crate::context::{Context, Failure, refuse};
@@ -25,6 +26,11 @@ const WRONG_FILE: i32 = 1;
 /// When the partition of `--cut` begins, and for how many leases it lasts.
 const CUT_AT_S: u32 = 5;
 const CUT_LEASES: u32 = 15;
+/// The health checks with which release 0.8 reports the faults that forecasts start from.
+const FAULT_CHECKS: [Check; 6] =
+    [Check::Store, Check::MemberStore, Check::DiskSlow, Check::Programs, Check::BmcNetwork, Check::BmcsSilent];
+/// The health checks of faults that no scenario can describe.
+const UNSIMULATED_CHECKS: [Check; 2] = [Check::StateDeleted, Check::BmcProgram];
 /// The maximum size of a file with faults, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -98,6 +104,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
     if model.broken_links().is_empty() && model.status.reports(Check::VotersUnreached) {
         cx.note("some links are broken, but are simulated as working, because this member does not list them")?;
     }
+    note_unsimulated_faults(cx, &model)?;
     // The user's text comes first, so that its lines keep their numbers.
     let scenario = format!("{faults}\n{}", model.mesh());
     if args.print_scenario {
@@ -105,6 +112,23 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
         return Ok(0);
     }
     forecast(cx, &model, &scenario, args)
+}
+
+/// Warns of the present faults of members that the scenario lacks.
+fn note_unsimulated_faults(cx: &mut Context<'_, '_>, model: &Model) -> Result<(), Failure> {
+    if let Some(faults) = model.faults.describe(|member, fault| fault.scenario_key(member).is_none()) {
+        cx.note(&format!("! not simulated: {faults}; add a bmc-link fault with those nodes to a file for --simulate"))?;
+    }
+    for alert in model.status.health.iter().filter(|alert| UNSIMULATED_CHECKS.iter().any(|check| alert.is(*check))) {
+        cx.note(&format!("! not simulated: {}", alert.message))?;
+    }
+    // A member of an older release shows the faults in its health checks, but does not list them.
+    if model.faults.iter().all(|(_, fault)| *fault == Fault::OldDisk) {
+        for alert in model.status.health.iter().filter(|alert| FAULT_CHECKS.iter().any(|check| alert.is(*check))) {
+            cx.note(&format!("! not simulated, because this member runs an older release: {}", alert.message))?;
+        }
+    }
+    Ok(())
 }
 
 fn read_faults(cx: &mut Context<'_, '_>, file: &Path) -> Result<String, Failure> {
@@ -227,6 +251,9 @@ fn words(model: &Model, report: &Report) -> String {
     let links: Vec<_> = model.broken_links().iter().map(|[one, other]| format!("{one} to {other}")).collect();
     if !links.is_empty() {
         text.line(format!("links that are broken now and throughout the simulation: {}", links.join(", ")));
+    }
+    if let Some(faults) = model.faults.describe(|member, fault| fault.scenario_key(member).is_some()) {
+        text.line(format!("faults now and throughout the simulation: {faults}"));
     }
     if !model.left_out.is_empty() {
         text.line(format!(

@@ -5,6 +5,7 @@ use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::Serialize;
 
+use super::known_faults::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::render::shortened;
@@ -48,6 +49,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         return Err(refuse(ErrorCode::NoQuorum, message, "run this on a member outside the site"));
     }
     let alive: Vec<_> = status.members.iter().filter(|member| member.state == "alive").collect();
+    let faults = KnownFaults::read(cx);
     let mut outcomes = Vec::new();
     for member in &alive {
         let forecast = cx.call(call::WhatIf { lose: vec![member.name.clone()] }, MANY_TIMEOUT)?;
@@ -64,7 +66,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         }
         // For all others, the members of a partitioned site are lost.
         let forecast = cx.call(call::WhatIf { lose: site.members.clone() }, MANY_TIMEOUT)?;
-        let surviving = works_alone(site, &alive).then_some(&site.name);
+        let surviving = works_alone(site, &alive, &faults).then_some(&site.name);
         outcomes.push(outcome(Fault::Cut(site.name.clone()), &forecast, surviving));
     }
     let faults = outcomes.len();
@@ -75,8 +77,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 }
 
 /// Returns whether a site has a quorum without the collective, whose majority would break a tie.
-fn works_alone(site: &SiteStatus, alive: &[&MemberStatus]) -> bool {
-    let votes = alive.iter().filter(|member| site.members.contains(&member.name) && !member.old_disk).count();
+fn works_alone(site: &SiteStatus, alive: &[&MemberStatus], faults: &KnownFaults) -> bool {
+    let stores = |member: &MemberStatus| !member.old_disk && !faults.any_of(&member.name, |it| it.prevents_writes());
+    let votes = alive.iter().filter(|member| site.members.contains(&member.name) && stores(member)).count();
     votes * 2 > site.members.len()
 }
 
