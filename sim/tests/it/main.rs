@@ -6,6 +6,7 @@ mod consistency;
 mod determinism;
 mod files;
 mod keys;
+mod nightly;
 mod quic;
 mod schema;
 mod seldom;
