@@ -183,8 +183,8 @@ impl Picture {
         }
     }
 
-    /// Returns one lane for all nodes that had the same managers at the same times, to half a second, and that could not
-    /// be controlled in the same seconds.
+    /// Returns one lane for all nodes that had the same managers at the same times, to half a second, and that could
+    /// not be controlled in the same seconds.
     fn grouped_nodes<'a>(&'a self, availability: Option<&'a Availability>) -> Vec<NodeLane<'a>> {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter_map(|(node, tenures)| Some((NodeName::new(node).ok()?, node, tenures))).collect();

@@ -240,8 +240,8 @@ pub(super) fn guaranteed_by(state: &impl View, voters: &[usize]) -> Vec<bool> {
     state.writes.iter().chain(&state.set_by_steps).map(is_guaranteed).collect()
 }
 
-/// Puts the writes at risk that were guaranteed `before` a rollback or a recovery, and that a quorum of these voters may
-/// now lack. A write that had too few copies before stays acknowledged, because that event is not the cause.
+/// Puts the writes at risk that were guaranteed `before` a rollback or a recovery, and that a quorum of these voters
+/// may now lack. A write that had too few copies before stays acknowledged, because that event is not the cause.
 pub(super) fn write_off(state: &mut impl View, before: &[bool], voters: &[usize], loss: Loss) {
     let after = guaranteed_by(state, voters);
     assert_eq!(before.len(), after.len(), "no write may begin in between");

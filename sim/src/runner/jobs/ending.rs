@@ -1,7 +1,7 @@
 //! I20: checks at the end of a run that each job comes to rest, or that no member presents it as current.
 //!
-//! The *owner* of a job is the site that has all its nodes, or else the collective. Whether the owner has quorum follows
-//! from the faults that remain, and not from what the members believe.
+//! The *owner* of a job is the site that has all its nodes, or else the collective. Whether the owner has quorum
+//! follows from the faults that remain, and not from what the members believe.
 
 use collective_api::{JobNodeState, JobReport, Response};
 use collective_types::name::NodeName;
