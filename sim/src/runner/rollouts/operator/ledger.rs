@@ -187,12 +187,6 @@ impl Ledger {
         self.consents.iter().any(|(other, _)| other == node)
     }
 
-    /// Returns whether an overlay was staged, and a job may replace the assignment of its node with an installer.
-    pub(super) fn may_lose_to_installer(&self, node: &str, overlay: u64) -> bool {
-        self.consents.iter().any(|(other, _)| other.as_str() == node)
-            && self.staged.keys().any(|it| it.number == overlay)
-    }
-
     /// I26: checks an installer that has started. `had_consent` is from the time when the machine asked for it.
     pub(super) fn on_erased(&self, node: &NodeName, had_consent: bool) -> Verdict {
         if had_consent || self.has_consent(node) {

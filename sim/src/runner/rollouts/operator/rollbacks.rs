@@ -96,33 +96,39 @@ impl<P: Platform> Operator<P> {
     /// I34: checks that no node would get an older overlay than it runs.
     pub(super) async fn check_overlays(&mut self) -> Option<()> {
         for node in self.revisions(self.noderange()).await? {
-            self.check_overlay(&node, Overlay::OfImage)?;
-            self.check_overlay(&node, Overlay::Accounts)?;
+            self.check_overlay(&node, Overlay::OfImage).await?;
+            self.check_overlay(&node, Overlay::Accounts).await?;
         }
         Some(())
     }
 
-    fn check_overlay(&mut self, node: &EntityAttributes, overlay: Overlay) -> Option<()> {
+    async fn check_overlay(&mut self, node: &EntityAttributes, overlay: Overlay) -> Option<()> {
+        let [running, assigned, sent] =
+            [RUNNING, ASSIGNED, TO_SYNC].map(|key| revision(node, key).and_then(|it| self.number_of(&it, overlay)));
         let key = (node.node.clone(), overlay);
         let known = self.running_overlays.remove(&key);
-        let Some(running) = revision(node, RUNNING).and_then(|it| self.number_of(&it, overlay)) else {
-            return Some(());
-        };
-        if overlay == Overlay::OfImage && self.ledger(|ledger| ledger.may_lose_to_installer(&node.node, running)) {
-            return Some(());
-        }
-        let assigned = revision(node, ASSIGNED).and_then(|it| self.number_of(&it, overlay));
-        if known != Some(running) && assigned != Some(running) {
-            return Some(());
+        let Some(running) = running else { return Some(()) };
+        if known == Some(running)
+            && let Some(next) = assigned.into_iter().chain(sent).find(|next| *next < running)
+        {
+            let is_ordered = overlay == Overlay::OfImage
+                && self.has_installer(&node.node).await?
+                && running > self.released_build().await?.overlay.number;
+            let what = format!("{} runs the overlay {running} ({overlay:?}), and would return to {next}", node.node);
+            return self.require(is_ordered, Rule::NoOlderOverlay, &what);
         }
 
-        let sent = revision(node, TO_SYNC).and_then(|it| self.number_of(&it, overlay));
-        for next in assigned.into_iter().chain(sent) {
-            let what = format!("{} runs the overlay {running} ({overlay:?}), and would return to {next}", node.node);
-            self.require(known != Some(running) || next >= running, Rule::NoOlderOverlay, &what)?;
+        if known == Some(running) || assigned == Some(running) {
+            self.running_overlays.insert(key, running);
         }
-        self.running_overlays.insert(key, running);
         Some(())
+    }
+
+    /// Returns whether the last deployment of a node is an installation, which has replaced its assignment.
+    async fn has_installer(&mut self, node: &str) -> Option<bool> {
+        let request = Request::Deployments { nodes: Some(node.to_owned()) };
+        let Response::Deployments(found) = self.query(&request).await? else { return None };
+        Some(found.nodes.iter().any(|deployment| deployment.profile == self.installer_name()))
     }
 
     fn number_of(&self, revision: &Revision, overlay: Overlay) -> Option<u64> {
