@@ -142,6 +142,7 @@ const NEEDS: &[(&str, &str)] = &[
     ("secret-keys", "secrets"),
     ("documents", "secrets"),
     ("audit-files", "secrets"),
+    ("audit-ranges", "secrets"),
     (r#"audit-file {"file":"f"}"#, "secrets"),
     (r#"restore-audit-file {"collective":"c","content":""}"#, ""),
     ("finish-audit-restore", ""),

@@ -177,7 +177,7 @@ pub struct LogCut {
     /// Records up to this time, in RFC 3339, may be missing because a member reached the requested limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread_until: Option<String>,
-    /// Up to this time, members have deleted lines: they were too old or too many.
+    /// Up to this time, members have deleted lines: they were too old, too many, or damaged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dropped_until: Option<String>,
     /// How many older lines the command line has left out because of `-n`.

@@ -198,6 +198,7 @@ calls! {
         },
         AuditFiles,
         AuditFile { file: String },
+        AuditRanges { split: Vec<String>, fetch: Vec<String> },
         RestoreAuditFile { collective: String, content: String },
         FinishAuditRestore,
         Retention,

@@ -342,7 +342,17 @@ pub enum Request {
         /// The name of the file.
         file: String,
     },
-    /// Adds the records of such a file to this member's audit log, except for those that it has.
+    /// Compares this member's audit log with that of another one. Without ranges, `changes` lists ranges that cover the
+    /// whole log. A warning means that records are missing. Answered without quorum.
+    AuditRanges {
+        /// The ranges whose parts are listed in `changes`. Both lists together have at most 256.
+        #[serde(default)]
+        split: Vec<String>,
+        /// The ranges whose records are returned in `message`, as JSON lines with gzip and Base64.
+        #[serde(default)]
+        fetch: Vec<String>,
+    },
+    /// Adds the records of a file to this member's audit log, except for those that it has.
     RestoreAuditFile {
         /// The ID of the collective that the file is from.
         collective: String,
@@ -1021,6 +1031,8 @@ pub enum Request {
     /// Returns the voter settings as the attributes of one entry: `ideal`, `replace_after` in seconds, and `standbys`,
     /// the members that may be given a vote. `unreached` lists the broken links to voters, as `MEMBER:VOTER`.
     /// A setting without a value is absent. Answered without quorum.
+    /// `full_disks`, `hung_disks`, `slow_disks`, `no_programs`, `no_bmcs` and `some_bmcs` list the members with these
+    /// faults.
     VoterSettings,
     /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without
     /// quorum.

@@ -304,6 +304,8 @@ table! {
         => "audit-files",                Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Private,  Never,  Brief;
     AuditFile { .. }
         => "audit-file",                 Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Private,  Never,  Brief;
+    AuditRanges { .. }
+        => "audit-ranges",               Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Private,  Never,  Brief;
     RestoreAuditFile { .. }
         => "restore-audit-file",         Nothing,      Daemon,   Admin,  Whole, Own,   Manages, Open,     Never,  Large;
     FinishAuditRestore
@@ -648,6 +650,7 @@ macro_rules! fields {
             | PastChanges { .. }
             | AuditFiles
             | AuditFile { .. }
+            | AuditRanges { .. }
             | RestoreAuditFile { .. }
             | FinishAuditRestore
             | Retention

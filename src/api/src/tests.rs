@@ -152,6 +152,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"past-changes","document":7}
 {"request":"audit-files"}
 {"request":"audit-file","file":"receipts/00000001.jsonl"}
+{"request":"audit-ranges","split":["0 3600000 912 5be1c07a9d3e4f21 shared"],"fetch":[]}
 {"request":"restore-audit-file","collective":"4f2a","content":"H4sIAAAAAAAAAwMAAAAAAAAAAAA="}
 {"request":"finish-audit-restore"}
 {"request":"restore-revisions","settings":{}}

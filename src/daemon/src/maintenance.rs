@@ -6,18 +6,22 @@ mod audit_backfill;
 pub(crate) mod audit_recovery;
 mod audit_requests;
 mod retention;
+mod rounds;
+#[cfg(test)]
+mod tests;
 mod verification;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use collective_db::{HistoryPart, ReadHistory, ShardId};
-use collective_store::{AuditLog, History, HistoryLimits};
+use collective_store::{AuditIndex, AuditLog, History, HistoryLimits};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use self::audit_requests::Restore;
+use self::rounds::Rounds;
 use crate::audit_events::AuditBuffer;
 use crate::event_loop::maintenance::LoopHandle;
 use crate::faults::LocalFaults;
@@ -36,7 +40,10 @@ pub struct Records {
     /// A handle that never waits for the writer.
     pub(crate) audit_log: AuditLog,
     pub(crate) audit_writer: Arc<AuditBuffer>,
-    restore: Mutex<Option<Restore>>,
+    audit_index: Mutex<AuditIndex>,
+    /// How many links have come up to members with which this one exchanges audit records.
+    pub(crate) connections: AtomicU64,
+    backfill_rounds: Rounds,
     faults: Arc<LocalFaults>,
 }
 
@@ -46,9 +53,11 @@ impl Records {
         Arc::new(Self {
             history: History::in_state_dir(&state_dir, HistoryLimits::default()),
             audit_writer: AuditBuffer::new(audit_log.reader()),
+            audit_index: Mutex::new(AuditIndex::new(&audit_log)),
             audit_log,
             state_dir,
-            restore: Mutex::default(),
+            connections: AtomicU64::default(),
+            backfill_rounds: Rounds::default(),
             faults,
         })
     }
@@ -57,7 +66,7 @@ impl Records {
     pub(crate) fn start_tasks(self: &Arc<Self>, event_loop: LoopHandle) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         tasks.spawn(verification::run(Arc::clone(self)));
-        tasks.spawn(verification::report(Arc::clone(self)));
+        tasks.spawn(verification::report(Arc::clone(self), event_loop.clone()));
         tasks.spawn(retention::run(Arc::clone(self), event_loop.clone()));
         tasks.spawn(audit_recovery::run(Arc::clone(self), event_loop.clone()));
         tasks.spawn(audit_backfill::run(Arc::clone(self), event_loop));
@@ -89,8 +98,9 @@ impl Records {
         spawn_blocking(move || work(&records)).await?
     }
 
-    fn restore(&self) -> MutexGuard<'_, Option<Restore>> {
-        self.restore.lock().unwrap_or_else(PoisonError::into_inner)
+    /// This blocks.
+    fn audit_index(&self) -> MutexGuard<'_, AuditIndex> {
+        self.audit_index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -155,6 +155,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         | Request::PastChanges { .. }
         | Request::AuditFiles
         | Request::AuditFile { .. }
+        | Request::AuditRanges { .. }
         | Request::RestoreAuditFile { .. }
         | Request::FinishAuditRestore
         | Request::Retention

@@ -3,7 +3,10 @@
 //! It is separate from the database, which is read in full at every start, and none of it is held in memory. Writers
 //! delete the oldest files when the log is too large. Only the daemon knows when records may be deleted by their age.
 
+mod comparison;
+mod index;
 mod lines;
+mod ranges;
 mod series;
 #[cfg(test)]
 mod tests;
@@ -17,8 +20,10 @@ use std::time::Duration;
 
 use collective_api::{AuditQuery, AuditRecord, RecordedRequests};
 
+pub use self::comparison::{AuditAnswer, AuditComparison, AuditQuestion};
+pub use self::index::AuditIndex;
 use self::series::{Origin, Series, file_name, number_in, read_number, write_text};
-pub use self::transfer::AuditImport;
+pub use self::transfer::RestoredFile;
 use crate::DamageReport;
 use crate::record_files::Appender;
 
@@ -36,6 +41,7 @@ const SIZE_LIMIT: &str = "audit-log.limit";
 /// The file that says which changes are known to have their records.
 const CHECKPOINT: &str = "audit-log.checked";
 const DAMAGE_REPORT: &str = "audit-log.damaged";
+const HOUR_MS: u64 = 3_600_000;
 
 /// The retention limits of each directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,11 +118,11 @@ impl AuditLog {
         write_text(&self.copied.files.dir.join(COPIED_FROM), collective)
     }
 
-    fn store_copies(&self, lines: &[String]) -> io::Result<()> {
+    fn store_copies(&self, lines: &[impl AsRef<str>]) -> io::Result<()> {
         let (values, others) = split_values(lines);
         let limit = size_limit(&self.state_dir, self.limits);
-        self.copied.add_file(&others, limit)?;
-        self.copied_values.add_file(&values, limit)
+        self.copied.add_copies(others, limit)?;
+        self.copied_values.add_copies(values, limit)
     }
 
     /// Returns another handle to the log, which can read while this one appends.
@@ -137,7 +143,23 @@ impl AuditLog {
         for series in self.series() {
             lines.extend(series.search(query, shown_ms.as_ref())?);
         }
+        self.remove_superseded(&mut lines)?;
+
+        // Any record from before the damage was found may be missing.
+        if let Some(at_ms) = self.damage().found_at_ms() {
+            lines.push(serde_json::to_string(&AuditRecord::Dropped { at_ms })?);
+        }
         Ok(lines)
+    }
+
+    /// Removes the rebuilt records whose originals this member has. A query may match only the rebuilt text.
+    fn remove_superseded(&self, found: &mut Vec<String>) -> io::Result<()> {
+        let rebuilt = found.iter().filter(|line| RecordedRequests::is_rebuilt(line));
+        if let Some(oldest_ms) = rebuilt.filter_map(|line| lines::time_of(line)).min() {
+            let recorded = self.recorded_requests(oldest_ms)?;
+            found.retain(|line| !recorded.supersedes(line));
+        }
+        Ok(())
     }
 
     const fn series(&self) -> [&Series; 4] {
@@ -218,6 +240,6 @@ fn size_limit(state_dir: &Path, default: AuditRetention) -> u64 {
 }
 
 /// Returns the records of attribute writes and the others, each with a newline.
-fn split_values(lines: &[String]) -> (Vec<String>, Vec<String>) {
-    lines.iter().map(|line| [line, "\n"].concat()).partition(|line| line.starts_with(AuditRecord::VALUES))
+fn split_values(lines: &[impl AsRef<str>]) -> (Vec<String>, Vec<String>) {
+    lines.iter().map(|line| [line.as_ref(), "\n"].concat()).partition(|line| line.starts_with(AuditRecord::VALUES))
 }

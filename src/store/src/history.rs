@@ -245,6 +245,15 @@ impl History {
             && self.files().is_ok_and(|files| files.iter().filter(|file| file.shard == shard).all(can_open))
     }
 
+    /// Returns the open losses of the documents whose files a damage report names.
+    pub fn losses_in(&self, report: &str) -> io::Result<BTreeMap<u8, u64>> {
+        let files = report.lines().filter_map(|line| numbers_in(line.rsplit('/').next()?, ENDING));
+        let shards: Vec<_> = files.map(|(shard, _)| shard).collect();
+        let mut lost = self.lost()?;
+        lost.retain(|shard, _| shards.contains(shard));
+        Ok(lost)
+    }
+
     /// Verifies a file, and records damage as a loss. Returns how many bytes it has read.
     pub fn verify(&self, file: &HistoryFile) -> io::Result<u64> {
         Ok(self.read_and_repair(file)?.size())

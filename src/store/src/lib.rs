@@ -42,7 +42,7 @@ use collective_types::identity::{InviteId, MemberId};
 
 pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
 #[doc(hidden)]
-pub use audit_log::AuditImport;
+pub use audit_log::{AuditAnswer, AuditComparison, AuditIndex, AuditQuestion, RestoredFile};
 pub use audit_log::{AuditLog, AuditRetention};
 pub use backend::BackendFactory;
 pub use console_log::{ConsoleWriter, read_console};

@@ -57,12 +57,21 @@ pub(crate) struct Content {
     lacks_checksums: bool,
 }
 
+/// Changes whenever a program writes or replaces a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    inode: u64,
+    bytes: u64,
+    changed: (i64, i64),
+}
+
 /// The lock of a directory, until it is dropped.
 pub(crate) struct Lock(File);
 
 /// A file that is open for appending.
 #[derive(Debug)]
 pub(crate) struct Appender {
+    path: PathBuf,
     file: File,
     /// None if the disk had no room for it.
     checksums: Option<File>,
@@ -98,6 +107,12 @@ impl RecordFiles {
 
     pub(crate) fn size(&self, name: &str) -> u64 {
         self.dir.join(name).metadata().map_or(0, |found| found.len())
+    }
+
+    /// Returns none for a missing file.
+    pub(crate) fn stamp(&self, name: &str) -> Option<Stamp> {
+        let found = self.dir.join(name).metadata().ok()?;
+        Some(Stamp { inode: found.ino(), bytes: found.len(), changed: (found.ctime(), found.ctime_nsec()) })
     }
 
     /// Reads a file. Without the lock, a concurrent rewrite may look like damage.
@@ -165,13 +180,14 @@ impl RecordFiles {
 
     /// Opens or creates a file. An existing one must be [appendable](Content::is_appendable).
     pub(crate) fn appender(&self, _: &Lock, name: &str) -> io::Result<Appender> {
-        let file = dir::open_private(&self.dir.join(name), Make::IfMissing)?;
+        let path = self.dir.join(name);
+        let file = dir::open_private(&path, Make::IfMissing)?;
         let bytes = file.metadata()?.len();
         if bytes == 0 {
             make_dir(&self.dir)?;
             dir::sync_dir(&self.dir)?;
         }
-        Ok(Appender { file, checksums: self.open_checksums(name).ok(), bytes })
+        Ok(Appender { path, file, checksums: self.open_checksums(name).ok(), bytes })
     }
 
     /// Replaces the records of a file atomically. It keeps its modification time, by which files are evicted.
@@ -246,9 +262,10 @@ impl Drop for Lock {
 }
 
 impl Appender {
-    /// Returns whether the file was neither replaced, deleted nor truncated since the last append.
+    /// Returns whether the file was neither replaced, renamed, deleted nor truncated since the last append.
     pub(crate) fn is_current(&self) -> bool {
-        self.file.metadata().is_ok_and(|found| found.nlink() > 0 && found.len() == self.bytes)
+        let (Ok(open), Ok(named)) = (self.file.metadata(), self.path.metadata()) else { return false };
+        open.ino() == named.ino() && open.len() == self.bytes
     }
 
     /// Appends records, and returns once they are on disk.

@@ -47,6 +47,17 @@ impl RecordedRequests {
         }
     }
 
+    /// Returns whether a stored line is a rebuilt record.
+    pub fn is_rebuilt(line: &str) -> bool {
+        line_text::is_rebuilt(line)
+    }
+
+    /// Returns whether a stored line is the rebuilt record of one of these requests.
+    pub fn supersedes(&self, line: &str) -> bool {
+        let request = line_text::kind_and_id(line).and_then(|(_, id)| first_request_of(id));
+        Self::is_rebuilt(line) && request.is_some_and(|(session, number)| self.contains(session, number))
+    }
+
     pub fn contains(&self, session: SessionId, number: u64) -> bool {
         self.blocks.get(&(session, number / 64)).is_some_and(|bits| bits & (1 << (number % 64)) != 0)
     }

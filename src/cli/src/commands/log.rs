@@ -8,14 +8,14 @@ mod table;
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{ErrorCode, Log, LogFilter, LogLine, Outcome, Response, call};
+use collective_api::{Check, ErrorCode, Log, LogFilter, LogLine, Outcome, Response, call};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::MemberName;
 
 use self::table::Table;
 use crate::context::clock::{Clock, ms_of};
-use crate::context::{Context, Failure, refuse};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
 use crate::render::Form;
@@ -111,6 +111,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     }
     let table = Table { clock: &clock, is_wide, has_header: cx.header };
     let mut notes = missing(cx.format, &clock, &log, args.limit);
+    if log.cut.dropped_until.is_some() {
+        warn_about_damage(cx)?;
+    }
     if !args.grep.is_empty() && log.lines.as_ref().is_some_and(Vec::is_empty) {
         notes.push(
             "the values of rapid attribute writes are not searched; to list them: collective attrib history NODE"
@@ -136,6 +139,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     Ok(0)
 }
 
+/// Names the members that have lost records. The response to a search has only the time.
+fn warn_about_damage(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    let health = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.health).unwrap_or_default();
+    for finding in health.iter().filter(|finding| finding.is(Check::AuditLogDamaged)) {
+        cx.warn(&format!("! records are lost: {}", finding.message))?;
+    }
+    Ok(())
+}
+
 /// Drops all but the last items. Returns how many it dropped.
 fn keep_latest<T>(items: &mut Vec<T>, limit: usize) -> usize {
     items.drain(..items.len().saturating_sub(limit)).count()
@@ -159,7 +171,7 @@ fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String
         ));
     }
     if let Some(until) = &cut.dropped_until {
-        let why = "records are deleted after the retention period, or when the log reaches its size limit";
+        let why = "they are deleted after the retention period, at the size limit, or if they are damaged";
         notes.push(format!("! records before {} may be missing: {why}", clock.words_for(until)));
     }
     let names = |members: &[MemberName]| fold_for_people(members.iter().map(MemberName::as_str));

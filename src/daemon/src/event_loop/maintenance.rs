@@ -1,6 +1,7 @@
 //! Connects the tasks that maintain the history and the audit log to the event loop.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal, Request, Response};
@@ -10,7 +11,8 @@ use collective_db::audited::AuditedRequest;
 use collective_db::internal_keys::{AUDIT_RESTORED, SITE_MERGED_PREFIX};
 use collective_db::retention::{Retention, retained_period};
 use collective_db::{ChangeHistory, Entity, ShardId, Vector};
-use collective_types::identity::MemberId;
+use collective_protocols::liveness::Liveness;
+use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::name::MemberName;
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
@@ -23,17 +25,30 @@ use crate::handler::PendingRequest;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
 
 /// What the tasks need to know about the member.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct MemberState {
     pub(crate) now: WallTime,
     pub(crate) may_delete_expired: bool,
     pub(crate) has_all_data: bool,
     pub(crate) retention: Retention,
-    /// A text that changes when others may have audit records that this member has never received: it names the
-    /// collective, the last merge of each site, and the last restore.
-    pub(crate) audit_epoch: String,
-    /// The other members that together have all audit records.
-    pub(crate) audit_sources: BTreeSet<MemberName>,
+    pub(crate) audit_sources: AuditSources,
+}
+
+/// The members from which this one copies audit records. It changes whenever they may have records that this one lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AuditSources {
+    pub(crate) collective: String,
+    /// Names the collective, the last merge of each site, and the last restore. The member is reported until it has
+    /// copied from all sources for this text.
+    pub(crate) epoch: String,
+    /// The other members that together have all records.
+    pub(crate) all: BTreeSet<MemberName>,
+    pub(crate) voters: BTreeSet<MemberName>,
+    pub(crate) alive: BTreeSet<MemberName>,
+    /// A member that gains a vote lacks the records of the time without it.
+    pub(crate) roster_version: String,
+    /// A link may be down too briefly for the failure detector to notice.
+    pub(crate) connections: u64,
 }
 
 /// The durable changes of a member at one moment.
@@ -91,6 +106,40 @@ impl LoopHandle {
     pub(crate) fn take_snapshot(&self, shard: ShardId) {
         let _ = self.0.send(LoopEvent::Happened(Event::Past { shard, changes: Vec::new(), mends: None }));
     }
+
+    /// Ends the backfill of a document's history, as if it had repaired a loss.
+    pub(crate) fn accept_history_loss(&self, shard: u8, loss: u64) {
+        if let Some(shard) = ShardId::new(shard) {
+            let _ = self.0.send(LoopEvent::Happened(Event::Past { shard, changes: Vec::new(), mends: Some(loss) }));
+        }
+    }
+}
+
+/// What a task sends through a [`LoopHandle`].
+#[cfg(test)]
+pub(crate) enum LoopCall {
+    Query(MaintenanceQuery),
+    Request(Box<PendingRequest>),
+    Event(Box<Event>),
+}
+
+#[cfg(test)]
+impl LoopHandle {
+    /// Returns a handle whose calls go to a function instead of the event loop.
+    pub(crate) fn scripted(mut serve: impl FnMut(LoopCall) + Send + 'static) -> Self {
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            while let Some(event) = receiver.recv().await {
+                serve(match event {
+                    LoopEvent::Maintenance(query) => LoopCall::Query(query),
+                    LoopEvent::Asked(asked) => LoopCall::Request(Box::new(asked)),
+                    LoopEvent::Happened(event) => LoopCall::Event(Box::new(event)),
+                    _ => unreachable!("a handle sends no other events"),
+                });
+            }
+        });
+        Self(sender)
+    }
 }
 
 impl EventLoop {
@@ -126,32 +175,66 @@ impl EventLoop {
 
     fn member_state(&self) -> MemberState {
         let view = self.core.view();
-        let roster = view.roster();
-        let values = view.documents().values();
-        let mut audit_epoch = roster.cluster.to_string();
-        for site in roster.sites().iter() {
-            if let Some(merged) = values.get(&Entity::Settings, &format!("{SITE_MERGED_PREFIX}{}", site.name)) {
-                audit_epoch.push_str(&format!(" {} {merged}", site.name));
-            }
-        }
-        let restored = values.get(&Entity::Settings, AUDIT_RESTORED);
-        audit_epoch.extend(restored.map(|restored| format!(" {restored}")));
-        // Members without a vote have copies, which are all that a sole voter can be repaired from.
-        let is_sole_voter = roster.voters().iter().eq([&view.id()]);
-        let sources = roster.members().filter(|member| member.id != view.id()).filter(|member| {
-            is_sole_voter
-                || roster.voters().contains(&member.id)
-                || roster.sites().of_member(member.id).is_some()
-                || restored.is_some_and(|restored| restored.starts_with(&member.id.to_string()))
-        });
         let now = self.machine.now();
         MemberState {
             now: now.wall,
             may_delete_expired: view.may_delete_expired(now),
             has_all_data: view.has_all_data(),
-            retention: Retention::of(values),
-            audit_sources: sources.map(|member| member.name.clone()).collect(),
-            audit_epoch,
+            retention: Retention::of(view.documents().values()),
+            audit_sources: self.audit_sources(),
+        }
+    }
+
+    fn audit_sources(&self) -> AuditSources {
+        let view = self.core.view();
+        let roster = view.roster();
+        let values = view.documents().values();
+        let mut epoch = roster.cluster.to_string();
+        for site in roster.sites().iter() {
+            if let Some(merged) = values.get(&Entity::Settings, &format!("{SITE_MERGED_PREFIX}{}", site.name)) {
+                epoch.push_str(&format!(" {} {merged}", site.name));
+            }
+        }
+        epoch.extend(values.get(&Entity::Settings, AUDIT_RESTORED).map(|restored| format!(" {restored}")));
+
+        let mut sources = AuditSources {
+            collective: roster.cluster.to_string(),
+            epoch,
+            roster_version: roster.version.to_string(),
+            connections: self.records.as_ref().map_or(0, |records| records.connections.load(Ordering::Relaxed)),
+            ..AuditSources::default()
+        };
+        for member in roster.members().filter(|member| member.id != view.id() && self.is_audit_source(member.id)) {
+            sources.all.insert(member.name.clone());
+            if roster.voters().contains(&member.id) {
+                sources.voters.insert(member.name.clone());
+            }
+            if view.believes(member.id) == Some(Liveness::Alive) {
+                sources.alive.insert(member.name.clone());
+            }
+        }
+        sources
+    }
+
+    fn is_audit_source(&self, member: MemberId) -> bool {
+        let view = self.core.view();
+        let roster = view.roster();
+        let restored = view.documents().values().get(&Entity::Settings, AUDIT_RESTORED);
+        // Members without a vote have copies, which are all that a sole voter can get records back from.
+        roster.voters().iter().eq([&view.id()])
+            || roster.voters().contains(&member)
+            || roster.sites().of_member(member).is_some()
+            || restored.is_some_and(|restored| restored.starts_with(&member.to_string()))
+    }
+
+    /// Makes this member compare its audit log again, if it may have missed records while a link was down.
+    pub(super) fn note_connection(&self, peer: Fingerprint) {
+        let view = self.core.view();
+        if let Some(records) = &self.records
+            && let Some(peer) = view.roster().by_fingerprint(peer).map(|member| member.id)
+            && (self.is_audit_source(peer) || view.roster().grants_to(view.id(), peer))
+        {
+            records.connections.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -164,7 +247,7 @@ impl EventLoop {
         records.audit_log.show_only(view.hides_expired().then_some(period_ms));
     }
 
-    /// Serves a request for the files of the audit log, outside the event loop.
+    /// Serves a request for the records of the audit log, outside the event loop.
     pub(super) fn serve_audit_files(&self, request: Request, answer: oneshot::Sender<Answer>) {
         let Some(records) = self.records.clone() else {
             return drop(answer.send(Refusal::new(ErrorCode::NotFound, "this member has no audit files", "").into()));

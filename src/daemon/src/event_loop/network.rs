@@ -74,6 +74,7 @@ impl EventLoop {
                     // Both sides exchange at once what they missed while the link was down.
                     self.gossip.push(peer);
                     self.handle(Event::LinkUp { peer, address, hello });
+                    self.note_connection(peer);
                 }
                 Err(error) => tracing::warn!(%peer, %error, "received an invalid hello from a peer"),
             },

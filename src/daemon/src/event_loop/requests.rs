@@ -161,7 +161,10 @@ impl EventLoop {
             | Request::ReportSightings { .. }
             | Request::Scan { .. } => self.on_discovery_request(PendingRequest { request, by, within, answer }),
             Request::Console(_) | Request::ConsoleLog { .. } => self.serve_console_request(request, answer),
-            Request::AuditFiles | Request::AuditFile { .. } | Request::RestoreAuditFile { .. } => {
+            Request::AuditFiles
+            | Request::AuditFile { .. }
+            | Request::AuditRanges { .. }
+            | Request::RestoreAuditFile { .. } => {
                 self.serve_audit_files(request, answer);
             }
             Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),

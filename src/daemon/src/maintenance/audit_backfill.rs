@@ -1,196 +1,247 @@
-//! Copies the audit records that only other members have: after a join, after a site has reconnected, after a restore,
-//! and to repair damage. Otherwise records would be lost once all members that have them were replaced.
+//! Copies the audit records that other members have and this one lacks. Otherwise records would be lost once all members
+//! that have them were replaced.
+//!
+//! There is one rule: whenever the logs may have come to differ, this member compares its log with each source. That is
+//! after a start, a reconnection, a change of the roster, a restore, and damage.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use collective_api::{Done, ErrorCode, LogFilter, Refusal, Request, Response};
+use collective_api::{Done, ErrorCode, Refusal, Request};
+use collective_db::retention::retained_period;
 use collective_protocols::fitness::Fault;
-use collective_store::AuditImport;
+use collective_store::{AuditAnswer, AuditComparison, AuditQuestion};
 use collective_types::name::MemberName;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use super::audit_requests::Coverage;
 use super::{CHECK_INTERVAL, Records, pace};
-use crate::event_loop::maintenance::{LoopHandle, MemberState};
+use crate::event_loop::maintenance::{AuditSources, LoopHandle, MemberState};
 
-/// The longest pause while a member does not deliver its records.
+/// The longest pause while a source does not deliver its records, or damage is not repaired.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// A copy is reported from this size on, or after this many failures. Others end before anybody could react.
+/// A copy is reported from this size on, or after this many attempts. Others end before anybody could react.
 const REPORTED_BYTES: u64 = 1 << 20;
-const REPORTED_FAILURES: u32 = 4;
-/// For release 0.7: the number of lines that each member returns per page, and the maximum number of pages.
-const PAGE: (usize, usize) = (2_000, 100);
+const REPORTED_ATTEMPTS: u32 = 4;
+/// About how many times as large records are on disk as in a response.
+const COMPRESSION_RATIO: u64 = 10;
 
-/// The reasons for a copy. If they change, it begins again.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Goal {
-    epoch: String,
-    /// The text of the damage report.
-    damage: Option<String>,
-}
-
-/// The progress of one copy.
-struct Backfill {
+pub(super) struct Backfill {
     records: Arc<Records>,
     event_loop: LoopHandle,
-    goal: Goal,
-    is_complete: bool,
-    /// The members whose whole log was copied.
-    copied: BTreeSet<MemberName>,
-    has_searched: bool,
-    failures: u32,
-    retry_at: Instant,
+    /// The reasons for the present comparison, with the text of the damage report. If they change, it begins again.
+    sources: AuditSources,
+    damage: Option<String>,
+    /// The sources whose records were copied since then.
+    copied: BTreeMap<MemberName, Coverage>,
+    /// The files that were copied from each member of release 0.8, as it has listed them.
+    copied_files: BTreeSet<(MemberName, String)>,
+    attempts: u32,
+    /// None once nothing is left to do.
+    next_attempt: Option<Instant>,
 }
 
 pub(super) async fn run(records: Arc<Records>, event_loop: LoopHandle) {
-    let mut backfill = Backfill::new(&records, &event_loop, Goal::default());
+    let mut backfill = Backfill::new(&records, &event_loop);
     loop {
-        sleep(CHECK_INTERVAL).await;
+        let round = records.backfill_rounds.begin();
         let Some(state) = event_loop.state().await else { return };
-        if state.audit_sources.is_empty() {
-            backfill.report(false);
-            continue;
-        }
-        let Ok(damage) = records.access(|records| Ok(records.audit_log.damage().read())).await else { continue };
-        let goal = Goal { epoch: state.audit_epoch.clone(), damage };
-        if backfill.goal != goal {
-            backfill = Backfill::new(&records, &event_loop, goal);
-        }
-        if backfill.is_complete || !state.has_all_data || Instant::now() < backfill.retry_at {
-            continue;
-        }
-        match backfill.attempt(&state).await {
-            Ok(()) => backfill.is_complete = true,
-            Err(error) => {
-                backfill.failures += 1;
-                backfill.retry_at = Instant::now() + (CHECK_INTERVAL * backfill.failures).min(PAUSE_MAX);
-                if backfill.failures == REPORTED_FAILURES {
-                    tracing::info!(error = format!("{error:#}"), "cannot copy the whole audit log yet");
-                }
-            }
-        }
-        backfill.report(!backfill.is_complete && backfill.failures >= REPORTED_FAILURES);
+        backfill.update(&state).await;
+        drop(round);
+        records.backfill_rounds.pause(CHECK_INTERVAL).await;
     }
 }
 
 impl Backfill {
-    fn new(records: &Arc<Records>, event_loop: &LoopHandle, goal: Goal) -> Self {
+    pub(super) fn new(records: &Arc<Records>, event_loop: &LoopHandle) -> Self {
         Self {
             records: Arc::clone(records),
             event_loop: event_loop.clone(),
-            goal,
-            is_complete: false,
-            copied: BTreeSet::new(),
-            has_searched: false,
-            failures: 0,
-            retry_at: Instant::now(),
+            sources: AuditSources::default(),
+            damage: None,
+            copied: BTreeMap::new(),
+            copied_files: BTreeSet::new(),
+            attempts: 0,
+            next_attempt: None,
         }
+    }
+
+    /// Makes an attempt, if one is due.
+    pub(super) async fn update(&mut self, state: &MemberState) {
+        let Ok(damage) = self.records.access(|records| Ok(records.audit_log.damage().read())).await else { return };
+        if self.damage != damage {
+            self.copied_files.clear();
+        }
+        if self.sources != state.audit_sources || self.damage != damage {
+            self.sources = state.audit_sources.clone();
+            self.damage = damage;
+            self.copied.clear();
+            self.attempts = 0;
+            self.next_attempt = Some(Instant::now());
+        }
+        if self.next_attempt.is_none_or(|due| Instant::now() < due) {
+            return;
+        }
+
+        self.attempts += 1;
+        self.copy_from_sources(expired_before(state)).await;
+        let is_complete = self.record_results().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot record that the audit log was copied");
+            false
+        });
+        self.report(!is_complete && self.attempts >= REPORTED_ATTEMPTS);
+
+        let is_finished = is_complete && self.has_copied_all() && self.damage.is_none();
+        let pause = CHECK_INTERVAL.saturating_mul(self.attempts).min(PAUSE_MAX);
+        self.next_attempt = (!is_finished).then(|| Instant::now() + pause);
     }
 
     fn report(&self, is_copying: bool) {
         self.records.faults.set(Fault::CopyingAuditLog, is_copying.then(String::new));
     }
 
-    /// Copies from the remaining members. It succeeds once all have delivered their records.
-    async fn attempt(&mut self, state: &MemberState) -> anyhow::Result<()> {
-        let Goal { epoch, damage } = self.goal.clone();
-        if damage.is_none() && self.records.access(move |it| Ok(it.audit_log.is_complete_for(&epoch))).await? {
-            return Ok(());
-        }
-        let mut import = None;
-        let mut result = Ok(());
-        let mut has_older_release = false;
-        for member in &state.audit_sources - &self.copied {
-            match self.copy_from(&member, &mut import).await {
-                Ok(lines) => {
-                    tracing::info!(%member, lines, "copied the audit records that this member lacked");
-                    self.copied.insert(member);
-                }
-                Err(error) => {
-                    has_older_release |=
-                        error.downcast_ref().is_some_and(|it: &Refusal| it.code == ErrorCode::VersionMismatch);
-                    result = Err(error.context(member));
-                }
-            }
-        }
-        if has_older_release && !self.has_searched {
-            self.copy_by_search().await?;
-            self.has_searched = true;
-        }
-        result?;
-        let epoch = self.goal.epoch.clone();
-        let finish = move |records: &Records| {
-            if let Some(repaired) = damage {
-                records.audit_log.damage().resolve(&repaired);
-            }
-            records.audit_log.set_complete_for(&epoch)
-        };
-        Ok(self.records.access(finish).await?)
+    fn has_copied_all(&self) -> bool {
+        self.sources.all.iter().all(|member| self.copied.contains_key(member))
     }
 
-    /// Copies all files of a member, and returns the number of new lines. `import` is created when it is first needed.
-    async fn copy_from(&self, member: &MemberName, import: &mut Option<AuditImport>) -> anyhow::Result<usize> {
-        let listing = self.query(member, Request::AuditFiles).await?.changes;
-        let files: Vec<_> = listing.iter().filter_map(|line| name_and_size(line)).collect();
-        if files.iter().map(|(_, bytes)| bytes).sum::<u64>() >= REPORTED_BYTES {
-            self.report(true);
+    async fn copy_from_sources(&mut self, expired_ms: u64) {
+        for member in self.sources.alive.clone() {
+            // A voter that could not repair the damage may have become whole since.
+            let may_repair = self.damage.is_some() && self.sources.voters.contains(&member);
+            if self.copied.contains_key(&member) && !may_repair {
+                continue;
+            }
+            match self.copy_from(&member, expired_ms).await {
+                Ok(coverage) => drop(self.copied.insert(member, coverage)),
+                Err(error) if self.attempts == REPORTED_ATTEMPTS => {
+                    tracing::info!(%member, error = format!("{error:#}"), "cannot copy the audit log yet");
+                }
+                Err(_) => {}
+            }
         }
-        let mut lines = 0;
-        for (name, bytes) in files {
+    }
+
+    /// Ends the damage or inherits it, and returns whether the log was copied for the present epoch.
+    async fn record_results(&self) -> io::Result<bool> {
+        // Only voters receive all records, so no other copy proves that nothing is lost.
+        let of_voters = Vec::from_iter(self.sources.voters.iter().filter_map(|voter| self.copied.get(voter)));
+        let has_whole_copy = of_voters.contains(&&Coverage::Whole);
+        let has_only_damaged_copies = !has_whole_copy && of_voters.contains(&&Coverage::Damaged);
+        let has_copied_all = self.has_copied_all();
+        let damage = self.damage.clone();
+        let AuditSources { collective, epoch, .. } = self.sources.clone();
+
+        self.records
+            .access(move |records| {
+                let log = &records.audit_log;
+                if has_whole_copy && let Some(repaired) = damage {
+                    log.damage().resolve(&repaired);
+                }
+                if log.complete_for().as_ref() == Some(&epoch) {
+                    return Ok(true);
+                }
+                if !has_copied_all {
+                    return Ok(false);
+                }
+                // Otherwise a new member would pass for a whole copy, and end the report of the loss everywhere.
+                if has_only_damaged_copies && records.coverage(&collective) == Coverage::Incomplete {
+                    log.damage().add("(copied from damaged logs)")?;
+                }
+                log.set_complete_for(&epoch).map(|()| true)
+            })
+            .await
+    }
+
+    async fn copy_from(&mut self, member: &MemberName, expired_ms: u64) -> anyhow::Result<Coverage> {
+        let comparison = AuditComparison::since(expired_ms);
+        let (coverage, lines) = match self.query(member, request_for(AuditQuestion::default())).await {
+            Ok(streams) => self.copy_ranges(member, comparison, streams).await?,
+            Err(error) if error.downcast_ref().is_some_and(|it: &Refusal| it.code == ErrorCode::VersionMismatch) => {
+                self.copy_files(member, comparison).await?
+            }
+            Err(error) => return Err(error),
+        };
+        if lines > 0 {
+            tracing::info!(%member, lines, "copied the audit records that this member lacked");
+        }
+        Ok(coverage)
+    }
+
+    /// Continues a comparison from its first response. Returns the number of new lines, too.
+    async fn copy_ranges(
+        &self,
+        member: &MemberName,
+        mut comparison: AuditComparison,
+        mut response: Done,
+    ) -> anyhow::Result<(Coverage, usize)> {
+        let mut coverage = Coverage::Whole;
+        loop {
+            // The member may find damage while it reads.
+            coverage = coverage.min(Coverage::of(&response));
+            pace(response.message.len() as u64 * COMPRESSION_RATIO).await;
+            let answer = AuditAnswer { ranges: response.changes, lines: response.message };
+            let advance = move |it: &Records| Ok((comparison.advance(&mut it.audit_index(), &answer)?, comparison));
+            let (question, advanced) = self.records.access(advance).await?;
+            comparison = advanced;
+
+            let Some(question) = question else { return Ok((coverage, comparison.added)) };
+            if comparison.remaining_bytes() >= REPORTED_BYTES {
+                self.report(true);
+            }
+            response = self.query(member, request_for(question)).await?;
+        }
+    }
+
+    /// Copies the new and changed files of a member of release 0.8, which cannot compare ranges.
+    async fn copy_files(
+        &mut self,
+        member: &MemberName,
+        mut comparison: AuditComparison,
+    ) -> anyhow::Result<(Coverage, usize)> {
+        let listing = self.query(member, Request::AuditFiles).await?;
+        self.copied_files.retain(|(source, line)| source != member || listing.changes.contains(line));
+        for line in &listing.changes {
+            let listed = (member.clone(), line.clone());
+            if self.copied_files.contains(&listed) {
+                continue;
+            }
+            let (name, bytes) = name_and_size(line).context("the list of its files is invalid")?;
+            if bytes >= REPORTED_BYTES {
+                self.report(true);
+            }
             let exported = self.query(member, Request::AuditFile { file: name.to_owned() }).await?.message;
-            let begun = import.take();
-            let store = move |records: &Records| {
-                let mut import = begun.map_or_else(|| AuditImport::begin(&records.audit_log), Ok)?;
-                Ok((import.add(AuditImport::unpack(&exported)?)?, import))
-            };
-            let (added, continued) = self.records.access(store).await?;
-            *import = Some(continued);
-            lines += added;
+            let add = move |it: &Records| comparison.add_file(&mut it.audit_index(), &exported).map(|()| comparison);
+            comparison = self.records.access(add).await?;
+            self.copied_files.insert(listed);
             pace(bytes).await;
         }
-        Ok(lines)
+        Ok((Coverage::of(&listing), comparison.added))
     }
 
     async fn query(&self, member: &MemberName, question: Request) -> anyhow::Result<Done> {
         let request = Request::At { member: member.clone(), question: Box::new(question) };
         Ok(Done::try_from(self.event_loop.request(request).await.context("the daemon is stopping")?)?)
     }
+}
 
-    /// Copies the latest records from members of release 0.7, which cannot send their files.
-    async fn copy_by_search(&self) -> anyhow::Result<()> {
-        let Goal { epoch, damage } = self.goal.clone();
-        if damage.is_none() && self.records.access(move |it| Ok(it.audit_log.has_copied(&epoch))).await? {
-            return Ok(());
-        }
-        let lines = lines_of_others(&self.event_loop).await.context("most members do not respond")?;
-        let epoch = self.goal.epoch.clone();
-        Ok(self.records.access(move |records| records.audit_log.reader().keep_copy(&epoch, &lines)).await?)
+/// Returns the time before which records have expired; 0 unless this member could delete them itself.
+fn expired_before(state: &MemberState) -> u64 {
+    if state.has_all_data && state.may_delete_expired {
+        retained_period(state.retention.audit_log_days, state.now).start
+    } else {
+        0
     }
+}
+
+fn request_for(AuditQuestion { split, fetch }: AuditQuestion) -> Request {
+    Request::AuditRanges { split, fetch }
 }
 
 /// Parses a line of the response to [`Request::AuditFiles`].
 fn name_and_size(line: &str) -> Option<(&str, u64)> {
     let mut words = line.split(' ');
     Some((words.next()?, words.next()?.parse().ok()?))
-}
-
-/// Returns the audit lines that only other members have, oldest first; `None` unless most members respond.
-async fn lines_of_others(event_loop: &LoopHandle) -> Option<Vec<String>> {
-    let (mut lines, mut until_ms) = (BTreeSet::new(), None);
-    for _ in 0..PAGE.1 {
-        let filter = LogFilter { until_ms, to_copy: true, ..LogFilter::default() };
-        let request = Request::Log { nodes: None, since_ms: 0, last: Some(PAGE.0), filter };
-        let Response::Log(log) = event_loop.request(request).await? else { return None };
-        let (page, more_ms) = spawn_blocking(move || log.of_others()).await.ok()??;
-        lines.extend(page);
-        let next = more_ms.map(|at_ms| at_ms + 1);
-        if next.is_none() || next == until_ms {
-            break;
-        }
-        until_ms = next;
-    }
-    Some(lines.into_iter().map(|(_, text)| text).collect())
 }

@@ -19,14 +19,17 @@ use collective_planner::rebuilt_records::rebuild;
 use collective_types::roster::Roster;
 use data_encoding::BASE64;
 use minicbor::{Decode, Encode};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::rounds::Rounds;
 use super::{CHECK_INTERVAL, Records};
 use crate::event_loop::maintenance::{LoopHandle, StoredChanges};
 
 /// How long the record of a change may take. Its author holds it back for up to half a second.
 const DELIVERED_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long the other members may take to supply missing records, before they are rebuilt.
+const COPIED_WITHIN: Duration = Duration::from_secs(30);
 /// How often the checkpoint is stored, and a failed round is repeated.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 /// For how long a recorded request is remembered, at least. The start record of a large write precedes its last change.
@@ -37,15 +40,13 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(300);
 pub(crate) struct Reconciliation {
     state: Mutex<SharedState>,
     has_stored: Notify,
-    is_awaited: Notify,
+    rounds: Rounds,
 }
 
 #[derive(Debug, Default)]
 struct SharedState {
     recorded: RecordedRequests,
     recorded_earlier: RecordedRequests,
-    /// Each is dropped at the end of the next round.
-    searches: Vec<oneshot::Sender<()>>,
 }
 
 impl Reconciliation {
@@ -58,12 +59,7 @@ impl Reconciliation {
 
     /// Completes when the changes that are durable now have their records, or the disk has refused those.
     pub(crate) fn next_round(&self) -> impl Future<Output = ()> + use<> {
-        let (search, ended) = oneshot::channel();
-        self.state().searches.push(search);
-        self.is_awaited.notify_one();
-        async {
-            let _ = ended.await;
-        }
+        self.rounds.next()
     }
 
     /// Returns whether the records of these requests arrive in time.
@@ -109,7 +105,7 @@ struct Checkpoint {
     vectors: Vec<Vector>,
 }
 
-struct Recovery {
+pub(super) struct Recovery {
     records: Arc<Records>,
     event_loop: LoopHandle,
     checkpoint: Option<Checkpoint>,
@@ -119,20 +115,12 @@ struct Recovery {
 }
 
 pub(super) async fn run(records: Arc<Records>, event_loop: LoopHandle) {
-    let text = records.access(|records| Ok(records.audit_log.checkpoint())).await.unwrap_or_default();
-    let checkpoint = text.and_then(|text| minicbor::decode(&BASE64.decode(text.as_bytes()).ok()?).ok());
     let shared = &records.audit_writer.reconciliation;
-    let mut recovery = Recovery {
-        records: Arc::clone(&records),
-        event_loop,
-        checkpoint,
-        is_checkpoint_stored: true,
-        audited_count: None,
-    };
+    let mut recovery = Recovery::resume(&records, &event_loop).await;
     let mut stores_at = Instant::now();
     let mut forgets_at = Instant::now() + REMEMBERED_FOR;
     loop {
-        let searches = std::mem::take(&mut shared.state().searches);
+        let round = shared.rounds.begin();
         let pause = match recovery.check_new_changes().await {
             // The health checks report a disk that fails.
             Err(_) => CHECKPOINT_INTERVAL,
@@ -140,7 +128,7 @@ pub(super) async fn run(records: Arc<Records>, event_loop: LoopHandle) {
             Ok(()) if recovery.audited_count.is_none() => CHECK_INTERVAL / 10,
             Ok(()) => CHECK_INTERVAL,
         };
-        drop(searches);
+        drop(round);
         if !recovery.is_checkpoint_stored && Instant::now() >= stores_at {
             recovery.is_checkpoint_stored = recovery.store_checkpoint().await.is_ok();
             stores_at = Instant::now() + CHECKPOINT_INTERVAL;
@@ -149,12 +137,24 @@ pub(super) async fn run(records: Arc<Records>, event_loop: LoopHandle) {
             shared.forget_earlier();
             forgets_at = Instant::now() + REMEMBERED_FOR;
         }
-        let _ = timeout(pause, shared.is_awaited.notified()).await;
+        shared.rounds.pause(pause).await;
     }
 }
 
 impl Recovery {
-    async fn check_new_changes(&mut self) -> io::Result<()> {
+    /// Continues at the stored checkpoint.
+    pub(super) async fn resume(records: &Arc<Records>, event_loop: &LoopHandle) -> Self {
+        let text = records.access(|records| Ok(records.audit_log.checkpoint())).await.unwrap_or_default();
+        Self {
+            records: Arc::clone(records),
+            event_loop: event_loop.clone(),
+            checkpoint: text.and_then(|text| minicbor::decode(&BASE64.decode(text.as_bytes()).ok()?).ok()),
+            is_checkpoint_stored: true,
+            audited_count: None,
+        }
+    }
+
+    pub(super) async fn check_new_changes(&mut self) -> io::Result<()> {
         let Some(stored) = self.event_loop.changes_since(self.audited_count).await else { return Ok(()) };
         let collective = stored.roster.cluster.to_string();
         match &self.checkpoint {
@@ -183,14 +183,20 @@ impl Recovery {
         writer.append(Vec::new()).await?;
         let mut history = self.event_loop.documents().await.ok_or(io::ErrorKind::Interrupted)?;
         history.remember(self.records.history_reader());
-        let search = Search {
+        let search = Arc::new(Search {
             history,
             after: checkpoint.vectors.clone(),
             until: stored.vectors.clone(),
             authors,
             roster: stored.roster.clone(),
-        };
-        let lines = self.records.access(move |records| search.rebuild_missing(records)).await?;
+        });
+        if self.rebuild_missing(&search).await?.is_empty() {
+            return Ok(());
+        }
+
+        // After an absence, the other members have the original records.
+        let _ = timeout(COPIED_WITHIN, self.records.backfill_rounds.next()).await;
+        let lines = self.rebuild_missing(&search).await?;
         if !lines.is_empty() {
             tracing::info!(records = lines.len(), "rebuilding audit records that this member has not received");
         }
@@ -200,7 +206,12 @@ impl Recovery {
         Ok(())
     }
 
-    async fn store_checkpoint(&self) -> io::Result<()> {
+    async fn rebuild_missing(&self, search: &Arc<Search>) -> io::Result<Vec<String>> {
+        let search = Arc::clone(search);
+        self.records.access(move |records| search.rebuild_missing(records)).await
+    }
+
+    pub(super) async fn store_checkpoint(&self) -> io::Result<()> {
         let text = BASE64.encode(&minicbor::to_vec(&self.checkpoint).map_err(io::Error::other)?);
         self.records.access(move |records| records.audit_log.set_checkpoint(&text)).await
     }

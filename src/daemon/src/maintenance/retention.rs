@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use collective_db::PastChange;
-use collective_db::retention::{DAY_MS, HistoryExpiry, retained_period};
+use collective_db::retention::{DAY_MS, HistoryExpiry, Retention, retained_period};
 use collective_store::drop_aside;
 use tokio::time::sleep;
 
@@ -19,31 +19,51 @@ const RETRY_AFTER: Duration = Duration::from_secs(600);
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(records: Arc<Records>, event_loop: LoopHandle) {
-    let mut size_limit = None;
-    let mut completed = None;
+    let mut applied = Applied::default();
     loop {
         sleep(CHECK_INTERVAL).await;
         let Some(state) = event_loop.state().await else { return };
+        if let Err(error) = applied.update(&records, &event_loop, &state).await {
+            tracing::warn!(%error, "cannot delete expired records");
+            sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+/// The limits that were last applied to the files.
+#[derive(Default)]
+pub(super) struct Applied {
+    size_limit: Option<u64>,
+    /// The day and the settings of the last complete pass.
+    completed: Option<(u64, Retention)>,
+}
+
+impl Applied {
+    /// Deletes what is due.
+    pub(super) async fn update(
+        &mut self,
+        records: &Arc<Records>,
+        event_loop: &LoopHandle,
+        state: &MemberState,
+    ) -> io::Result<()> {
         // A member that is behind may not know that the retention was extended.
         if !state.has_all_data {
-            continue;
+            return Ok(());
         }
         let bytes = state.retention.audit_log_mib.saturating_mul(1 << 20);
-        if size_limit != Some(bytes) && records.access(move |it| it.audit_log.set_size_limit(bytes)).await.is_ok() {
-            size_limit = Some(bytes);
+        if self.size_limit != Some(bytes) && records.access(move |it| it.audit_log.set_size_limit(bytes)).await.is_ok()
+        {
+            self.size_limit = Some(bytes);
         }
+
         let due = Some((state.now.0 / DAY_MS, state.retention));
-        if !state.may_delete_expired || completed == due {
-            continue;
+        if !state.may_delete_expired || self.completed == due {
+            return Ok(());
         }
-        match delete_expired(&records, &event_loop, &state).await {
-            Ok(Pass::Complete) => completed = due,
-            Ok(Pass::Repeat) => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot delete expired records");
-                sleep(RETRY_AFTER).await;
-            }
+        if let Pass::Complete = delete_expired(records, event_loop, state).await? {
+            self.completed = due;
         }
+        Ok(())
     }
 }
 

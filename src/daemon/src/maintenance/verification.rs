@@ -3,6 +3,7 @@
 //! The store removes damaged records and notes the loss. `audit_backfill.rs` and `event_loop/history.rs` then copy them
 //! from the other members.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use collective_store::DamageReport;
 use tokio::time::{Instant, sleep};
 
 use super::{CHECK_INTERVAL, Records, pace};
+use crate::event_loop::maintenance::LoopHandle;
 
 /// The pause after a pass is this many times as long as the pass, within these limits.
 const PAUSE_FACTOR: u32 = 200;
@@ -49,15 +51,18 @@ async fn verify_all(records: &Arc<Records>, errors: &mut Vec<String>) -> io::Res
 }
 
 /// Keeps the health checks equal to the reports on disk, which any reader may write and an administrator may delete.
-pub(super) async fn report(records: Arc<Records>) {
+pub(super) async fn report(records: Arc<Records>, event_loop: LoopHandle) {
     loop {
         // The verification reports a directory that cannot be read.
-        let _ = records.access(update_faults).await;
+        for (shard, loss) in records.access(update_faults).await.unwrap_or_default() {
+            event_loop.accept_history_loss(shard, loss);
+        }
         sleep(2 * CHECK_INTERVAL).await;
     }
 }
 
-fn update_faults(records: &Records) -> io::Result<()> {
+/// Returns the losses of history that an administrator has accepted, and that are still being copied.
+pub(super) fn update_faults(records: &Records) -> io::Result<BTreeMap<u8, u64>> {
     records.faults.set(Fault::DamagedAuditLog, describe(&records.audit_log.damage()));
     let damage = records.history.damage();
     if let Some(files) = damage.read()
@@ -66,7 +71,13 @@ fn update_faults(records: &Records) -> io::Result<()> {
         damage.resolve(&files);
     }
     records.faults.set(Fault::DamagedHistory, describe(&damage));
-    Ok(())
+
+    let Some(files) = damage.accepted()? else { return Ok(BTreeMap::new()) };
+    let accepted = records.history.losses_in(&files)?;
+    if accepted.is_empty() {
+        damage.resolve(&files);
+    }
+    Ok(accepted)
 }
 
 fn describe(damage: &DamageReport) -> Option<String> {

@@ -199,7 +199,9 @@ impl Held<'_> {
             Request::SecretKeys | Request::Documents { .. } | Request::PastChanges { .. } => {
                 everywhere(Secrets, "copy the database")
             }
-            Request::AuditFiles | Request::AuditFile { .. } => everywhere(Secrets, "copy the audit log"),
+            Request::AuditFiles | Request::AuditFile { .. } | Request::AuditRanges { .. } => {
+                everywhere(Secrets, "copy the audit log")
+            }
             Request::SetRetention { .. } => everywhere(Members, "change the retention"),
             Request::ShareAction { .. } | Request::ShareHook { .. } => {
                 everywhere(Programs, "read or change shared actions and hooks")

@@ -7,11 +7,13 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use collective_api::{AuditQuery, AuditRecord, AuditSearch};
+use collective_types::time::millis;
 
+use super::HOUR_MS;
 use super::lines::{self, FORMAT};
 use crate::DamageReport;
 use crate::dir::{self, Make};
-use crate::record_files::{Appender, Content, Lock, RecordFiles};
+use crate::record_files::{Appender, Content, Lock, RecordFiles, Stamp};
 
 /// The file name suffix, which follows a number.
 const ENDING: &str = ".jsonl";
@@ -27,7 +29,7 @@ const CLOCKS_APART_MS: u64 = 600_000;
 pub(super) enum Origin {
     /// They are appended as they occur, and the files are numbered from 1.
     Own,
-    /// They are copied in any order, so the number of a file is the time of its newest record.
+    /// They are copied in any order, so the number of a file is the end of the hour of its newest record, or a little more.
     Copied,
 }
 
@@ -93,32 +95,63 @@ impl Series {
         Ok(if has_room { last } else { last + 1 })
     }
 
-    /// Stores copied lines as a new file.
-    pub(super) fn add_file(&self, lines: &[String], limit: u64) -> io::Result<()> {
+    /// Stores copied lines. Small copies share a file, so that a flapping link does not create thousands.
+    pub(super) fn add_copies(&self, mut copies: Vec<String>, limit: u64) -> io::Result<()> {
         debug_assert_eq!(self.origin, Origin::Copied);
-        let Some(mut number) = lines.iter().filter_map(|line| lines::time_of(line)).max() else { return Ok(()) };
+        let Some(newest_ms) = copies.iter().filter_map(|line| lines::time_of(line)).max() else { return Ok(()) };
+        let bytes: u64 = copies.iter().map(|line| line.len() as u64).sum();
         let lock = self.files.lock()?;
+
         let taken = self.numbers()?;
+        let mut number = newest_ms.checked_next_multiple_of(HOUR_MS).unwrap_or(newest_ms);
         while taken.binary_search(&number).is_ok() {
+            if self.files.size(&file_name(number)) + bytes <= FILE_BYTES {
+                let content = self.files.read(&file_name(number))?;
+                // Rewriting a damaged file would hide the damage.
+                if !content.is_damaged {
+                    copies.splice(..0, lines::of(&content).into_iter().map(str::to_owned));
+                    break;
+                }
+            }
             number = number.wrapping_add(1);
         }
-        self.files.rewrite(&lock, &file_name(number), lines)?;
+
+        // Searches and the expiry expect the oldest line first.
+        copies.sort_by_cached_key(|line| lines::time_of(line));
+        self.files.rewrite(&lock, &file_name(number), &copies)?;
+        // A rewrite keeps the modification time, by which searches skip files.
+        File::open(self.files.dir.join(file_name(number)))?.set_modified(SystemTime::now())?;
         self.evict(&lock, limit)
     }
 
     /// Deletes the oldest files beyond a size limit. A failed deletion is retried next time.
     pub(super) fn evict(&self, lock: &Lock, limit: u64) -> io::Result<()> {
-        let mut numbers = self.numbers()?;
+        let numbers = self.numbers()?;
         // The newest file always stays, and counts as full.
-        numbers.pop();
         let mut total = FILE_BYTES;
-        for number in numbers.into_iter().rev() {
+        for &[number, next] in numbers.windows(2).rev().filter_map(<[u64]>::first_chunk) {
             total += self.files.size(&file_name(number));
-            if total > limit && self.files.remove(lock, &file_name(number)).is_ok() && self.origin == Origin::Copied {
-                self.note_dropped(number);
+            if total <= limit {
+                continue;
+            }
+            let dropped_ms = match self.origin {
+                Origin::Own => first_time(&self.files.dir.join(file_name(next))),
+                Origin::Copied => self.last_time(number).map(|at_ms| at_ms.saturating_add(1)),
+            };
+            if self.files.remove(lock, &file_name(number)).is_ok() {
+                self.note_dropped(dropped_ms.unwrap_or_default());
             }
         }
         Ok(())
+    }
+
+    fn last_time(&self, number: u64) -> Option<u64> {
+        lines::time_of(lines::of(&self.files.read(&file_name(number)).ok()?).last()?)
+    }
+
+    /// Returns a value that changes whenever a file does.
+    pub(super) fn stamp(&self, number: u64) -> Option<Stamp> {
+        self.files.stamp(&file_name(number))
     }
 
     /// Reads a file, and reports and removes its damaged lines.
@@ -204,10 +237,21 @@ impl Series {
         evicted_ms.max(read_number(&self.files.dir.join(DROPPED))).unwrap_or_default()
     }
 
-    fn note_dropped(&self, before_ms: u64) {
-        // A full disk must not prevent the deletion.
-        let _ = write_text(&self.files.dir.join(DROPPED), &before_ms.max(self.dropped_before(None)).to_string());
+    /// Returns the time before which the retention has deleted lines, or 0.
+    pub(super) fn dropped_ms(&self) -> u64 {
+        // A time from a clock that was ahead would keep this member from copying any records until then.
+        read_number(&self.files.dir.join(DROPPED)).filter(|at_ms| *at_ms <= now_ms()).unwrap_or_default()
     }
+
+    fn note_dropped(&self, before_ms: u64) {
+        let before_ms = before_ms.min(now_ms());
+        // A full disk must not prevent the deletion.
+        let _ = write_text(&self.files.dir.join(DROPPED), &before_ms.max(self.dropped_ms()).to_string());
+    }
+}
+
+fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, millis)
 }
 
 /// Returns the time of the first line of a file.

@@ -1,6 +1,9 @@
 //! Tests of searches, retention, repair and copies.
 
+use collective_types::memory::{Allowance, Shortage};
+
 use super::series::FILE_BYTES;
+use super::transfer::{pack, unpack};
 use super::*;
 
 fn line(number: u64, node: &str) -> String {
@@ -73,9 +76,13 @@ fn times(log: &AuditLog) -> Vec<u64> {
 }
 
 fn copy(from: &AuditLog, to: &AuditLog) -> usize {
-    let mut import = AuditImport::begin(to).expect("readable");
-    let files = from.file_names().expect("readable").into_iter().map(|name| from.export(&name).expect("readable"));
-    files.map(|file| import.add(AuditImport::unpack(&file).expect("valid")).expect("written")).sum()
+    let mut index = AuditIndex::new(to);
+    let mut added = 0;
+    for name in from.file_names().expect("readable") {
+        let file = RestoredFile { exported: &from.export(&name).expect("readable"), from: "old", to: "c" };
+        added += index.restore(file, &Allowance::default()).expect("written");
+    }
+    added
 }
 
 #[test]
@@ -110,9 +117,9 @@ fn a_changed_line_is_neither_shown_nor_copied_and_a_peer_supplies_only_that_line
 #[test]
 fn a_limited_search_of_overlapping_copies_reports_the_latest_line_that_it_leaves_out() {
     let (_dir, log) = log_with(&[]);
-    copy(&log_with(&[10_000, 90_000]).1, &log);
-    copy(&log_with(&[50_000]).1, &log);
-    assert_eq!(search(&log, 1).last(), Some(&AuditRecord::More { at_ms: 50_000 }));
+    copy(&log_with(&[HOUR_MS, 9 * HOUR_MS]).1, &log);
+    copy(&log_with(&[5 * HOUR_MS]).1, &log);
+    assert_eq!(search(&log, 1).last(), Some(&AuditRecord::More { at_ms: 5 * HOUR_MS }));
 }
 
 #[test]
@@ -122,19 +129,53 @@ fn only_files_of_the_log_are_exported_and_only_exports_are_imported() {
         assert_eq!(log.export(name).map_err(|error| error.kind()), Err(io::ErrorKind::InvalidInput));
     }
     let exported = log.export("receipts/00000001.jsonl").expect("readable");
-    for text in ["?", "AAAA", &exported[..exported.len() - 8]] {
-        assert_eq!(AuditImport::unpack(text).map_err(|error| error.kind()), Err(io::ErrorKind::InvalidData));
+    let too_many = pack("0\n".repeat((1 << 20) + 1).as_bytes()).expect("in memory");
+    for text in ["?", "AAAA", &exported[..exported.len() - 8], &pack(b"no JSON").expect("in memory"), &too_many] {
+        assert_eq!(unpack(text, &Allowance::default()).map_err(|error| error.kind()), Err(io::ErrorKind::InvalidData));
     }
+    let no_memory = Allowance::new(|_| Err(Shortage(String::new())));
+    assert_eq!(unpack(&exported, &no_memory).map_err(|error| error.kind()), Err(io::ErrorKind::OutOfMemory));
+}
+
+#[test]
+fn a_restored_change_belongs_to_the_new_collective_and_cannot_be_undone() {
+    let (_old_dir, mut old) = log_with(&[]);
+    let change = r#"{"receipt":"change","collective":"old","at_ms":7,"nodes":["n1"],"undo":"attrib undo"}"#;
+    old.append(&[change.to_owned(), change.replace("old", "older")]).expect("written");
+    let (_dir, new) = log_with(&[]);
+    assert_eq!([copy(&old, &new), copy(&old, &new)], [2, 0]);
+    assert!(matches!(&search(&new, 9)[..], [AuditRecord::Change(change)] if change.undo.is_none()));
+}
+
+#[test]
+fn a_file_that_was_renamed_gets_no_more_records() {
+    let (dir, mut log) = log_with(&[1]);
+    let file = dir.path().join("receipts/00000001.jsonl");
+    std::fs::rename(&file, file.with_extension("jsonl.1")).expect("writable");
+    log.append(&[line(2, "n1")]).expect("written");
+    assert_eq!(times(&log), [2]);
+    assert!(log.damage().read().is_some());
+}
+
+#[test]
+fn a_repair_does_not_end_the_report_of_later_damage() {
+    let (_dir, log) = log_with(&[]);
+    let damage = log.damage();
+    ["first", "second"].into_iter().for_each(|name| damage.add(name).expect("writable"));
+    damage.resolve("first\n");
+    assert!(damage.read().is_some() && damage.accepted().expect("writable").is_none());
+    damage.resolve("first\nsecond\n");
+    assert!(damage.read().is_none() && damage.accepted().expect("writable").is_none());
 }
 
 #[test]
 fn a_configured_size_limit_applies_at_once_and_outlasts_a_restart() {
     let (dir, log) = log_with(&[]);
-    for time in [1, 2] {
+    for time in [HOUR_MS, 2 * HOUR_MS] {
         copy(&log_with(&[time]).1, &log);
     }
     log.set_size_limit(FILE_BYTES).expect("writable");
-    assert_eq!(times(&log), [2]);
-    copy(&log_with(&[3]).1, &AuditLog::in_state_dir(dir.path(), AuditRetention::default()));
-    assert_eq!(times(&log), [3]);
+    assert_eq!(times(&log), [2 * HOUR_MS]);
+    copy(&log_with(&[3 * HOUR_MS]).1, &AuditLog::in_state_dir(dir.path(), AuditRetention::default()));
+    assert_eq!(times(&log), [3 * HOUR_MS]);
 }

@@ -1,31 +1,28 @@
-//! Copies the audit log file by file: to a new member, for a repair, and to and from a backup.
+//! Copies the audit log file by file: to and from a backup, and for members of release 0.8.
 
-use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
+use std::borrow::Cow;
 use std::io::{self, ErrorKind, Read, Write};
 
 use collective_api::AuditRecord;
+use collective_types::memory::{Allowance, Shortage};
 use data_encoding::BASE64;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-use super::series::write_text;
+use super::index::{AuditIndex, Entry};
+use super::series::{FILE_BYTES, write_text};
 use super::{AuditLog, lines};
 
 /// The size limit of an unpacked file. Files are rotated at 4 MiB, but one append may be large.
-const UNPACKED_BYTES_MAX: u64 = 64 << 20;
+pub(super) const UNPACKED_BYTES_MAX: u64 = 64 << 20;
+/// The limit on its lines. A real record has more than 64 bytes.
+const LINES_MAX: usize = 1 << 20;
+/// An import holds each byte about this many times, and needs this much memory for each line.
+const COPIES_IN_MEMORY: usize = 4;
+const MEMORY_PER_LINE: usize = 200;
 /// The file that names the state of the collective for which the whole log was copied.
 const COMPLETE: &str = "complete";
-
-/// Adds the files of other members to an audit log, and leaves out the lines that it has.
-#[derive(Debug)]
-pub struct AuditImport {
-    log: AuditLog,
-    /// The hashes of all lines.
-    known: HashSet<u64>,
-    hasher: RandomState,
-}
 
 #[doc(hidden)]
 impl AuditLog {
@@ -43,9 +40,7 @@ impl AuditLog {
 
     /// Returns the intact lines of a file, with gzip and Base64. A file that retention has deleted is empty.
     pub fn export(&self, name: &str) -> io::Result<String> {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
-        encoder.write_all(&self.intact_bytes(name)?)?;
-        Ok(BASE64.encode(&encoder.finish()?))
+        pack(&self.intact_bytes(name)?)
     }
 
     fn intact_bytes(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -53,9 +48,9 @@ impl AuditLog {
         Ok(series.read(number)?.records().concat())
     }
 
-    /// Returns whether the whole log was copied for a state of the collective.
-    pub fn is_complete_for(&self, state: &str) -> bool {
-        std::fs::read_to_string(self.copied.files.dir.join(COMPLETE)).is_ok_and(|found| found == state)
+    /// Returns the last state of the collective for which the whole log was copied.
+    pub fn complete_for(&self) -> Option<String> {
+        std::fs::read_to_string(self.copied.files.dir.join(COMPLETE)).ok()
     }
 
     /// Records that the whole log was copied for a state of the collective.
@@ -65,63 +60,85 @@ impl AuditLog {
     }
 }
 
-impl AuditImport {
-    /// Reads the whole log once.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
-    pub fn begin(log: &AuditLog) -> io::Result<Self> {
-        let mut import = Self { log: log.reader(), known: HashSet::new(), hasher: RandomState::new() };
-        for series in log.series() {
-            for number in series.numbers()? {
-                let content = series.read(number)?;
-                import.known.extend(lines::of(&content).iter().map(|line| import.hasher.hash_one(line.trim_end())));
-            }
-        }
-        Ok(import)
-    }
+/// A file of a backup that is being restored.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoredFile<'a> {
+    /// As [`AuditLog::export`] has returned it.
+    pub exported: &'a str,
+    /// The collective that it is from.
+    pub from: &'a str,
+    /// The collective of this member.
+    pub to: &'a str,
+}
 
-    /// Returns the lines of an exported file.
+impl AuditIndex {
+    /// Stores the lines of a file that are new, and returns their number. The call can be repeated.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidData`] if it is something else.
-    pub fn unpack(exported: &str) -> io::Result<Vec<String>> {
-        let invalid = |cause: &str| io::Error::new(ErrorKind::InvalidData, format!("the audit file {cause}"));
-        let packed = BASE64.decode(exported.as_bytes()).map_err(|_| invalid("is not in Base64"))?;
-        let text = io::read_to_string(GzDecoder::new(packed.as_slice()).take(UNPACKED_BYTES_MAX + 1));
-        let text = text.map_err(|_| invalid("is not text that was compressed with gzip"))?;
-        if text.len() as u64 > UNPACKED_BYTES_MAX {
+    /// [`ErrorKind::InvalidData`] if it is no exported file, [`ErrorKind::OutOfMemory`] if it exceeds the allowance,
+    /// and others when the disk fails.
+    pub fn restore(&mut self, file: RestoredFile<'_>, memory: &Allowance) -> io::Result<usize> {
+        let text = unpack(file.exported, memory)?;
+        let lines: Vec<_> = text.lines().map(|line| adopt(line, file.from, file.to)).collect();
+        self.add(lines.iter().filter_map(|line| Entry::of(line)).collect())
+    }
+}
+
+/// Moves the record of a change from one collective to another, because a search shows only those of its own.
+fn adopt<'a>(line: &'a str, from: &str, to: &str) -> Cow<'a, str> {
+    if from != to
+        && line.contains(from)
+        && let Ok(mut record) = serde_json::from_str(line)
+        && let AuditRecord::Change(change) | AuditRecord::Values(change) = &mut record
+        && change.collective == from
+    {
+        to.clone_into(&mut change.collective);
+        // The history is not restored, so the command would fail.
+        change.undo = None;
+        return serde_json::to_string(&record).expect("a record is plain data").into();
+    }
+    line.into()
+}
+
+pub(super) fn pack(lines: &[u8]) -> io::Result<String> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
+    encoder.write_all(lines)?;
+    Ok(BASE64.encode(&encoder.finish()?))
+}
+
+/// Returns the lines of an exported file, and reserves the memory for importing them.
+pub(super) fn unpack(exported: &str, memory: &Allowance) -> io::Result<String> {
+    let packed = BASE64.decode(exported.as_bytes()).map_err(|_| invalid("is not in Base64"))?;
+    let mut decoder = GzDecoder::new(packed.as_slice());
+    let mut bytes = Vec::new();
+    loop {
+        let part = decoder.by_ref().take(FILE_BYTES).read_to_end(&mut bytes);
+        let length = part.map_err(|_| invalid("is not compressed with gzip"))?;
+        if length == 0 {
+            break;
+        }
+        if bytes.len() as u64 > UNPACKED_BYTES_MAX {
             return Err(invalid(&format!("is larger than {} MiB", UNPACKED_BYTES_MAX >> 20)));
         }
-        if !text.lines().all(|line| lines::is_valid(line.as_bytes())) {
-            return Err(invalid("has a line that is not JSON"));
-        }
-        Ok(text.lines().map(str::to_owned).collect())
+        memory.spend(length * COPIES_IN_MEMORY).map_err(out_of_memory)?;
     }
 
-    /// Moves the records of changes from one collective to another, because a search shows only those of its own.
-    pub fn adopt(lines: &mut [String], from: &str, to: &str) {
-        for line in lines.iter_mut().filter(|line| from != to && line.contains(from)) {
-            let Ok(mut record) = serde_json::from_str(line) else { continue };
-            if let AuditRecord::Change(change) | AuditRecord::Values(change) = &mut record
-                && change.collective == from
-            {
-                to.clone_into(&mut change.collective);
-                // The history is not restored, so the command would fail.
-                change.undo = None;
-                *line = serde_json::to_string(&record).expect("a record is plain data");
-            }
-        }
+    let text = String::from_utf8(bytes).map_err(|_| invalid("is not text"))?;
+    let count = text.lines().take(LINES_MAX + 1).count();
+    if count > LINES_MAX {
+        return Err(invalid(&format!("has more than {LINES_MAX} lines")));
     }
+    memory.spend(count * MEMORY_PER_LINE).map_err(out_of_memory)?;
+    if !text.lines().all(|line| lines::is_valid(line.as_bytes())) {
+        return Err(invalid("has a line that is not JSON"));
+    }
+    Ok(text)
+}
 
-    /// Stores the lines of one file that are new, and returns their number.
-    ///
-    /// # Errors
-    /// When the disk is full or fails. The call can be repeated.
-    pub fn add(&mut self, mut lines: Vec<String>) -> io::Result<usize> {
-        lines.retain(|line| !self.known.contains(&self.hasher.hash_one(line.trim_end())));
-        self.log.store_copies(&lines)?;
-        self.known.extend(lines.iter().map(|line| self.hasher.hash_one(line.trim_end())));
-        Ok(lines.len())
-    }
+fn invalid(cause: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("the audit file {cause}"))
+}
+
+fn out_of_memory(shortage: Shortage) -> io::Error {
+    io::Error::new(ErrorKind::OutOfMemory, shortage)
 }
