@@ -1,16 +1,16 @@
 //! Fetches the files of all versions of all profiles from the other members' HTTP ports, verifies them, and deletes
-//! those that none uses.
+//! those that the collective no longer uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use collective_api::{OsProfile, ProfileFile, ProfileVersion, VersionRole};
+use collective_api::{OsProfile, ProfileFile, ProfileVersion, Profiles, Refusal, VersionRole, call};
 
 use crate::http::client::download;
-use crate::store::Status;
+use crate::store::{Needs, Status};
 use crate::{Catalog, Service, read, write};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -34,6 +34,7 @@ pub(crate) enum FetchError {
 
 pub(crate) fn run(service: &Service) {
     let mut missing_before = Vec::new();
+    let mut cleaned_for = None;
     let mut pause = CHECK_EVERY;
     let mut tried = Instant::now();
     loop {
@@ -45,7 +46,7 @@ pub(crate) fn run(service: &Service) {
         *write(&service.incomplete) = incomplete;
         // A member that is resyncing may not know all profiles yet.
         if service.is_current()
-            && let Err(error) = service.store.retain(|hash| used_file(service, hash).is_some())
+            && let Err(error) = clean_up(service, &catalog, &mut cleaned_for)
         {
             eprintln!("cannot delete unused files: {error}");
         }
@@ -68,6 +69,28 @@ pub(crate) fn run(service: &Service) {
         tried = Instant::now();
         pause = (pause * 3 / 2).min(RETRY_AFTER_MAX);
     }
+}
+
+/// Deletes or sets aside the unused files. `cleaned_for` has the profiles of the catalog when that was last done.
+fn clean_up(service: &Service, catalog: &Catalog, cleaned_for: &mut Option<Profiles>) -> io::Result<()> {
+    service.store.expire_former_files(SystemTime::now())?;
+    let unused = service.store.unused(|hash| used_file(service, hash).is_some())?;
+    if unused.is_empty() && cleaned_for.as_ref() == Some(&catalog.profiles) {
+        return Ok(());
+    }
+    // The next check asks again, and `follow.rs` reports a daemon that does not answer.
+    let Ok(Some(needs)) = read_needs(service) else { return Ok(()) };
+    service.store.clean_up(&unused, &needs, SystemTime::now())?;
+    *cleaned_for = Some(catalog.profiles.clone());
+    Ok(())
+}
+
+/// Returns none if the member has changed its collective meanwhile. The catalog does not say which one it is from.
+fn read_needs(service: &Service) -> Result<Option<Needs>, Refusal> {
+    let collective = service.daemon.call(call::Status)?.collective;
+    let hashes = service.daemon.call(call::Profiles)?.files().map(|file| file.sha256.clone()).collect();
+    let is_same = service.daemon.call(call::Status)?.collective == collective;
+    Ok(is_same.then_some(Needs { collective, hashes }))
 }
 
 /// Verifies all files in the background. Small ones go first, because nodes verify only the root file system.

@@ -2,6 +2,7 @@
 //!
 //! A file arrives as `HASH.part`, and gets its name only after it is complete, verified and synced.
 
+mod former;
 mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::former::Needs;
 use self::verification::LastVerification;
 use crate::lock;
 
@@ -103,6 +105,7 @@ impl Status {
 
 #[derive(Debug)]
 pub(crate) struct Store {
+    state_dir: PathBuf,
     dir: PathBuf,
     /// The hashes of the files that are being written.
     receiving: Mutex<BTreeSet<String>>,
@@ -118,6 +121,7 @@ impl Store {
         let dir = state_dir.join("files");
         fs::create_dir_all(&dir)?;
         Ok(Self {
+            state_dir: state_dir.to_owned(),
             dir,
             receiving: Mutex::default(),
             transfer_ended: Condvar::new(),
@@ -155,7 +159,8 @@ impl Store {
     }
 
     pub(crate) fn status<'a>(&self, member: String, files: impl Iterator<Item = &'a ProfileFile>) -> Status {
-        let mut status = Status { member, knows_versions: true, ..Status::default() };
+        let former_files = self.describe_former_files();
+        let mut status = Status { member, knows_versions: true, former_files, ..Status::default() };
         for file in files {
             let found = if self.has(file) {
                 FileStatus { ready: true, bytes: file.bytes, error: None }
@@ -226,21 +231,25 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes the files, complete or not, whose hashes are not listed.
-    pub(crate) fn retain(&self, is_used: impl Fn(&str) -> bool) -> io::Result<()> {
+    /// Returns the names of the files, complete or not, whose hashes are not in use, and forgets their state.
+    pub(crate) fn unused(&self, is_used: impl Fn(&str) -> bool) -> io::Result<Vec<String>> {
         lock(&self.errors).retain(|hash, _| is_used(hash));
         lock(&self.verified).retain(|hash, _| is_used(hash));
         lock(&self.damaged).retain(|hash| is_used(hash));
+        let mut unused = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
-            let entry = entry?;
-            let name = entry.file_name().to_string_lossy().into_owned();
-            let hash = name.strip_suffix(PARTIAL).unwrap_or(&name);
-            if is_sha256(hash) && !is_used(hash) {
-                fs::remove_file(entry.path())?;
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            if is_sha256(hash_in(&name)) && !is_used(hash_in(&name)) {
+                unused.push(name);
             }
         }
-        Ok(())
+        Ok(unused)
     }
+}
+
+/// Returns the hash in the name of a complete or partial file.
+fn hash_in(name: &str) -> &str {
+    name.strip_suffix(PARTIAL).unwrap_or(name)
 }
 
 /// Copies everything that a source yields, and returns its size. What has arrived before an error is written, too.
@@ -296,10 +305,8 @@ mod tests {
         assert_eq!(store.received(&file), 5);
         store.receive(&file, 5, &CONTENT[5..]).expect("the rest");
         assert_eq!(io::read_to_string(store.read(&file).expect("complete")).expect("text").as_bytes(), CONTENT);
-        store.retain(|hash| hash == file.sha256).expect("readable");
-        assert!(store.has(&file));
-        store.retain(|_| false).expect("writable");
-        assert!(!store.has(&file));
+        assert!(store.unused(|hash| hash == file.sha256).expect("readable").is_empty());
+        assert_eq!(store.unused(|_| false).expect("readable"), [file.sha256]);
     }
 
     #[test]
