@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::power::at_terminal;
 use crate::rights::words;
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_until};
 
 const FINDINGS: [&str; 2] = ["history-damaged", "audit-log-damaged"];
 
@@ -71,7 +72,8 @@ fn a_sole_member_reports_a_loss_until_it_is_accepted_and_its_backup_keeps_the_re
     wait_until("both are reported", PATIENCE, || FINDINGS.iter().all(|code| has_finding(&member, code)));
     member.ok(&words("wait --quorum"));
     assert!(member.run(&["backup", "--complete", &backup]).stderr.contains("its audit log is damaged"));
-    assert!(!member.ok(&["log"]).contains("location.u=18"));
+    let log = member.run(&["log"]);
+    assert!(!log.stdout.contains("location.u=18") && log.stderr.contains("! records are lost: mgt1"), "{log:?}");
     member.ok(&["restore", &backup]);
     assert!(member.ok(&["log"]).contains("location.u=18"));
     for report in ["history.damaged", "audit-log.damaged"] {
@@ -90,4 +92,31 @@ fn the_retention_is_configurable_within_limits() {
     assert!(member.run(&words("member retention --audit-log 30d")).stderr.contains("delete"));
     assert_eq!(member.ok(&words("member retention")), "history: 400d; audit log: 30d, up to 512 MiB per series\n");
     assert!(member.ok(&["log"]).contains("--audit-log 30d"));
+}
+
+#[test]
+fn a_terminal_asks_only_before_the_retention_is_lowered() {
+    let member = Plan::new("mgt1").wan().start();
+    for (options, typed, code, is_asked) in [
+        ("--history 2y --audit-log 30d", "n\n", 107, true),
+        ("--history 500d", "", 0, false),
+        ("--audit-log-mib 16", "y\n", 0, true),
+        ("--history 450d --yes", "", 0, false),
+    ] {
+        let (status, screen) = at_terminal(&member, &format!("member retention {options}"), typed);
+        assert_eq!((status, screen.contains("[y/N]")), (Some(code), is_asked), "{screen}");
+    }
+    assert_eq!(member.ok(&words("member retention")), "history: 450d; audit log: 400d, up to 16 MiB per series\n");
+}
+
+#[test]
+fn a_returning_voter_copies_the_records_that_it_has_missed() {
+    let mut members = three();
+    members[2].stop();
+    members[0].ok(&words("wait --quorum"));
+    members[0].ok(&words("node define n1 info.note=meanwhile"));
+    members[2].start();
+    wait_until("the original record is copied", PATIENCE, || {
+        !crate::secret_leaks::files_with(&members[2].state_dir().join("receipts-copied"), "1 node defined").is_empty()
+    });
 }

@@ -1,10 +1,11 @@
 //! `collective member retention`: shows or changes how long the history and the audit log are kept.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{ErrorCode, Request, call};
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::options::duration;
+use crate::prompts::is_interactive;
 use crate::timeouts::WRITE_TIMEOUT;
 
 const DAY_SECONDS: u64 = 86_400;
@@ -20,6 +21,9 @@ pub(crate) struct RetentionArgs {
     /// Limit each of the four series of the audit log to this many MiB
     #[arg(long, value_name = "N")]
     audit_log_mib: Option<u64>,
+    /// Lower a limit without confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// Parses a period, and rounds it up to whole days.
@@ -33,9 +37,24 @@ fn days(text: &str) -> Result<u64, String> {
 
 /// Prints the retention, after changing it if a limit is given.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &RetentionArgs) -> Result<u8, Failure> {
-    let RetentionArgs { history: history_days, audit_log: audit_log_days, audit_log_mib } = *args;
+    let RetentionArgs { history: history_days, audit_log: audit_log_days, audit_log_mib, yes } = *args;
     if history_days.or(audit_log_days).or(audit_log_mib).is_none() {
         return cx.change(&Request::Retention, ANSWER_TIMEOUT);
     }
-    cx.change(&Request::SetRetention { history_days, audit_log_days, audit_log_mib }, WRITE_TIMEOUT)
+    let request = Request::SetRetention { history_days, audit_log_days, audit_log_mib };
+    if is_interactive(cx) && !yes {
+        confirm_if_lower(cx, &request)?;
+    }
+    cx.change(&request, WRITE_TIMEOUT)
+}
+
+/// Asks for confirmation if the preview warns that records would be deleted.
+fn confirm_if_lower(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
+    let preview = cx.call(call::Preview { question: Box::new(request.clone()) }, WRITE_TIMEOUT)?;
+    let Some(warning) = preview.warnings().next() else { return Ok(()) };
+    let present = cx.call(call::Retention, ANSWER_TIMEOUT)?.message;
+    if cx.confirm(&format!("now: {present}\nnew: {}\n{warning}\nLower the retention?", preview.message))? {
+        return Ok(());
+    }
+    Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "to keep a copy first: collective backup --complete DIR"))
 }
