@@ -31,7 +31,8 @@ pub(crate) fn missing_folder(file: &Path) -> String {
 }
 
 /// Writes a file, following a symbolic link. `mode` is the mode of a new file, and [`PRIVATE`] marks the content as
-/// secret. Returns a note for the user if an existing file could not keep its owner or group.
+/// secret. Returns a note for the user if an existing file could not keep its owner or group, or if other users can
+/// read a secret.
 pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<Option<String>> {
     if path.is_symlink() && !path.exists() {
         // The link's target has to exist before it can be resolved.
@@ -79,7 +80,18 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
     }
     new.as_file().sync_all()?;
     new.persist(&target)?;
-    Ok(note)
+    Ok(if mode == PRIVATE { exposure_warning(&target).or(note) } else { note })
+}
+
+/// Returns a warning if the file system has ignored the mode of a private file, as CIFS does by default.
+pub(crate) fn exposure_warning(path: &Path) -> Option<String> {
+    let found = fs::metadata(path).ok().filter(|found| exposes_secrets(found, PRIVATE))?;
+    Some(format!(
+        "! other users can read {}: its file system has given it the mode {:o}; restrict the mount, as with \
+         file_mode=0600,dir_mode=0700 for CIFS or --umask 077 for rclone",
+        path.display(),
+        found.mode() & 0o777
+    ))
 }
 
 /// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on

@@ -89,7 +89,9 @@ impl Client {
         if head.status.is_success() {
             return Ok(body);
         }
-        let refused = serde_json::from_slice::<collective_api::Refused>(&body).map(|refused| refused.error.message);
-        Err(io::Error::other(refused.unwrap_or_else(|_| String::from_utf8_lossy(&body).trim().to_owned())))
+        Err(match serde_json::from_slice::<collective_api::Refused>(&body) {
+            Ok(refused) => io::Error::other(refused.error),
+            Err(_) => io::Error::other(String::from_utf8_lossy(&body).trim()),
+        })
     }
 }

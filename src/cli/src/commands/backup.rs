@@ -11,33 +11,39 @@
 
 mod complete;
 mod directory;
+mod manifest;
 mod renamed;
 mod restore;
 mod restore_files;
+mod restore_profile;
+mod set_aside;
 mod source;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::fs::File;
+use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use collective_api::call::{self, Call as _};
 use collective_api::{
-    ErrorCode, Renames, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status, TokenText,
+    ErrorCode, OVERLAY_KEY, Renames, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status, TokenText,
 };
 use collective_db::{Entity, SHARDS, ShardId, Values};
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_types::count::count;
-use collective_types::name::NodeName;
+use collective_types::name::{GroupName, NodeName};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::{RestoreArgs, restore};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::output_file::{missing_folder, refuse_replacement, write_file};
+use crate::output_file::{PRIVATE, missing_folder, refuse_replacement, write_file};
 
 /// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times
 /// as long.
@@ -145,7 +151,9 @@ fn write_archive(cx: &mut Context<'_, '_>, file: &Path, options: BackupOptions) 
     } else {
         let path = file.display();
         refuse_replacement(cx, file, &bytes)?;
-        write_file(file, &bytes, 0o600).map_err(|error| {
+        let outline = Outline::of(std::io::Cursor::new(&bytes)).ok_or_else(call::unexpected_response)?;
+        set_aside::keep_file(cx, file, &outline)?;
+        let warning = write_file(file, &bytes, PRIVATE).map_err(|error| {
             let hint = if file.is_dir() {
                 "to back up into a directory, add --complete".to_owned()
             } else {
@@ -154,6 +162,7 @@ fn write_archive(cx: &mut Context<'_, '_>, file: &Path, options: BackupOptions) 
             refuse(ErrorCode::Failure, format!("cannot write {path}: {error}"), hint)
         })?;
         cx.note(&format!("backed up {things} to {path}, with their history"))?;
+        warning.iter().try_for_each(|warning| cx.warn(warning))?;
     }
     cx.note(NOT_IN_A_FILE)?;
     Ok(saved)
@@ -220,6 +229,32 @@ fn json(document: &impl Serialize) -> Result<Vec<u8>, Failure> {
     serde_json::to_vec_pretty(document).map_err(|_| call::unexpected_response().into())
 }
 
+/// What is known of a backup file without reading its documents.
+struct Outline {
+    collective: String,
+    has_keys: bool,
+}
+
+impl Outline {
+    /// Returns none for anything but a backup file.
+    fn read(path: &Path) -> Option<Self> {
+        // Opening a pipe would block.
+        if path.is_file() { Self::of(File::open(path).ok()?) } else { None }
+    }
+
+    fn of(archive: impl Read + Seek) -> Option<Self> {
+        let mut about: Option<About> = None;
+        let mut has_keys = false;
+        for entry in tar::Archive::new(archive).entries_with_seek().ok()?.map_while(Result::ok) {
+            has_keys |= *entry.path_bytes() == *KEYS.as_bytes();
+            if *entry.path_bytes() == *ABOUT.as_bytes() {
+                about = serde_json::from_reader(std::io::BufReader::new(entry)).ok();
+            }
+        }
+        Some(Self { collective: about?.collective, has_keys })
+    }
+}
+
 /// A backup that was read from a file.
 #[derive(Debug)]
 pub struct Backup {
@@ -274,6 +309,30 @@ impl Backup {
             None => Keyring::default(),
         };
         Ok(Self { about, values, keys, has_keys: files.contains_key(KEYS) })
+    }
+
+    /// Fails if the backup has keys that do not open all its secrets.
+    fn check_keys(&self) -> Result<(), Failure> {
+        let nodes = self.values.nodes().cloned().map(Entity::Node);
+        let mut unreadable = Vec::new();
+        for entity in nodes.chain(self.values.groups().cloned().map(Entity::Group)) {
+            for (attribute, value) in self.values.entity(&entity).into_iter().flatten() {
+                let is_secret = !schema::is_internal(attribute) && schema::is_sealed(attribute);
+                if self.has_keys && is_secret && self.keys.read(attribute, value).is_none() {
+                    unreadable.push(format!("{attribute} of {}", entity.name()));
+                }
+            }
+        }
+        let Some(first) = unreadable.first() else { return Ok(()) };
+        let secrets = count(unreadable.len(), "secret");
+        let message = format!("the backup is damaged: its keys do not open {secrets}, such as {first}");
+        Err(refuse(ErrorCode::BadData, message, "use another backup; if a new one fails too, set these secrets again"))
+    }
+
+    /// Returns the key of the private files of overlays, if the backup has one and can open it.
+    fn overlay_key(&self) -> Option<String> {
+        let everything = Entity::Group(GroupName::new(EVERYTHING).ok()?);
+        self.keys.open(OVERLAY_KEY, self.values.get(&everything, OVERLAY_KEY)?)
     }
 
     /// Returns whether a node has an attribute with exactly this value in the backup.

@@ -1,20 +1,23 @@
 //! `collective backup --complete`: saves the database, the files of all profiles and the audit log in a directory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 
 use collective_api::revision::{ASSIGNED, Revision, entry};
 use collective_api::{
-    Done, ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Request, SavedDocuments, Status, VersionRole, call,
+    Done, ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, Request, SavedDocuments, VersionRole, call,
 };
 use collective_provision::services::{BootServices, addresses};
 use collective_types::count::count;
 use data_encoding::BASE64;
 
-use super::directory::{AuditFile, BootFile, Directory, Kind, Manifest};
+use super::directory::{CopyError, Directory};
+use super::manifest::{AuditFile, BootFile, Kind, Manifest};
+use super::set_aside::Previous;
 use super::{BackupOptions, SAVED_WITHIN, save};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::output_file::exposure_warning;
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How often the database is read if profiles change meanwhile.
@@ -43,8 +46,20 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
     }
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let directory = Directory::create(path)?;
-    let previous_audit = previous_audit_files(&directory, &status)?;
+    let previous = Previous::examine(&directory, &status.collective, status.data.nodes, options)?;
     let Database { saved, archive, versions } = read_database(cx, options)?;
+
+    if let Some(warning) = previous.set_aside(&directory).map_err(|error| directory.write_failure(&error))? {
+        cx.warn(&warning)?;
+    }
+    // The files of a failed run may fill the target. Without a manifest, it is unknown which those are.
+    if previous.manifest.is_some() || previous.to_keep.is_none() {
+        let wanted = Vec::from_iter(versions.iter().flat_map(|version| version.profile.files.values()));
+        directory.prune(previous.manifest.as_ref(), &wanted).map_err(|error| directory.write_failure(&error))?;
+    }
+
+    let own_previous = previous.manifest.filter(|manifest| manifest.collective == status.collective);
+    let previous_audit = own_previous.map(|manifest| manifest.audit_files).unwrap_or_default();
     let manifest = Manifest {
         collective: status.collective.clone(),
         nodes: saved.nodes,
@@ -59,6 +74,7 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
     for member in &status.members {
         writer.add_audit_log(cx, member, status.me.as_ref() == Some(&member.name))?;
     }
+
     let Writer { directory, manifest, copied_boot_files, .. } = writer;
     directory.add(Kind::Database, &archive)?;
     directory.commit(&manifest).map_err(|error| directory.write_failure(&error))?;
@@ -69,35 +85,15 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
         count(manifest.boot_files.len(), "boot file"),
         path.display()
     ))?;
-    note_omissions(cx, &manifest)?;
+    warn_about_omissions(cx, &manifest)?;
+    if let Some(warning) = exposure_warning(&directory.path_of(Kind::Database, &manifest.database)) {
+        cx.warn(&warning)?;
+    }
     Ok(saved)
 }
 
-pub(super) fn note_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest) -> Result<(), Failure> {
-    manifest.omissions.iter().try_for_each(|omission| cx.note(&format!("! the backup lacks {omission}")))
-}
-
-/// Returns the audit files that can be reused. Fails if the previous backup must not be replaced.
-fn previous_audit_files(directory: &Directory, status: &Status) -> Result<Vec<AuditFile>, Failure> {
-    let shown = directory.path.display();
-    let nodes = status.data.nodes;
-    // A timer may run on a new server before its backup is restored.
-    let danger = match directory.manifest() {
-        Ok(previous) if previous.collective == status.collective => return Ok(previous.audit_files),
-        Ok(previous) if nodes == 0 || nodes < previous.nodes => {
-            format!("the backup of another collective with {}", count(previous.nodes, "node"))
-        }
-        Err(error) if error.kind() == ErrorKind::Unsupported => {
-            let hint = "nothing was written; name a new directory";
-            return Err(refuse(ErrorCode::BadData, format!("{shown}: {error}"), hint));
-        }
-        Err(error) if nodes == 0 && error.kind() != ErrorKind::NotFound => {
-            "a backup with a damaged manifest".to_owned()
-        }
-        Ok(_) | Err(_) => return Ok(Vec::new()),
-    };
-    let message = format!("{shown} has {danger}, and this collective has {}", count(nodes, "node"));
-    Err(refuse(ErrorCode::NeedsForce, message, "nothing was written; restore it first, or name a new directory"))
+pub(super) fn warn_about_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest) -> Result<(), Failure> {
+    manifest.omissions.iter().try_for_each(|omission| cx.warn(&format!("! the backup lacks {omission}")))
 }
 
 fn read_database(cx: &mut Context<'_, '_>, options: BackupOptions) -> Result<Database, Failure> {
@@ -132,19 +128,16 @@ pub(super) fn assigned_revisions(cx: &mut Context<'_, '_>) -> Result<BTreeMap<St
 impl Writer {
     fn add_boot_files(&mut self, cx: &mut Context<'_, '_>, versions: &[ProfileVersion]) -> Result<(), Failure> {
         let assigned: Vec<_> = self.manifest.revisions.keys().filter_map(|text| Revision::parse(text)).collect();
-        for ProfileVersion { version, role, profile } in versions {
-            let is_in_use = *role == VersionRole::Current
-                || assigned.iter().any(|revision| revision.version_of(&profile.name) == Some(version));
-            for (name, file) in &profile.files {
+        for stored in versions {
+            for (name, file) in &stored.profile.files {
                 if self.manifest.boot_files.iter().any(|known| known.file == *file) {
                     continue;
                 }
-                let label = format!("{name} of {}@{version}", profile.name);
-                match self.fetch(cx, file) {
+                let label = format!("{name} of {}@{}", stored.profile.name, stored.version);
+                match self.fetch(cx, file)? {
                     Ok(()) => self.manifest.boot_files.push(BootFile { label, file: file.clone() }),
-                    Err(error) if is_disk_full(&error) => return Err(self.directory.write_failure(&error)),
                     // A former version that is lost must not prevent all further backups.
-                    Err(error) if !is_in_use => {
+                    Err(error) if !is_in_use(stored, &assigned) => {
                         self.manifest.omissions.push(format!("{label}, a former version: {error}"));
                     }
                     Err(error) => {
@@ -159,21 +152,31 @@ impl Writer {
         Ok(())
     }
 
-    /// Copies a file from the first boot service that has it, unless the directory has an intact copy.
-    fn fetch(&mut self, cx: &mut Context<'_, '_>, file: &ProfileFile) -> io::Result<()> {
+    /// Copies a file from the first boot service that has it, unless the directory has an intact copy. The inner error
+    /// says why no service has supplied it.
+    fn fetch(&mut self, cx: &mut Context<'_, '_>, file: &ProfileFile) -> Result<io::Result<()>, Failure> {
         if self.directory.verify(Kind::Boot, file).is_ok() {
-            return Ok(());
+            return Ok(Ok(()));
         }
         let services = BootServices::of(cx);
-        let mut result = Err(io::Error::other("no member runs one"));
-        for address in addresses(cx).map_err(|refusal| io::Error::other(refusal.message))? {
-            result = self.directory.receive(Kind::Boot, file, |output| services.fetch(address, file, output));
-            if result.as_ref().err().is_none_or(is_disk_full) {
-                break;
+        let mut cause = io::Error::other("no member runs one");
+        for address in addresses(cx)? {
+            cause = match self.directory.receive(Kind::Boot, file, |output| services.fetch(address, file, output)) {
+                Ok(()) => {
+                    self.copied_boot_files += 1;
+                    return Ok(Ok(()));
+                }
+                Err(CopyError::Target(error)) => return Err(self.directory.write_failure(&error)),
+                Err(CopyError::Source(error)) => error,
+            };
+            // The member that relays the request would refuse it for any service.
+            if let Some(refusal) = cause.get_ref().and_then(|inner| inner.downcast_ref::<Refusal>())
+                && refusal.code == ErrorCode::Permission
+            {
+                return Err(refusal.clone().into());
             }
         }
-        self.copied_boot_files += usize::from(result.is_ok());
-        result
+        Ok(Err(cause))
     }
 
     /// Adds the audit log of one member. None has all records, because a member that was down has missed some.
@@ -230,6 +233,7 @@ fn query_member(cx: &mut Context<'_, '_>, member: &MemberStatus, question: Reque
     Ok(Done::try_from(cx.request(&request, SAVED_WITHIN)?)?)
 }
 
-fn is_disk_full(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
+fn is_in_use(stored: &ProfileVersion, assigned: &[Revision]) -> bool {
+    stored.role == VersionRole::Current
+        || assigned.iter().any(|revision| revision.version_of(&stored.profile.name) == Some(&stored.version))
 }

@@ -6,11 +6,12 @@
 //! | `database/SHA256.tar` | an ordinary backup |
 //! | `files/SHA256` | a file of an image, an overlay, another profile or firmware |
 //! | `audit/SHA256.jsonl.gz` | a file of a member's audit log |
+//! | `former-ID/` | an earlier backup that was set aside; see `set_aside.rs` |
 //!
 //! Files are named by their content, so a new backup only adds some. Replacing the manifest commits it, and only then
-//! are the files of the previous one deleted.
+//! are the files of the previous one deleted. No file is changed in place, so generations can share them by hard links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -18,95 +19,40 @@ use std::path::{Path, PathBuf};
 
 use collective_api::{ErrorCode, ProfileFile, is_sha256};
 use collective_boot::hash;
-use collective_types::name::MemberName;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
-use serde::{Deserialize, Serialize};
 
+use super::manifest::{Kind, MANIFEST, Manifest, damaged};
 use crate::context::{Failure, refuse};
 use crate::output_file::{PRIVATE, missing_folder};
 
-const SCHEMA: &str = "collective.complete-backup/1";
-const MANIFEST: &str = "manifest.json";
-const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 /// The lock file. It also marks a directory whose first backup was interrupted.
 const LOCK: &str = "collective-backup.lock";
 /// The file that is being written.
 const PARTIAL: &str = "partial";
 
-/// The kind of a file, which decides its subdirectory.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
-    Database,
-    Boot,
-    Audit,
+/// The side on which copying a file has failed.
+#[derive(Debug)]
+pub(super) enum CopyError {
+    /// Another source may have the file.
+    Source(io::Error),
+    /// The directory cannot be written.
+    Target(io::Error),
 }
 
-impl Kind {
-    const ALL: [Self; 3] = [Self::Database, Self::Boot, Self::Audit];
+/// A file that is being written. It keeps its own error, which the source would report as one of its own.
+pub(super) struct Output {
+    file: File,
+    error: Option<io::Error>,
+}
 
-    const fn directory(self) -> &'static str {
-        match self {
-            Self::Database => "database",
-            Self::Boot => "files",
-            Self::Audit => "audit",
-        }
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_all(bytes).map(|()| bytes.len()).map_err(|error| self.error.insert(error).kind().into())
     }
 
-    const fn suffix(self) -> &'static str {
-        match self {
-            Self::Database => ".tar",
-            Self::Boot => "",
-            Self::Audit => ".jsonl.gz",
-        }
-    }
-}
-
-/// The content of a complete backup.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Manifest {
-    pub(super) collective: String,
-    /// The number of nodes in the database.
-    pub(super) nodes: usize,
-    pub(super) database: ProfileFile,
-    pub(super) boot_files: Vec<BootFile>,
-    pub(super) audit_files: Vec<AuditFile>,
-    /// The nodes to which each revision was assigned.
-    pub(super) revisions: BTreeMap<String, BTreeSet<String>>,
-    /// What could not be backed up.
-    pub(super) omissions: Vec<String>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct BootFile {
-    /// Its name and its profile, for messages.
-    pub(super) label: String,
-    pub(super) file: ProfileFile,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct AuditFile {
-    pub(super) member: MemberName,
-    /// Its line in the response to `audit-files`, which changes with its content.
-    pub(super) listed_as: String,
-    pub(super) file: ProfileFile,
-}
-
-/// The stored form of a manifest.
-#[derive(Serialize, Deserialize)]
-struct Envelope {
-    schema: String,
-    /// The hash of `backup` as compact JSON.
-    sha256: String,
-    backup: serde_json::Value,
-}
-
-impl Manifest {
-    /// Returns each file with its kind and its description.
-    fn files(&self) -> Vec<(Kind, &ProfileFile, String)> {
-        let boot = self.boot_files.iter().map(|it| (Kind::Boot, &it.file, it.label.clone()));
-        let audit = self.audit_files.iter().map(|it| (Kind::Audit, &it.file, format!("audit log of {}", it.member)));
-        [(Kind::Database, &self.database, "the database".to_owned())].into_iter().chain(boot).chain(audit).collect()
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -124,7 +70,7 @@ impl Directory {
         let failed = |error| refuse(ErrorCode::Failure, format!("cannot write {shown}: {error}"), missing_folder(path));
         make_dir(path).map_err(failed)?;
         let mut entries = fs::read_dir(path).map_err(failed)?.flatten();
-        let is_backup = path.join(LOCK).exists() || read_manifest(path).is_ok();
+        let is_backup = path.join(LOCK).exists() || Manifest::read(path).is_ok();
         if !is_backup && entries.any(|entry| entry.file_name() != "lost+found") {
             let message = format!("{shown} is not empty, and contains no backup");
             return Err(refuse(ErrorCode::NeedsForce, message, "nothing was written; name a new directory"));
@@ -138,24 +84,21 @@ impl Directory {
     /// Opens a backup for reading. It may be on a read-only file system.
     pub(super) fn open(path: &Path) -> Result<(Self, Manifest), Failure> {
         let directory = Self::lock(path, File::open(path.join(LOCK)).ok(), FlockOperation::NonBlockingLockShared)?;
-        let manifest = directory.manifest().map_err(|error| {
+        let manifest = Manifest::read(path).map_err(|error| {
             let message = format!("cannot read {}: {error}", path.join(MANIFEST).display());
-            refuse(ErrorCode::BadData, message, "name a directory in which `collective backup --complete` has finished")
+            let mut hint = "name a directory in which `collective backup --complete` has finished".to_owned();
+            hint.extend(last_backup_in(path).map(|backup| format!(", such as {}", backup.display())));
+            refuse(ErrorCode::BadData, message, hint)
         })?;
         Ok((directory, manifest))
     }
 
     fn lock(path: &Path, lock: Option<File>, operation: FlockOperation) -> Result<Self, Failure> {
-        // Other errors mean that the file system has no locks, which must not prevent backups.
-        if lock.as_ref().is_some_and(|lock| flock(lock, operation) == Err(Errno::WOULDBLOCK)) {
+        if lock.as_ref().is_some_and(|lock| flock(lock, operation).is_err_and(is_held)) {
             let message = format!("another backup or restore is using {}", path.display());
             return Err(refuse(ErrorCode::TryAgain, message, "try again when it has finished"));
         }
         Ok(Self { path: path.to_owned(), _lock: lock })
-    }
-
-    pub(super) fn manifest(&self) -> io::Result<Manifest> {
-        read_manifest(&self.path)
     }
 
     pub(super) fn path_of(&self, kind: Kind, file: &ProfileFile) -> PathBuf {
@@ -181,7 +124,7 @@ impl Directory {
     /// Adds a file whose content is in memory.
     pub(super) fn add(&self, kind: Kind, content: &[u8]) -> Result<ProfileFile, Failure> {
         let file = hash(content)?;
-        self.receive(kind, &file, |output| output.write_all(content)).map_err(|error| self.write_failure(&error))?;
+        self.write(&self.path_of(kind, &file), content).map_err(|error| self.write_failure(&error))?;
         Ok(file)
     }
 
@@ -190,45 +133,61 @@ impl Directory {
         &self,
         kind: Kind,
         file: &ProfileFile,
-        write: impl FnOnce(&mut File) -> io::Result<()>,
-    ) -> io::Result<()> {
-        self.replace(&self.path_of(kind, file), |output| {
-            write(output).and_then(|()| verify(&self.path.join(PARTIAL), file))
-        })
+        write: impl FnOnce(&mut Output) -> io::Result<()>,
+    ) -> Result<(), CopyError> {
+        self.replace(&self.path_of(kind, file), file, write)
     }
 
-    fn replace(&self, path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let written = self.replace(path, &hash(content)?, |output| output.write_all(content));
+        written.map_err(|(CopyError::Source(error) | CopyError::Target(error))| error)
+    }
+
+    fn replace(
+        &self,
+        path: &Path,
+        expected: &ProfileFile,
+        write: impl FnOnce(&mut Output) -> io::Result<()>,
+    ) -> Result<(), CopyError> {
         let partial = self.path.join(PARTIAL);
-        // An interrupted run may have left it.
-        let _ = fs::remove_file(&partial);
-        let mut output = File::options().write(true).create_new(true).mode(PRIVATE).open(&partial)?;
-        write(&mut output).and_then(|()| output.sync_all()).inspect_err(|_| drop(fs::remove_file(&partial)))?;
-        fs::rename(partial, path)
+        let written = write_verified(&partial, expected, write);
+        let renamed = written.and_then(|()| fs::rename(&partial, path).map_err(CopyError::Target));
+        renamed.inspect_err(|_| drop(fs::remove_file(&partial)))
     }
 
     /// Makes a new backup the current one, and deletes the files that it does not need.
     pub(super) fn commit(&self, manifest: &Manifest) -> io::Result<()> {
         for kind in Kind::ALL {
-            File::open(self.path.join(kind.directory()))?.sync_all()?;
+            sync_dir(&self.path.join(kind.directory()))?;
         }
-        let backup = serde_json::to_value(manifest)?;
-        let envelope =
-            Envelope { schema: SCHEMA.to_owned(), sha256: hash(backup.to_string().as_bytes())?.sha256, backup };
-        self.replace(&self.path.join(MANIFEST), |output| output.write_all(&serde_json::to_vec_pretty(&envelope)?))?;
-        File::open(&self.path)?.sync_all()?;
+        self.write(&self.path.join(MANIFEST), &manifest.encode()?)?;
+        sync_dir(&self.path)?;
+        self.prune(Some(manifest), &[])
+    }
 
-        let needed: BTreeSet<_> =
-            manifest.files().into_iter().map(|(kind, file, _)| self.path_of(kind, file)).collect();
+    /// Deletes the files that are neither in a manifest nor among these boot files.
+    pub(super) fn prune(&self, manifest: Option<&Manifest>, boot_files: &[&ProfileFile]) -> io::Result<()> {
+        let mut needed = BTreeSet::from_iter(boot_files.iter().map(|file| self.path_of(Kind::Boot, file)));
+        needed.extend(manifest.into_iter().flat_map(Manifest::files).map(|(kind, file, _)| self.path_of(kind, file)));
         for kind in Kind::ALL {
-            for entry in fs::read_dir(self.path.join(kind.directory()))?.flatten() {
-                let is_ours = entry.file_name().to_string_lossy().strip_suffix(kind.suffix()).is_some_and(is_sha256);
-                if is_ours && !needed.contains(&entry.path()) {
-                    // If this fails, the next backup tries again.
-                    let _ = fs::remove_file(entry.path());
-                }
+            for path in self.stored_files(kind)?.into_iter().filter(|path| !needed.contains(path)) {
+                // If this fails, the next backup tries again.
+                let _ = fs::remove_file(path);
             }
         }
         Ok(())
+    }
+
+    /// Returns the paths of the files of a kind that any backup has written.
+    pub(super) fn stored_files(&self, kind: Kind) -> io::Result<Vec<PathBuf>> {
+        let mut paths = Vec::new();
+        for entry in fs::read_dir(self.path.join(kind.directory()))? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().strip_suffix(kind.suffix()).is_some_and(is_sha256) {
+                paths.push(entry.path());
+            }
+        }
+        Ok(paths)
     }
 
     pub(super) fn write_failure(&self, error: &io::Error) -> Failure {
@@ -237,15 +196,54 @@ impl Directory {
     }
 }
 
-fn make_dir(path: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+/// CIFS reports a held lock as `EACCES`. Other errors mean that there are no locks, which must not prevent backups.
+pub(super) const fn is_held(error: Errno) -> bool {
+    matches!(error, Errno::WOULDBLOCK | Errno::ACCESS)
+}
+
+/// Returns the last subdirectory that is a complete backup, such as the newest generation of a nightly backup.
+fn last_backup_in(path: &Path) -> Option<PathBuf> {
+    fs::read_dir(path).ok()?.flatten().map(|entry| entry.path()).filter(|path| path.join(MANIFEST).exists()).max()
+}
+
+fn write_verified(
+    path: &Path,
+    expected: &ProfileFile,
+    write: impl FnOnce(&mut Output) -> io::Result<()>,
+) -> Result<(), CopyError> {
+    let mut output = Output { file: create_private(path).map_err(CopyError::Target)?, error: None };
+    let written = write(&mut output);
+    if let Some(error) = output.error {
+        return Err(CopyError::Target(error));
+    }
+    written.map_err(CopyError::Source)?;
+    output.file.sync_all().map_err(CopyError::Target)?;
+    // An object store has the file only once it is closed.
+    drop(output.file);
+
+    let found = File::open(path).and_then(hash).map_err(CopyError::Target)?;
+    if found == *expected { Ok(()) } else { Err(CopyError::Source(damaged())) }
+}
+
+pub(super) fn create_private(path: &Path) -> io::Result<File> {
+    // An interrupted run may have left it.
+    let _ = fs::remove_file(path);
+    File::options().write(true).create_new(true).mode(PRIVATE).open(path)
+}
+
+pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
+    match File::open(path)?.sync_all() {
+        // Some network file systems cannot sync a directory.
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
         result => result,
     }
 }
 
-fn damaged() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "it is damaged")
+pub(super) fn make_dir(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        result => result,
+    }
 }
 
 fn verify(path: &Path, expected: &ProfileFile) -> io::Result<()> {
@@ -254,18 +252,4 @@ fn verify(path: &Path, expected: &ProfileFile) -> io::Result<()> {
     } else {
         Err(damaged())
     }
-}
-
-fn read_manifest(directory: &Path) -> io::Result<Manifest> {
-    let text = io::read_to_string(io::Read::take(File::open(directory.join(MANIFEST))?, MANIFEST_BYTES_MAX))?;
-    let Envelope { schema, sha256, backup } = serde_json::from_str(&text).map_err(|_| damaged())?;
-    if schema != SCHEMA {
-        let message = format!("unsupported backup format {schema:?}; this release reads {SCHEMA}");
-        return Err(io::Error::new(ErrorKind::Unsupported, message));
-    }
-    if hash(backup.to_string().as_bytes())?.sha256 != sha256 {
-        return Err(damaged());
-    }
-    let manifest: Manifest = serde_json::from_value(backup)?;
-    if manifest.files().iter().all(|(_, file, _)| is_sha256(&file.sha256)) { Ok(manifest) } else { Err(damaged()) }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use collective_api::change_line::ChangeLine;
-use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status, call};
+use collective_api::{Done, ErrorCode, Import, ImportFormat, OVERLAY_KEY, Refusal, Request, Response, Status, call};
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
@@ -18,10 +18,11 @@ use collective_nodes::noderange::exclusions::{Cause, unmatched};
 use collective_nodes::noderange::{self, NoderangeError};
 use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
+use collective_provision::layers::read_common_secret;
 use collective_types::time::{WallTime, millis};
 
 use super::source::Source;
-use super::{Backup, renamed};
+use super::{Backup, renamed, restore_profile};
 use crate::commands::export::confluent;
 use crate::commands::export::formats::{Fleet, Group, Node, NodeValue};
 use crate::commands::node::import::note_undo;
@@ -44,7 +45,10 @@ const NOT_IN_A_BACKUP: &str =
     "not restored: the member list, and local files in /etc/collective such as hooks.d and actions.d";
 /// The note about the profiles of a backup file.
 const WITHOUT_FILES: &str = "! this backup lacks the files of its OS profiles, so no node can boot them until you \
-     store them again; to list them: collective os list";
+     store them again, unless a boot service still has them; to list them: collective os list";
+/// The warning if a private overlay was stored in a new collective before the restore.
+const OTHER_OVERLAY_KEY: &str = "! this collective has another key for overlays, so nodes cannot get the private files \
+     in the backup; to encrypt those of each image or overlay again: collective restore DIR --profile NAME";
 
 /// The arguments of `collective restore`.
 #[derive(Debug, Args)]
@@ -53,6 +57,9 @@ pub(crate) struct RestoreArgs {
     file: PathBuf,
     /// Restore only these nodes, by their names in the backup [default: all nodes, groups and settings]
     noderange: Option<String>,
+    /// Restore only this image, overlay or other profile from a complete backup; no node is changed
+    #[arg(long, value_name = "NAME", aliases = ["image", "overlay"], conflicts_with = "noderange")]
+    profile: Option<String>,
     /// Show what would change without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -76,12 +83,20 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
         return Err(refuse(ErrorCode::BadData, format!("there is no file {path}"), hint));
     }
     let source = Source::open(cx, &args.file)?;
+    if let Some(profile) = &args.profile {
+        return restore_profile::restore(cx, &source, profile, args.dry_run);
+    }
+
     let backup = &source.backup;
     let noderange = args.noderange.as_deref();
     if let Some(noderange) = noderange {
         check_exclusions(cx, &backup.values, noderange)?;
     }
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let is_elsewhere = here.collective != backup.about.collective;
+    if is_elsewhere && noderange.is_none() && has_other_overlay_key(cx, backup) {
+        cx.warn(OTHER_OVERLAY_KEY)?;
+    }
     if is_interactive(cx) && !args.yes && !args.dry_run {
         confirm_if_needed(cx, &source, noderange, &here)?;
     }
@@ -89,18 +104,31 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     if noderange.is_none() {
         let now = WallTime(UNIX_EPOCH.elapsed().map_or(0, millis));
         done.notes.extend(backup.values.left_out_of_restore(now));
-        done.notes.extend((here.collective != backup.about.collective).then(|| NOT_IN_A_BACKUP.to_owned()));
+        done.notes.extend(is_elsewhere.then(|| NOT_IN_A_BACKUP.to_owned()));
         if let Some(complete) = &source.complete {
             rest = rest.and_then(|()| complete.restore_files(cx, &mut done, args.dry_run));
-        } else if here.collective != backup.about.collective && backup.profile_settings().next().is_some() {
+        } else if is_elsewhere && backup.profile_settings().next().is_some() {
             done.notes.push(WITHOUT_FILES.to_owned());
         }
     }
     note_undo(&mut done);
     shorten(cx, &mut done.changes);
+    done.warnings().try_for_each(|warning| cx.warn(warning))?;
     // The restored nodes are reported even if restoring the settings or files failed.
     cx.print_change(&Response::Done(done))?;
-    rest.map(|()| 0)
+    rest?;
+    // The collective that has encrypted the secrets does not need the keys.
+    if is_elsewhere {
+        backup.check_keys()?;
+    }
+    Ok(0)
+}
+
+/// Returns whether the collective has a key for overlays that is not that of the backup. A restore never replaces it.
+fn has_other_overlay_key(cx: &mut Context<'_, '_>, backup: &Backup) -> bool {
+    let Some(saved) = backup.overlay_key() else { return false };
+    // The restore itself reports missing rights or a missing quorum.
+    read_common_secret(cx, OVERLAY_KEY).is_ok_and(|own| own.is_some_and(|own| own != saved))
 }
 
 /// Reports the exclusions that match no node of the backup, which the daemon never sees.
@@ -231,7 +259,7 @@ impl Backup {
         requests
     }
 
-    fn profile_settings(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(super) fn profile_settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.values.entity(&Entity::Settings).into_iter().flatten().filter(|(name, _)| profile_of(name).is_some())
     }
 
@@ -252,7 +280,7 @@ impl Backup {
     }
 }
 
-fn to_map<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
+pub(super) fn to_map<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
     values.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 

@@ -13,7 +13,7 @@ use data_encoding::BASE64;
 
 use super::SAVED_WITHIN;
 use super::complete::assigned_revisions;
-use super::directory::{BootFile, Kind};
+use super::manifest::{BootFile, Kind};
 use super::restore::add;
 use super::source::CompleteBackup;
 use crate::commands::os::own_service;
@@ -38,23 +38,25 @@ impl CompleteBackup {
             done.notes.extend(self.differing_revisions(cx)?);
             if !self.manifest.boot_files.is_empty() {
                 let service = own_service(cx).map_err(without_boot_files)?;
-                add(done, self.restore_boot_files(cx, service, &mut failures)?);
+                add(done, self.restore_boot_files(cx, service, None, &mut failures)?);
             }
         }
-        if failures.is_empty() {
-            return Ok(());
-        }
-        let message = format!("cannot restore {}:\n{}", count(failures.len(), "file"), failures.join("\n"));
-        Err(refuse(ErrorCode::BadData, message, "restore another backup, or store the profiles again"))
+        refuse_failures(&failures)
     }
 
-    fn restore_boot_files(
+    /// Uploads the files that a boot service lacks: those of one profile, or of all.
+    pub(super) fn restore_boot_files(
         &self,
         cx: &mut Context<'_, '_>,
         service: SocketAddr,
+        profile: Option<&str>,
         failures: &mut Vec<String>,
     ) -> Result<Done, Failure> {
-        let profiles = cx.call(call::Profiles, MANY_TIMEOUT)?;
+        let mut profiles = cx.call(call::Profiles, MANY_TIMEOUT)?;
+        if let Some(name) = profile {
+            profiles.profiles.retain(|stored| stored.name == name);
+            profiles.versions.retain(|stored| stored.profile.name == name);
+        }
         let services = BootServices::of(cx);
         let status = services.status(service).unwrap_or_default();
         let mut restored = 0;
@@ -109,6 +111,14 @@ impl CompleteBackup {
             "{WARNING_PREFIX}the revision of {nodes} differs from the backup; to see it: collective deploy --revisions"
         )))
     }
+}
+
+pub(super) fn refuse_failures(failures: &[String]) -> Result<(), Failure> {
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let message = format!("cannot restore {}:\n{}", count(failures.len(), "file"), failures.join("\n"));
+    Err(refuse(ErrorCode::BadData, message, "restore another backup, or store the profiles again"))
 }
 
 fn without_boot_files(failure: Failure) -> Failure {

@@ -6,9 +6,10 @@ use collective_api::{Done, ErrorCode, Response};
 use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_types::count::count;
 
-use super::complete::note_omissions;
-use super::directory::{Directory, Kind, Manifest};
-use super::{Backup, NOT_IN_A_FILE, WITHOUT_KEYS};
+use super::complete::warn_about_omissions;
+use super::directory::Directory;
+use super::manifest::{Kind, Manifest};
+use super::{Backup, NOT_IN_A_FILE, WITHOUT_KEYS, set_aside};
 use crate::context::{Context, Failure, refuse};
 
 /// A backup whose database was read.
@@ -46,7 +47,8 @@ impl Source {
         let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };
         cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
         if let Some(complete) = &complete {
-            note_omissions(cx, &complete.manifest)?;
+            warn_about_omissions(cx, &complete.manifest)?;
+            set_aside::list(&complete.directory.path).iter().try_for_each(|line| cx.warn(line))?;
         }
         Ok(Self { backup, complete })
     }
@@ -55,6 +57,7 @@ impl Source {
 /// Reads a whole backup, and fails if any part is missing or damaged. It needs no daemon.
 pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failure> {
     let Source { backup, complete } = Source::open(cx, path)?;
+    backup.check_keys()?;
     let mut parts = vec![count(backup.values.nodes().count(), "node")];
     let mut notes = Vec::new();
     if let Some(CompleteBackup { directory, manifest }) = &complete {

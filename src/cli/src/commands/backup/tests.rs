@@ -1,5 +1,7 @@
 //! Tests of backups and restores against documents in memory.
 
+mod directories;
+
 use collective_db::{Actor, Documents, Put, Saved};
 use collective_inventory::Replace;
 use collective_types::name::GroupName;

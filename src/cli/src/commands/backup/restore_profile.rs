@@ -1,0 +1,145 @@
+//! `collective restore --profile`: restores one image, overlay or other profile. No node changes what it boots.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::PathBuf;
+
+use collective_api::{Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Response, VersionRole, call};
+use collective_boot::overlay::Overlay;
+use collective_db::Entity;
+use collective_db::internal_keys::PROFILE_PREFIX;
+use collective_db::restore::profile_of;
+use collective_provision::layers::read_common_secret;
+
+use super::Backup;
+use super::manifest::Kind;
+use super::restore::{add, to_map};
+use super::restore_files::refuse_failures;
+use super::source::{CompleteBackup, Source};
+use crate::commands::os::{SavedVersion, adopt_overlay_key, own_service};
+use crate::context::{Context, Failure, refuse};
+use crate::timeouts::MANY_TIMEOUT;
+
+pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry_run: bool) -> Result<u8, Failure> {
+    let Source { backup, complete: Some(complete) } = source else {
+        let message = "a backup file lacks the files of profiles";
+        return Err(refuse(ErrorCode::Usage, message, "name the directory of a complete backup"));
+    };
+    let profile = backup.profile(name)?;
+    let paths = complete.verified_paths(&profile)?;
+    let service = if paths.is_empty() { None } else { Some(own_service(cx)?) };
+    let foreign_overlay = match complete.private_overlay(&profile)? {
+        Some(overlay) => prepare_key(cx, backup, overlay, dry_run)?,
+        None => None,
+    };
+
+    let stored = cx.call(call::Profiles, MANY_TIMEOUT)?;
+    let current = stored.profiles.iter().find(|it| it.name == name).map(OsProfile::version);
+    let version = profile.version();
+    let is_stored = stored
+        .versions
+        .iter()
+        .any(|it| it.role != VersionRole::Staged && it.profile.name == name && it.version == version);
+    // The profile was imported again, and nodes may be booting that.
+    if foreign_overlay.is_some() || (current.is_some() && !is_stored) {
+        let saved = SavedVersion { profile, paths, foreign_overlay };
+        return store_as_new_version(cx, saved, current.is_some(), dry_run);
+    }
+
+    let mut done = Done { message: "nothing changed".to_owned(), dry_run, changed: Some(false), ..Done::default() };
+    if current.is_none() {
+        let settings = to_map(backup.profile_settings().filter(|(key, _)| profile_of(key) == Some(name)));
+        add(&mut done, cx.call(call::RestoreRevisions { settings, records: BTreeMap::new(), dry_run }, MANY_TIMEOUT)?);
+    } else if current.as_ref() != Some(&version) {
+        done.notes
+            .push(format!("that version is still stored; to release it: collective os rollback {name} {version}"));
+    }
+    let mut failures = Vec::new();
+    if let Some(service) = service
+        && !dry_run
+    {
+        add(&mut done, complete.restore_boot_files(cx, service, Some(name), &mut failures)?);
+    }
+    cx.print_change(&Response::Done(done))?;
+    refuse_failures(&failures).map(|()| 0)
+}
+
+fn store_as_new_version(
+    cx: &mut Context<'_, '_>,
+    saved: SavedVersion,
+    is_staged: bool,
+    dry_run: bool,
+) -> Result<u8, Failure> {
+    let name = saved.profile.name.clone();
+    if dry_run {
+        let message =
+            format!("profile {name} would be restored{}", if is_staged { " as a staged version" } else { "" });
+        return cx.print_change(&Response::Done(Done { message, dry_run, changed: Some(true), ..Done::default() }));
+    }
+    let code = saved.store(cx, is_staged)?;
+    if is_staged {
+        cx.note(&format!("the restored version is staged; to give it to all nodes: collective os release {name}"))?;
+    }
+    Ok(code)
+}
+
+/// Makes sure that nodes can get the private files of an overlay. Returns it in clear text if it needs another key.
+fn prepare_key(
+    cx: &mut Context<'_, '_>,
+    backup: &Backup,
+    mut overlay: Overlay,
+    dry_run: bool,
+) -> Result<Option<Overlay>, Failure> {
+    let own_key = read_common_secret(cx, OVERLAY_KEY)?;
+    if own_key.as_ref().is_some_and(|key| overlay.clone().unseal(key).is_ok()) {
+        return Ok(None);
+    }
+    let Some(saved_key) = backup.overlay_key().filter(|key| overlay.unseal(key).is_ok()) else {
+        let message = "the private files of the overlay are encrypted with a key that this collective does not have";
+        return Err(refuse(ErrorCode::BadData, message, "nothing was changed; use a backup with --secrets"));
+    };
+    if own_key.is_some() {
+        return Ok(Some(overlay));
+    }
+    // With the same key, the other overlays of the backup can be restored as they are.
+    if !dry_run {
+        adopt_overlay_key(cx, &saved_key)?;
+    }
+    Ok(None)
+}
+
+impl Backup {
+    /// Returns the newest version of a profile.
+    fn profile(&self, name: &str) -> Result<OsProfile, Failure> {
+        let text = self.values.get(&Entity::Settings, &format!("{PROFILE_PREFIX}{name}"));
+        text.and_then(|text| serde_json::from_str(text).ok()).ok_or_else(|| {
+            let names = Vec::from_iter(self.profile_settings().filter_map(|(key, _)| key.strip_prefix(PROFILE_PREFIX)));
+            let hint = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
+            refuse(ErrorCode::NotFound, format!("profile {name} not found in the backup"), hint)
+        })
+    }
+}
+
+impl CompleteBackup {
+    /// Returns the paths of the files of a profile, by their names. Fails if one is damaged.
+    fn verified_paths(&self, profile: &OsProfile) -> Result<BTreeMap<String, PathBuf>, Failure> {
+        let mut paths = BTreeMap::new();
+        for (name, file) in &profile.files {
+            let path = self.directory.path_of(Kind::Boot, file);
+            self.directory.verify(Kind::Boot, file).map_err(|error| {
+                let message = format!("cannot read {} ({name} of {}): {error}", path.display(), profile.name);
+                refuse(ErrorCode::BadData, message, "nothing was changed; use another backup")
+            })?;
+            paths.insert(name.clone(), path);
+        }
+        Ok(paths)
+    }
+
+    /// Returns the overlay of a profile, if it has private files.
+    fn private_overlay(&self, profile: &OsProfile) -> Result<Option<Overlay>, Failure> {
+        let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(None) };
+        let overlay = Overlay::from_reader(File::open(self.directory.path_of(Kind::Boot, file))?);
+        let overlay = overlay.map_err(|message| refuse(ErrorCode::BadData, message, "use another backup"))?;
+        Ok(overlay.has_private_files().then_some(overlay))
+    }
+}

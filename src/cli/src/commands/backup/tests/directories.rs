@@ -1,0 +1,143 @@
+//! Tests of what a backup into a directory keeps, deletes and refuses.
+
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::PermissionsExt;
+
+use collective_api::ProfileFile;
+use collective_boot::hash;
+use rustix::io::Errno;
+
+use super::*;
+use crate::commands::backup::directory::{CopyError, Directory, is_held};
+use crate::commands::backup::manifest::{BootFile, Kind, MANIFEST, Manifest};
+use crate::commands::backup::set_aside::{Previous, Reason};
+use crate::output_file::exposure_warning;
+
+/// Commits a backup of a collective with one boot file.
+fn commit(directory: &Directory, collective: &str, image: &str) -> Manifest {
+    let file = directory.add(Kind::Boot, image.as_bytes()).expect("writable");
+    let manifest = Manifest {
+        collective: collective.to_owned(),
+        nodes: 4,
+        database: directory.add(Kind::Database, collective.as_bytes()).expect("writable"),
+        boot_files: vec![BootFile { label: image.to_owned(), file }],
+        audit_files: Vec::new(),
+        revisions: BTreeMap::new(),
+        omissions: Vec::new(),
+    };
+    directory.commit(&manifest).expect("writable");
+    manifest
+}
+
+fn examine(directory: &Directory, collective: &str, nodes: usize) -> Result<Option<Reason>, ErrorCode> {
+    match Previous::examine(directory, collective, nodes, BackupOptions::default()) {
+        Ok(previous) => Ok(previous.to_keep),
+        Err(Failure::Refused(refusal)) => Err(refusal.code),
+        Err(Failure::Output(error)) => panic!("{error}"),
+    }
+}
+
+/// Returns the label of the boot file of a backup, after verifying all its files.
+fn image_in(path: &Path) -> String {
+    let (directory, mut manifest) = Directory::open(path).expect("a backup");
+    assert_eq!(directory.damaged_files(&manifest), [""; 0]);
+    manifest.boot_files.remove(0).label
+}
+
+fn new_directory() -> (tempfile::TempDir, Directory) {
+    let dir = tempfile::tempdir().expect("writable");
+    let directory = Directory::create(dir.path()).expect("it is empty");
+    (dir, directory)
+}
+
+#[test]
+fn only_a_backup_that_is_known_to_be_of_the_same_collective_is_replaced() {
+    let (dir, directory) = new_directory();
+    directory.add(Kind::Boot, b"from an interrupted first run").expect("writable");
+    assert_eq!(examine(&directory, "old", 0), Ok(None));
+
+    commit(&directory, "old", "compute");
+    assert_eq!(examine(&directory, "old", 0), Ok(None));
+    for nodes in [1, 4, 5] {
+        assert_eq!(examine(&directory, "new", nodes), Ok(Some(Reason::OtherCollective { nodes: 4 })));
+    }
+    assert_eq!(examine(&directory, "new", 0), Err(ErrorCode::NeedsForce));
+
+    let path = dir.path().join(MANIFEST);
+    let text = fs::read_to_string(&path).expect("readable");
+    fs::write(&path, text.replace("complete-backup/1", "complete-backup/2")).expect("writable");
+    assert_eq!(examine(&directory, "old", 4), Err(ErrorCode::BadData));
+    fs::write(&path, text.replace("compute", "commute")).expect("writable");
+    assert_eq!(examine(&directory, "old", 4), Ok(Some(Reason::UnknownOrigin)));
+    fs::remove_file(&path).expect("writable");
+    assert_eq!(examine(&directory, "old", 4), Ok(Some(Reason::UnknownOrigin)));
+    assert_eq!(examine(&directory, "old", 0), Err(ErrorCode::NeedsForce));
+}
+
+#[test]
+fn each_backup_is_set_aside_once_and_whole_even_if_runs_fail_or_collectives_alternate() {
+    let (dir, directory) = new_directory();
+    commit(&directory, "../a", "first");
+    for (collective, image) in [("b", "second"), ("../a", "third"), ("b", "fourth")] {
+        for _attempt in 0..2 {
+            let previous = Previous::examine(&directory, collective, 1, BackupOptions::default()).expect("allowed");
+            assert!(previous.set_aside(&directory).expect("writable").is_some());
+        }
+        commit(&directory, collective, image);
+    }
+    let kept = ["former-a", "former-b", "former-a-2"].map(|name| image_in(&dir.path().join(name)));
+    assert_eq!(kept, ["first", "second", "third"]);
+    assert_eq!(set_aside::list(dir.path()).len(), 3);
+}
+
+#[test]
+fn without_hard_links_a_copy_is_private_and_gets_its_name_only_when_it_is_complete() {
+    let dir = tempfile::tempdir().expect("writable");
+    let [original, copy] = ["original", "copy"].map(|name| dir.path().join(name));
+    assert!(set_aside::copy(dir.path(), &copy).is_err() && fs::read_dir(dir.path()).expect("readable").count() == 0);
+    fs::write(&original, "keys").expect("writable");
+    set_aside::copy(&original, &copy).expect("writable");
+    assert_eq!((fs::read_to_string(&copy).expect("readable").as_str(), exposure_warning(&copy)), ("keys", None));
+    fs::set_permissions(&copy, fs::Permissions::from_mode(0o755)).expect("our file");
+    assert!(exposure_warning(&copy).is_some_and(|warning| warning.contains("mode 755")));
+}
+
+#[test]
+fn pruning_keeps_the_previous_backup_the_wanted_files_and_those_of_users() {
+    let (dir, directory) = new_directory();
+    let manifest = commit(&directory, "one", "compute");
+    let [wanted, left_over] = [b"a", b"b"].map(|content| directory.add(Kind::Boot, content).expect("writable"));
+    fs::write(dir.path().join("files/notes"), "").expect("writable");
+    directory.prune(Some(&manifest), &[&wanted]).expect("writable");
+    assert!(directory.damaged_files(&manifest).is_empty() && dir.path().join("files/notes").exists());
+    assert_eq!([wanted, left_over].map(|file| directory.verify(Kind::Boot, &file).is_ok()), [true, false]);
+}
+
+#[test]
+fn a_failed_copy_names_its_side_and_leaves_nothing() {
+    let (dir, directory) = new_directory();
+    let file: ProfileFile = hash(&b"image"[..]).expect("in memory");
+    let is_full = || Err(io::Error::from(ErrorKind::StorageFull));
+    assert!(matches!(directory.receive(Kind::Boot, &file, |_| is_full()), Err(CopyError::Source(_))));
+    assert!(matches!(directory.receive(Kind::Boot, &file, |it| it.write_all(b"imagf")), Err(CopyError::Source(_))));
+    assert!(directory.stored_files(Kind::Boot).expect("readable").is_empty() && !dir.path().join("partial").exists());
+    fs::remove_dir(dir.path().join("files")).expect("it is empty");
+    assert!(matches!(directory.receive(Kind::Boot, &file, |it| it.write_all(b"image")), Err(CopyError::Target(_))));
+}
+
+#[test]
+fn a_lock_is_held_also_if_cifs_denies_it_but_not_if_there_are_no_locks() {
+    assert_eq!([Errno::WOULDBLOCK, Errno::ACCESS, Errno::NOLCK, Errno::NOSYS].map(is_held), [true, true, false, false]);
+}
+
+#[test]
+fn a_manifest_with_too_many_values_or_a_path_for_a_hash_is_refused() {
+    let (dir, directory) = new_directory();
+    let mut manifest = commit(&directory, "one", "compute");
+    manifest.database.sha256 = "../../etc/shadow".to_owned();
+    for (text, cause) in [(manifest.encode().expect("data"), "damaged"), (vec![b','; 1_000_001], "1000000 values")] {
+        fs::write(dir.path().join(MANIFEST), text).expect("writable");
+        assert!(Manifest::read(dir.path()).is_err_and(|error| error.to_string().contains(cause)));
+    }
+}
