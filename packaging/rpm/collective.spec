@@ -9,7 +9,7 @@ Version: %{version}
 Release: %{revision}
 Summary: Several management servers that act as one
 License: Apache-2.0
-Requires: systemd
+Requires: systemd tar
 Requires(post): systemd
 # BusyBox is not in the base repositories of RHEL. SUSE has the names busybox-static and squashfs.
 Recommends: busybox busybox-static ipxe-bootimgs openssh-clients skopeo squashfs squashfs-tools xz zstd
@@ -26,9 +26,12 @@ cp -a %{tree}/. %{buildroot}/
 /usr/bin/collectived
 /usr/bin/bmc
 /usr/bin/collective-sim
+/usr/bin/collective-backup
 /usr/lib/systemd/system/collectived.service
 /usr/lib/systemd/system/collective-boot.service
 /usr/lib/systemd/system/collective-boot.path
+/usr/lib/systemd/system/collective-backup.service
+/usr/lib/systemd/system/collective-backup.timer
 /usr/lib/sysusers.d/collective.conf
 /usr/lib/tmpfiles.d/collective.conf
 %dir /etc/collective
@@ -55,9 +58,9 @@ fi
 %preun
 if [ "$1" -eq 0 ]; then
     if [ -d /run/systemd/system ]; then
-        systemctl stop collective-boot.path collective-boot.service collectived.service || echo "collective: WARNING: collectived failed to stop" >&2
+        systemctl stop collective-backup.timer collective-boot.path collective-boot.service collectived.service || echo "collective: WARNING: collectived failed to stop" >&2
     fi
-    systemctl --quiet --no-reload disable collective-boot.service collectived.service || echo "collective: WARNING: cannot disable collectived" >&2
+    systemctl --quiet --no-reload disable collective-backup.timer collective-boot.service collectived.service || echo "collective: WARNING: cannot disable collectived" >&2
 fi
 
 %postun

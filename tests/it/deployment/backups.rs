@@ -1,5 +1,7 @@
 //! Tests complete backups, the recovery from the loss of all members, and the repair of boot files.
 
+mod generations;
+
 use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{FlockOperation, flock};
@@ -8,12 +10,37 @@ use super::images::Rack;
 use super::*;
 use crate::repair::{flip_bit, has_finding, largest_file};
 
-/// Runs the line of a guide that begins with these words, with another directory for the backups.
-fn follow(member: &TestMember, page: &str, beginning: &str, safe_place: &Path) -> Output {
+/// Runs the line of a guide that begins with these words, with another directory for its backup.
+fn follow(member: &TestMember, page: &str, beginning: &str, backup: &Path) -> Output {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).expect("the page");
     let line = text.lines().find(|line| line.starts_with(beginning)).expect("the command");
-    let line = line.replace("/safe/place", &safe_place.to_string_lossy()).replace("$host", "mgt1").replace('"', "");
-    member.run(&line.split(' ').skip(1).collect::<Vec<_>>())
+    let backup = backup.to_string_lossy();
+    let words = line.split(' ').map(|word| if ["complete", "\"$backup\""].contains(&word) { &backup } else { word });
+    member.run(&Vec::from_iter(words.skip_while(|word| ["$", "collective"].contains(word))))
+}
+
+/// Runs a command that names its backup and then fails, and returns its stderr.
+#[track_caller]
+fn fails(member: &TestMember, line: &str, code: i32) -> String {
+    let output = member.run(&crate::rights::words(line));
+    assert_eq!(output.code, code, "{output:?}");
+    output.stderr
+}
+
+fn add_image(member: &TestMember, name: &str, kernel: &str) {
+    let dir = write_profile(member, name, "diskless", "#!ipxe\n");
+    fs::write(Path::new(&dir).join("vmlinuz"), kernel).expect("our directory");
+    member.ok(&["os", "add", &dir]);
+}
+
+/// Returns the file with this content in a directory.
+fn file_with(dir: &Path, content: &str) -> Option<PathBuf> {
+    let mut paths = fs::read_dir(dir).ok()?.flatten().map(|entry| entry.path());
+    paths.find(|path| fs::read(path).is_ok_and(|found| found == content.as_bytes()))
+}
+
+fn lose_boot_file(member: &TestMember, content: &str) {
+    fs::remove_file(file_with(&member.home().join("boot/files"), content).expect("it is stored")).expect("our file");
 }
 
 fn start_members<const N: usize>(names: [&str; N]) -> [TestMember; N] {
@@ -43,7 +70,7 @@ fn heavy_after_the_loss_of_all_members_a_node_boots_its_revision_with_its_secret
     let before = revisions(member);
     assert_ne!(before["n1"]["assigned"], before["n2"]["assigned"]);
     let safe = tempfile::tempdir().expect("writable");
-    follow(member, "docs/how-to/backup.md", "collective backup --complete", safe.path()).good();
+    follow(member, "docs/how-to/backup.md", "$ collective backup --complete", safe.path()).good();
     crate::secret_leaks::expect_no_secret(safe.path());
     drop((rack, others));
 
@@ -52,7 +79,7 @@ fn heavy_after_the_loss_of_all_members_a_node_boots_its_revision_with_its_secret
     let machines = Machines::install(&members);
     let [member, second, mut third] = members;
     script(&member.home().join("bin/ssh"), &format!("cat >{}/sent", member.home().display()));
-    let overwritten = follow(&member, "docs/how-to/backup.md", "collective backup --complete", safe.path());
+    let overwritten = follow(&member, "docs/how-to/backup.md", "$ collective backup --complete", safe.path());
     assert!(overwritten.refused(107).contains("another collective"));
     let mut rack = Rack { service: Service::start(&member), member, machines };
     let _second_service = Service::start(&second);
@@ -118,13 +145,124 @@ fn a_complete_backup_copies_only_new_files_and_survives_a_failed_run() {
     assert_eq!(ok(&member, &verify), "the backup is intact: 4 nodes, 1 boot file, the audit log\n");
 
     let [new_server] = start_members(["mgt1"]);
-    ok(&new_server, "node define test1");
     assert!(refuses(&new_server, &backup, 107).contains("another collective with 4 nodes"));
-    ok(&new_server, "node define test[2-4]");
-    ok(&new_server, &backup);
-    ok(&new_server, "node remove test[1-4] --yes");
-    flip_bit(&largest_file(&dir));
-    assert!(refuses(&new_server, &backup, 107).contains("damaged manifest"));
+    ok(&new_server, "node define test[1-4]");
+    let warning = new_server.run(&crate::rights::words(&format!("-q {backup}"))).stderr;
+    let former = warning.split_once("it is kept in ").and_then(|(_, rest)| rest.split(' ').next()).expect(&warning);
+    assert!(ok(&new_server, &format!("backup --verify {former}")).contains("4 nodes, 1 boot file"));
+    assert!(new_server.run(&["restore", &dir.to_string_lossy(), "--dry-run"]).stderr.contains(former));
+}
+
+#[test]
+fn a_backup_fails_without_an_assigned_file_and_only_warns_about_a_former_one() {
+    let (member, _service) = one_member();
+    add_image(&member, "compute", "assigned kernel");
+    ok(&member, "deploy n1 compute --prepare");
+    let [source, dir] = ["source", "backup"].map(|name| member.home().join(name).display().to_string());
+    // A version that is restored beside another one is staged, so n1 keeps its own.
+    let (other, _other_service) = one_member();
+    add_image(&other, "compute", "newest kernel");
+    other.ok(&["backup", "--complete", &source]);
+    member.ok(&["restore", &source, "--profile", "compute"]);
+    lose_boot_file(&member, "assigned kernel");
+    assert!(member.refuses(&["backup", "--complete", &dir], 75).contains("linux of compute"));
+
+    ok(&member, "os release compute");
+    let backup = member.run(&["-q", "backup", "--complete", &dir]);
+    assert!(backup.code == 0 && backup.stderr.contains("a former version"), "{backup:?}");
+    assert!(member.run(&["-q", "backup", "--verify", &dir]).stderr.contains("a former version"));
+}
+
+#[test]
+fn one_image_is_restored_without_changing_a_node() {
+    let (member, _service) = one_member();
+    let files = member.home().join("boot/files");
+    add_image(&member, "compute", "old kernel");
+    add_image(&member, "login", "login kernel");
+    let dir = member.home().join("backup");
+    ok(&member, &format!("backup --complete {}", dir.display()));
+    let restore = |options: &str| format!("restore {} --profile {options}", dir.display());
+    ok(&member, "attrib n1 custom.owner=later");
+    ok(&member, "os remove compute");
+    ok(&member, "os remove login");
+    wait_until("the space is free", PATIENCE, || file_with(&files, "old kernel").is_none());
+    assert!(!member.home().join("boot/former").exists());
+
+    assert!(fails(&member, &restore("cumpute"), 105).contains("compute, login, tiny"));
+    assert!(ok(&member, &restore("compute --dry-run")).contains("would be restored"));
+    assert!(!ok(&member, "os list").contains("compute"));
+    follow(&member, "docs/how-to/backup.md", "collective restore complete --profile", &dir).good();
+    assert!(file_with(&files, "old kernel").is_some() && !ok(&member, "os list").contains("login"));
+    lose_boot_file(&member, "old kernel");
+    assert!(ok(&member, &restore("compute")).contains("1 boot file restored"));
+
+    add_image(&member, "login", "imported again");
+    ok(&member, "deploy n1 login --prepare");
+    let assigned = || member.json(&["deploy", "--revisions"])["nodes"]["n1"]["assigned"].take();
+    let before = assigned();
+    assert!(member.run(&crate::rights::words(&restore("login"))).stderr.contains("staged"));
+    assert!(file_with(&files, "login kernel").is_some() && before.is_string() && assigned() == before);
+    assert_eq!(member.attribute("n1", "custom.owner").as_deref(), Some("later"));
+
+    flip_bit(&file_with(&dir.join("files"), "old kernel").expect("it is saved"));
+    ok(&member, "os remove compute");
+    fails(&member, &restore("compute"), 65);
+    assert!(!ok(&member, "os list").contains("compute"));
+}
+
+#[test]
+fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
+    let Some(old) = Rack::start() else { return };
+    let dir = old.member.in_clear("backup").display().to_string();
+    ok(&old.member, &format!("backup --complete --secrets {dir}"));
+    let Some(new) = Rack::start() else { return };
+    ok(&new.member, "os remove compute");
+    assert!(new.member.run(&["-q", "restore", &dir]).stderr.contains("another key for overlays"));
+    assert_ne!(new.member.run(&["os", "render", "compute", "n1"]).code, 0);
+    ok(&new.member, &format!("restore {dir} --profile compute"));
+    ok(&new.member, "deploy n1 compute");
+    assert!(new.boot(1));
+}
+
+#[test]
+fn keys_are_verified_and_never_dropped_silently() {
+    let [member, other] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
+    ok(&member, "node define n1 bmcpass=hush-bmc");
+    let [file, dir] = ["backup.tar", "backup"].map(|name| member.home().join(name).display().to_string());
+    let warnings = |member: &TestMember, line: &str| member.run(&crate::rights::words(&format!("-q {line}"))).stderr;
+    for target in [file.clone(), format!("--complete {dir}")] {
+        for options in ["", "--secrets ", "--secrets "] {
+            assert_eq!(warnings(&member, &format!("backup {options}{target}")), "");
+        }
+        assert!(warnings(&member, &format!("backup {target}")).contains("the keys of its secrets"));
+    }
+
+    ok(&member, &format!("backup --secrets {file}"));
+    ok(&member, &format!("backup --verify {file}"));
+    let mut bytes = fs::read(&file).expect("our file");
+    let key = bytes.windows(3).rposition(|window| window == b"  \"").expect("the last key") + 3;
+    bytes[key] = if bytes[key] == b'A' { b'B' } else { b'A' };
+    fs::write(&file, &bytes).expect("our file");
+    assert!(fails(&member, &format!("backup --verify {file}"), 65).contains("do not open 1 secret"));
+    ok(&member, &format!("restore {file}"));
+    assert_eq!(other.run(&["restore", &file]).code, 65);
+
+    let warning = warnings(&other, &format!("backup {file}"));
+    assert_eq!(fs::read(warning.split_whitespace().last().expect("a path")).expect(&warning), bytes);
+}
+
+#[test]
+fn the_images_of_a_member_that_was_reset_are_kept_until_its_backup_file_is_restored() {
+    let (mut member, _service) = one_member();
+    let backup = member.home().join("backup.tar").display().to_string();
+    member.ok(&["backup", &backup]);
+    member.stop();
+    fs::remove_dir_all(member.state_dir()).expect("our directory");
+    member.start();
+    wait_until("the files are reported", PATIENCE, || has_finding(&member, "former-boot-files"));
+    member.ok(&["restore", &backup]);
+    wait_until("the kernel is back", PATIENCE, || file_with(&member.home().join("boot/files"), KERNEL).is_some());
+    assert!(file_with(&member.home().join("boot/former"), KERNEL).is_none());
 }
 
 #[test]

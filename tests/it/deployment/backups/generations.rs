@@ -1,0 +1,225 @@
+//! Tests the packaged nightly backup, and mixes it at random with mistakes, interruptions and disasters.
+
+use std::collections::BTreeMap;
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+
+use super::*;
+
+const KEPT: usize = 7;
+const KINDS_OF_STEPS: usize = 10;
+/// Stands in for `collective` in the script. It kills the script at the command that `$INTERRUPT` names, and then
+/// damages the new generation if `$DAMAGE` is set.
+const WRAPPER: &str = r#"case "$*" in *"${INTERRUPT:-?no command?}"*) kill -KILL $PPID; exit 1 ;; esac
+case "$*" in *--verify*) [ -z "$DAMAGE" ] || for file in "$4"/database/*; do echo >>"$file"; done ;; esac"#;
+
+/// What a backup must restore.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Content {
+    /// The step that has last changed the nodes; none without nodes.
+    nodes: Option<usize>,
+    /// The kernel of each image.
+    images: BTreeMap<String, String>,
+}
+
+/// A sole member with its backups, and what they should contain.
+struct Site {
+    member: TestMember,
+    _service: Service,
+    content: Content,
+    safe: tempfile::TempDir,
+    /// The generations of this collective, the oldest first, and those of lost ones.
+    own: Vec<(PathBuf, Content)>,
+    former: Vec<(PathBuf, Content)>,
+}
+
+fn new_server() -> (TestMember, Service) {
+    let member = Plan::new("mgt1").wan().start();
+    let service = Service::start(&member);
+    fs::create_dir(member.home().join("wrapper")).expect("our directory");
+    script(&member.home().join("wrapper/collective"), &format!("{WRAPPER}\nexec {COLLECTIVE} \"$@\""));
+    fs::create_dir_all(member.home().join("root/etc/collective")).expect("our directory");
+    fs::write(member.home().join("client.toml"), "").expect("our directory");
+    (member, service)
+}
+
+/// Returns what a member has, with the kernels that its boot service stores.
+fn content_of(member: &TestMember) -> Content {
+    let nodes = member.run(&["attrib", "n1", "custom.step"]).stdout;
+    let mut images = BTreeMap::new();
+    for profile in member.json(&["os", "list"])["profiles"].as_array().into_iter().flatten() {
+        let hash = profile["files"]["linux"]["sha256"].as_str().expect("a hash");
+        let kernel = fs::read_to_string(member.home().join("boot/files").join(hash)).expect("it is stored");
+        images.insert(profile["name"].as_str().expect("a name").to_owned(), kernel);
+    }
+    Content { nodes: nodes.split_whitespace().last().and_then(|step| step.parse().ok()), images }
+}
+
+impl Site {
+    fn new() -> Self {
+        let (member, _service) = new_server();
+        let safe = tempfile::tempdir().expect("writable");
+        let mut site =
+            Self { member, _service, content: Content::default(), safe, own: Vec::new(), former: Vec::new() };
+        site.change_nodes(0);
+        site.store_image("compute", "first kernel");
+        site
+    }
+
+    fn change_nodes(&mut self, step: usize) {
+        let command = if self.content.nodes.is_some() { "attrib" } else { "node define" };
+        ok(&self.member, &format!("{command} n1 custom.step={step} bmcpass=hush-{step}"));
+        self.content.nodes = Some(step);
+    }
+
+    fn store_image(&mut self, name: &str, kernel: &str) {
+        add_image(&self.member, name, kernel);
+        self.content.images.insert(name.to_owned(), kernel.to_owned());
+    }
+
+    fn run_script(&self, variables: &[(&str, &str)]) -> std::process::Output {
+        let home = self.member.home();
+        let mut command = clean(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/collective-backup"));
+        command.arg(self.safe.path()).envs(variables.iter().copied());
+        command.env("PATH", format!("{}/wrapper:{}", home.display(), std::env::var("PATH").unwrap_or_default()));
+        command.env("COLLECTIVE_SOCKET", self.member.socket()).env("COLLECTIVE_CONFIG", home.join("client.toml"));
+        command.env("COLLECTIVE_BACKUP_ROOT", home.join("root")).output().expect("it starts")
+    }
+
+    /// Runs the script, and checks that exactly the expected generations exist afterwards.
+    fn night(&mut self, variables: &[(&str, &str)]) {
+        let output = self.run_script(variables);
+        let has_backup_with_nodes = self.generations().any(|(_, content)| content.nodes.is_some());
+        if self.content.nodes.is_none() && has_backup_with_nodes {
+            assert_eq!(output.status.code(), Some(107), "{output:?}");
+        } else if output.status.success() {
+            let path = String::from_utf8_lossy(&output.stdout).trim().into();
+            self.own.push((path, self.content.clone()));
+            self.own.drain(..self.own.len().saturating_sub(KEPT));
+        }
+        let is_disturbed = variables.iter().any(|(name, _)| ["INTERRUPT", "DAMAGE"].contains(name));
+        assert_eq!(output.status.success(), !is_disturbed && self.content.nodes.is_some(), "{output:?}");
+
+        let entries = fs::read_dir(self.safe.path().join("mgt1")).expect("it exists").flatten();
+        let found = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with('2'));
+        let expected = self.generations().map(|(path, _)| path.clone());
+        assert_eq!(BTreeSet::from_iter(found.map(|entry| entry.path())), BTreeSet::from_iter(expected));
+    }
+
+    fn generations(&self) -> impl Iterator<Item = &(PathBuf, Content)> {
+        self.former.iter().chain(&self.own)
+    }
+
+    fn disaster(&mut self) {
+        (self.member, self._service) = new_server();
+        self.content = Content::default();
+        self.former.append(&mut self.own);
+    }
+
+    /// Restores the nodes or one missing image of a generation.
+    fn restore_part(&mut self, choice: usize) {
+        let all = Vec::from_iter(self.generations().cloned());
+        let (path, saved) = &all[choice / 2 % all.len()];
+        let missing = saved.images.iter().find(|(name, _)| !self.content.images.contains_key(*name));
+        if choice.is_multiple_of(2) {
+            ok(&self.member, &format!("restore {} everything", path.display()));
+            self.content.nodes = saved.nodes;
+        } else if let Some((name, kernel)) = missing {
+            ok(&self.member, &format!("restore {} --profile {name}", path.display()));
+            self.content.images.insert(name.clone(), kernel.clone());
+        }
+        assert_eq!(content_of(&self.member), self.content);
+    }
+
+    fn take_step(&mut self, step: usize, kind: usize, choice: usize) {
+        let image = ["compute", "login"][choice % 2];
+        match kind {
+            0 => self.store_image(image, &format!("kernel {step}")),
+            1 => {
+                if let Some((name, _)) = self.content.images.pop_first() {
+                    ok(&self.member, &format!("os remove {name}"));
+                }
+            }
+            2 => self.change_nodes(step),
+            3 => self.night(&[("INTERRUPT", ["--complete", "config show", "--verify"][choice % 3])]),
+            4 => self.night(&[("DAMAGE", "1")]),
+            5 => {
+                self.disaster();
+                self.restore_part(choice);
+                self.night(&[]);
+            }
+            6 => self.restore_part(choice),
+            _ => self.night(&[]),
+        }
+    }
+}
+
+/// Takes each kind of step so many times, in a random order, and then restores each generation on a new server.
+fn every_generation_restores_whole(seed: u64, times: usize) {
+    println!("seed {seed}");
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let mut site = Site::new();
+    site.night(&[]);
+    let mut kinds = Vec::from_iter((0..KINDS_OF_STEPS * times).map(|index| index % KINDS_OF_STEPS));
+    kinds.sort_by_cached_key(|_| random.next_u32());
+    for (step, kind) in (1..).zip(kinds) {
+        site.take_step(step, kind, random.next_u32() as usize);
+    }
+
+    for (path, saved) in site.generations() {
+        let (member, _service) = new_server();
+        ok(&member, &format!("restore {}", path.display()));
+        assert_eq!(content_of(&member), *saved, "{path:?}");
+        let step = saved.nodes.expect("no generation lacks nodes");
+        assert!(ok(&member, "attrib n1 --reveal bmcpass").ends_with(&format!("hush-{step}\n")));
+        assert!(ok(&member, "log").contains(" n1"));
+    }
+}
+
+#[test]
+fn every_generation_restores_whole_after_a_random_history() {
+    every_generation_restores_whole(1, 1);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_every_generation_restores_whole_after_long_random_histories() {
+    (0..3).for_each(|seed| every_generation_restores_whole(seed, 5));
+}
+
+#[test]
+fn seven_generations_share_their_images_and_none_is_deleted_for_one_that_is_not_verified() {
+    let mut site = Site::new();
+    (0..KEPT).for_each(|_| site.night(&[]));
+    site.night(&[("DAMAGE", "1")]);
+    // The clock has gone back.
+    script(&site.member.home().join("wrapper/date"), "echo 2001-01-01T000000Z");
+    site.night(&[]);
+    let kernel = largest_file(&site.own[0].0.join("files"));
+    assert_eq!(kernel.metadata().expect("it exists").nlink(), KEPT as u64);
+
+    site.disaster();
+    site.night(&[]);
+    site.change_nodes(1);
+    site.night(&[]);
+    assert_eq!(site.generations().count(), KEPT + 1);
+}
+
+#[test]
+fn a_night_saves_the_certificate_and_at_least_the_database() {
+    let mut site = Site::new();
+    let ssl = site.member.home().join("root/etc/ssl");
+    fs::create_dir(&ssl).expect("our directory");
+    fs::write(ssl.join("renewed.pem"), "the certificate").expect("our directory");
+    symlink("renewed.pem", ssl.join("site.pem")).expect("our directory");
+    site.night(&[("COLLECTIVE_HTTPS_CERTIFICATE", "/etc/ssl/site.pem")]);
+    let saved = run(clean("tar").arg("-xOf").arg(site.own[0].0.join("certificate.tar")).arg("etc/ssl/site.pem"));
+    assert_eq!(saved.good(), "the certificate");
+
+    site.store_image("login", "lost kernel");
+    lose_boot_file(&site.member, "lost kernel");
+    assert_eq!(site.run_script(&[]).status.code(), Some(75));
+    let database = largest_file(&site.safe.path().join("mgt1"));
+    assert!(ok(&site.member, &format!("backup --verify {}", database.display())).contains("1 node"));
+}
