@@ -9,12 +9,14 @@
 //! so the caller probes a relayed call that has had no response for a lease.
 //!
 //! `encoding` defines the calls. `member_queries` queries members about themselves. Calls that run actions on nodes
-//! are made in `ownership/actions.rs`. `relay` carries calls between members without a link.
+//! are made in `ownership/actions.rs`. `relay` carries calls between members without a link. `sync_evidence` asks other
+//! members whether their disks work.
 
 pub(crate) mod chunks;
 pub(crate) mod encoding;
 pub(crate) mod member_queries;
 pub(crate) mod relay;
+pub(crate) mod sync_evidence;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 //! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`,
 //! `fitness`, `changed`, `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
 
-mod fitness;
+pub(crate) mod fitness;
 mod scope;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,7 +16,7 @@ use collective_db::{ChangeId, LogicalClock, NewChange, Put, Requester};
 use collective_nodes::secrets::PublicKey;
 use collective_planner::refusals::unknown_member;
 use collective_protocols::epoch::EpochMessage;
-use collective_protocols::fitness::Fault;
+use collective_protocols::fitness::{Fault, SyncDemand};
 use collective_protocols::lease::Stamp;
 use collective_protocols::message::{Delivery, Message};
 use collective_protocols::record::Record;
@@ -213,6 +213,8 @@ pub(crate) enum AfterSave {
     Reply(RequestId, Box<Response>, Instant),
     /// Share an invitation or its end, which is durable here, and reply to the administrator.
     Invited(RequestId, Box<Sharing>),
+    /// Answer the call with which a member has asked for evidence that this disk works.
+    SyncEvidence(MemberId, u64, SyncDemand),
 }
 
 impl AfterSave {
@@ -315,7 +317,7 @@ impl Context {
 
     /// Returns whether this member has been unable to store for some time, so that its data may be stale.
     pub(crate) fn stores_nothing(&self) -> bool {
-        self.fitness.refuses_writes() && self.fitness.is_unfit()
+        self.fitness.refuses_writes() && self.fitness.is_disabled()
     }
 
     /// Handles a failed save. The daemon tries the save again, but requests about invitations are answered now, as

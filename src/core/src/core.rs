@@ -68,6 +68,7 @@ use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
 use crate::calls::member_queries::MemberQueries;
+use crate::calls::sync_evidence::SyncEvidence;
 use crate::context::{Changed, Context, Outbox};
 use crate::core::audit::ChangeLog;
 use crate::core::batch::{Dirty, EventBatch};
@@ -104,6 +105,7 @@ pub struct Core {
     pub(super) cx: Context,
     pub(super) peers: Peers,
     pub(super) questions: MemberQueries,
+    pub(super) sync_evidence: SyncEvidence,
     pub(super) leases: Leases,
     pub(super) data: Data,
     pub(super) membership: Membership,
@@ -164,6 +166,7 @@ impl Core {
             actions: Actions::default(),
             states: States::default(),
             questions: MemberQueries::default(),
+            sync_evidence: SyncEvidence::default(),
             deferred: Vec::new(),
             pipeline: Pipeline::default(),
             jobs: Jobs::default(),

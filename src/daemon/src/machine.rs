@@ -124,6 +124,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
         Faults::new()
     }
 
+    /// Returns the longest duration of the disk operations that are running, or have ended since the last call.
+    #[doc(hidden)]
+    fn disk_latency(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Opens the persistent storage. It is locked until the returned value is dropped.
     ///
     /// # Errors
@@ -464,6 +470,10 @@ impl Machine for Host {
 
     fn faults(&self) -> Faults {
         self.faults.current()
+    }
+
+    fn disk_latency(&self) -> Duration {
+        collective_store::latency::take_longest()
     }
 
     fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Storage>> {

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use collective_types::time::Instant;
+
 use crate::facts::Facts;
 
 /// The prefix of the gossip keys of a [`Condition`]. In [`Facts::setup`], each is an item `KEY VALUE`.
@@ -14,6 +16,9 @@ const FITNESS_KEY: &str = "fitness";
 /// The duration of one disk operation from which the disk counts as slow, and as hung.
 const SLOW_FROM: Duration = Duration::from_secs(5);
 const HUNG_FROM: Duration = Duration::from_secs(20);
+/// A disk is not fast while an operation has been running for this long, and for some time afterwards.
+const DELAYED_FROM: Duration = Duration::from_secs(1);
+const DELAY_COUNTS_FOR: Duration = Duration::from_secs(30);
 
 /// A fault that only the affected member can detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,19 +138,23 @@ pub enum Fitness {
     Fit,
     /// It works, but was unfit repeatedly.
     BackingOff,
-    /// It works, except with some BMCs.
+    /// It works, but reaches no BMC, although another member does.
     LacksBmcs,
-    /// A disabling fault has just begun or ended. Members that share its cause may notice that a little later.
+    /// A disabling fault has just begun or ended, or the disk is slow and nothing shows that others are faster. Members
+    /// that share the cause may notice it a little later.
     Unsettled,
-    /// A disabling fault has lasted.
+    /// Its disk has been full or hung for some time, and nothing shows that others work. It keeps its nodes.
+    Stalled,
+    /// A disabling fault has lasted, so it gives way.
     Unfit,
 }
 
 /// The name of each fitness in gossip. A fit member publishes none.
-const LEVELS: [(Fitness, &str); 4] = [
+const LEVELS: [(Fitness, &str); 5] = [
     (Fitness::BackingOff, "backing-off"),
     (Fitness::LacksBmcs, "lacks-bmcs"),
     (Fitness::Unsettled, "unsettled"),
+    (Fitness::Stalled, "stalled"),
     (Fitness::Unfit, "unfit"),
 ];
 
@@ -155,9 +164,39 @@ impl Fitness {
         self < Self::Unsettled
     }
 
+    /// Returns whether a lasting fault keeps the member from its work, whether or not it gives way.
+    pub const fn is_disabled(self) -> bool {
+        matches!(self, Self::Stalled | Self::Unfit)
+    }
+
     /// Returns whether forecasts may count on the member as a standby.
     pub const fn is_dependable(self) -> bool {
-        !matches!(self, Self::LacksBmcs | Self::Unfit)
+        !self.is_disabled() && !matches!(self, Self::LacksBmcs)
+    }
+}
+
+/// What the disks of other members must show before a member gives way for a fault of its own disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncDemand {
+    /// They complete a sync.
+    Completes,
+    /// They complete a sync, and have had no recent [delay](DiskDelays).
+    IsFast,
+}
+
+/// Remembers when an operation on a disk was last delayed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskDelays {
+    last_at: Option<Instant>,
+}
+
+impl DiskDelays {
+    /// Considers the longest operation that is running or has just ended. Returns whether a delay is recent.
+    pub fn update(&mut self, now: Instant, latency: Duration) -> bool {
+        if latency >= DELAYED_FROM {
+            self.last_at = Some(now);
+        }
+        self.last_at.is_some_and(|at| now < at + DELAY_COUNTS_FOR)
     }
 }
 
@@ -215,6 +254,12 @@ impl Condition {
     pub fn has_disk_fault(&self) -> bool {
         self.faults.keys().any(|fault| fault.is_of_disk())
     }
+
+    /// Returns whether nothing casts doubt on its disk. An unsettled member may be on the same storage as one with a
+    /// fault, and have finished its last slow sync a moment earlier.
+    pub fn has_sound_disk(&self) -> bool {
+        !self.has_disk_fault() && self.fitness != Fitness::Unsettled
+    }
 }
 
 fn named<T: Copy>(table: &[(T, &str)], word: &str) -> Option<T> {
@@ -255,6 +300,16 @@ mod tests {
     }
 
     #[test]
+    fn an_operation_of_a_second_counts_as_a_delay_for_thirty_seconds() {
+        let mut delays = DiskDelays::default();
+        for (at_ms, latency_ms, is_recent) in [(0, 999, false), (1, 1_000, true), (30_000, 0, true), (30_001, 0, false)]
+        {
+            let now = Instant::ZERO + Duration::from_millis(at_ms);
+            assert_eq!(delays.update(now, Duration::from_millis(latency_ms)), is_recent, "{at_ms}");
+        }
+    }
+
+    #[test]
     fn only_faults_of_the_disk_and_of_starting_programs_disable_a_member() {
         let disabling: Vec<_> = FAULTS.iter().map(|(fault, _)| *fault).filter(|fault| fault.is_disabling()).collect();
         assert_eq!(disabling, [Fault::DiskFull, Fault::DiskHung, Fault::DiskSlow, Fault::CannotStartPrograms]);
@@ -267,6 +322,7 @@ mod tests {
             (Fitness::BackingOff, true, true),
             (Fitness::LacksBmcs, true, false),
             (Fitness::Unsettled, false, true),
+            (Fitness::Stalled, false, false),
             (Fitness::Unfit, false, false),
         ] {
             let mut facts = Facts::default();

@@ -253,6 +253,10 @@ bugs! {
     JobNotTakenOver = "job-not-taken-over",
     /// The job of a site that is unreachable is reported as current.
     LostJobLooksCurrent = "lost-job-looks-current",
+    /// A member gives way for a fault of its disk, without evidence that other disks work.
+    GivesWayUnasked = "gives-way-unasked",
+    /// One unreachable BMC demotes a member for all nodes.
+    OneBmcDemotes = "one-bmc-demotes",
 }
 
 impl Planted {

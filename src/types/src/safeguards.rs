@@ -192,6 +192,10 @@ safeguards! {
     RESTORED_STOPS = RestoredGoesOn,
     /// A failover overrules `collective.manager` only once that member has managed the node.
     ASSIGNMENT_OUTLASTS_FAILOVER = AssignmentForgotten,
+    /// I35: a member gives way for a fault of its disk only once a quorum of others has completed a sync.
+    GIVE_WAY_ON_EVIDENCE = GivesWayUnasked,
+    /// I36: a member is demoted only if it reaches no BMC of a sample.
+    ALL_BMCS_MISSED = OneBmcDemotes,
     /// I16: a recovery ends all deployments, because it may have lost the records that ended them.
     RECOVERY_DISARMS = ArmedAfterRecovery,
     /// I16: of concurrent records of a deployment, one that is not armed wins.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use collective_api::{AuditQuery, LIST_ACTIONS, Request};
 use collective_planner::jobs::rollout::reboots::Rebooted;
+use collective_protocols::fitness::SyncDemand;
 use collective_protocols::message::RemoteCommand;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::millis;
@@ -27,6 +28,9 @@ const LIST_RUNNING: &str = "--running";
 const READ_LOG: &str = "--log";
 const RELEASE: &str = "--release";
 const STOP: &str = "--stop";
+const SYNC_DISK: &str = "--sync-disk";
+/// The argument of [`SYNC_DISK`] for [`SyncDemand::IsFast`].
+const FAST: &str = "fast";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions in progress.
 const WHEN_IDLE: &str = "when-idle";
 /// A step of a job is never part of an action, so its `part_of` is free to carry [`Rebooted`] after this prefix. Older
@@ -120,6 +124,8 @@ pub(crate) enum RemoteCall {
     ClaimFirst(Vec<NodeName>),
     /// Release the nodes with these IDs, for which this member is no longer elected. There is no response.
     Release(Vec<NodeName>),
+    /// Complete a save, and report whether the disk meets this demand.
+    SyncDisk(SyncDemand),
 }
 
 impl Task {
@@ -200,6 +206,12 @@ pub(crate) fn release(ids: &[NodeName]) -> RemoteCommand {
     command(RELEASE, Vec::new(), ids.iter().cloned(), Duration::ZERO)
 }
 
+/// Returns the request for evidence that a member's disk works.
+pub(super) fn sync_disk(demand: SyncDemand) -> RemoteCommand {
+    let arguments = if demand == SyncDemand::IsFast { vec![FAST.to_owned()] } else { Vec::new() };
+    command(SYNC_DISK, arguments, None, Duration::ZERO)
+}
+
 /// Returns the command to ping a BMC.
 pub(crate) fn ping_bmc(ping: BmcPing, within: Duration) -> RemoteCommand {
     command(PING_BMC, [vec![ping.action], ping.arguments].concat(), Some(ping.node), within)
@@ -247,6 +259,8 @@ impl From<RemoteCommand> for RemoteCall {
             (KEEP, ..) => return Self::Keep(arguments, within),
             (CLAIM_FIRST, ..) => return Self::ClaimFirst(arguments.iter().filter_map(|it| it.parse().ok()).collect()),
             (RELEASE, ..) => return Self::Release(nodes),
+            (SYNC_DISK, ..) if first == FAST => return Self::SyncDisk(SyncDemand::IsFast),
+            (SYNC_DISK, ..) => return Self::SyncDisk(SyncDemand::Completes),
             (STOP, Ok(call), _) => return Self::Stop(call),
             (PROBE, Ok(call), _) => return Self::Probe(call),
             (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),

@@ -1,17 +1,17 @@
 //! Derives this member's fitness from its faults.
 //!
 //! ```text
-//!   Fit ─(fault)─> Unsettled ─(3 s)─> Unfit ─(probe succeeds)─> Unsettled ─(10 s)─┬─> Fit
-//!                                                                                 └─> BackingOff, if it has recurred
+//!   Fit ─(fault)─> Unsettled ─(3 s, evidence)─> Unfit ─(probe succeeds)─> Unsettled ─(10 s)─┬─> Fit
+//!                      └─(3 s, refuses writes)─> Stalled ─(evidence)─> Unfit                └─> BackingOff, if recurred
 //! ```
-//! The members on one SAN notice its stall, and its end, at different moments. The two waits cover that difference, so
-//! that none of them appears fitter than the others.
+//! The members on one SAN notice its stall, and its end, at different moments. So a disk fault needs
+//! [evidence](crate::calls::sync_evidence) that the others do better, and a repaired member waits before it takes nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal};
-use collective_protocols::fitness::{Condition, Fault, Faults, Fitness};
+use collective_protocols::fitness::{Condition, Fault, Faults, Fitness, SyncDemand};
 use collective_types::time::Instant;
 
 /// How long a disabling fault may last before nodes fail over. With a longer lease, it may last for that.
@@ -32,6 +32,8 @@ pub(crate) struct OwnFitness {
     reported: BTreeSet<Fault>,
     /// Whether a quorum can store writes without this member.
     is_dispensable: bool,
+    /// Whether a disk operation has been delayed recently, as the daemon reports.
+    pub(crate) has_disk_delays: bool,
     episode: Option<Episode>,
     /// When this member was last repaired after being unfit, and how often in a row that had happened before.
     repaired_at: Option<Instant>,
@@ -45,7 +47,21 @@ struct Episode {
     began: Instant,
     unfit_at: Instant,
     absent_since: Option<Instant>,
+    /// Whether other disks were shown to work since this member's disk fault last began.
+    has_evidence: bool,
     was_unfit: bool,
+}
+
+/// What the fitness depends on, apart from the faults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Circumstances {
+    pub(crate) lease: Duration,
+    /// Whether a quorum can store writes without this member.
+    pub(crate) is_dispensable: bool,
+    /// Whether a quorum of others has met the [demand](OwnFitness::sync_demand).
+    pub(crate) has_evidence: bool,
+    /// Whether this member reaches no BMC, although another one does.
+    pub(crate) lacks_bmcs: bool,
 }
 
 impl OwnFitness {
@@ -55,6 +71,28 @@ impl OwnFitness {
 
     pub(crate) fn is_unfit(&self) -> bool {
         self.condition.fitness == Fitness::Unfit
+    }
+
+    pub(crate) const fn is_disabled(&self) -> bool {
+        self.condition.fitness.is_disabled()
+    }
+
+    /// Returns what other disks must show now, if this member would then give way.
+    pub(crate) fn sync_demand(&self, now: Instant) -> Option<SyncDemand> {
+        let episode = self.episode?;
+        if !self.condition.has_disk_fault() || now < episode.unfit_at || episode.has_evidence {
+            return None;
+        }
+        Some(if self.has_unusable_disk() { SyncDemand::Completes } else { SyncDemand::IsFast })
+    }
+
+    /// Returns whether a sync that completes on this member now meets the demand of another one.
+    pub(crate) fn meets(&self, demand: SyncDemand) -> bool {
+        !self.condition.has_disk_fault() && (demand == SyncDemand::Completes || !self.has_disk_delays)
+    }
+
+    fn has_unusable_disk(&self) -> bool {
+        self.condition.has(Fault::DiskFull) || self.condition.has(Fault::DiskHung)
     }
 
     pub(crate) const fn refuses_writes(&self) -> bool {
@@ -84,14 +122,19 @@ impl OwnFitness {
         self.decide_on_writes();
     }
 
-    /// Recomputes the fitness. `is_dispensable` says whether a quorum can store writes without this member.
-    pub(crate) fn update(&mut self, now: Instant, lease: Duration, is_dispensable: bool) {
-        self.is_dispensable = is_dispensable;
+    /// Recomputes the fitness.
+    pub(crate) fn update(&mut self, now: Instant, circumstances: Circumstances) {
+        self.is_dispensable = circumstances.is_dispensable;
+        if let Some(episode) = &mut self.episode {
+            episode.has_evidence =
+                self.condition.has_disk_fault() && (episode.has_evidence || circumstances.has_evidence);
+        }
+
         self.condition.fitness = if self.condition.faults.keys().any(|fault| fault.is_disabling()) {
-            self.continue_episode(now, lease)
+            self.continue_episode(now, circumstances.lease)
         } else if !self.try_end_episode(now) {
             Fitness::Unsettled
-        } else if self.condition.has(Fault::BmcsUnreachable) {
+        } else if circumstances.lacks_bmcs {
             Fitness::LacksBmcs
         } else if now < self.backs_off_until {
             Fitness::BackingOff
@@ -104,17 +147,26 @@ impl OwnFitness {
     fn decide_on_writes(&mut self) {
         // A slow disk is better than none, so it keeps taking writes for as long as the quorum needs it.
         let defers = self.condition.has(Fault::DiskSlow) && self.is_unfit() && self.is_dispensable;
-        self.condition.refuses_writes =
-            defers || self.condition.has(Fault::DiskFull) || self.condition.has(Fault::DiskHung);
+        self.condition.refuses_writes = defers || self.has_unusable_disk();
     }
 
     fn continue_episode(&mut self, now: Instant, lease: Duration) -> Fitness {
         let unfit_at = now + UNFIT_AFTER.max(lease);
-        let episode =
-            self.episode.get_or_insert(Episode { began: now, unfit_at, absent_since: None, was_unfit: false });
+        let has_unusable_disk = self.has_unusable_disk();
+        let first = Episode { began: now, unfit_at, absent_since: None, has_evidence: false, was_unfit: false };
+        let episode = self.episode.get_or_insert(first);
         episode.absent_since = None;
-        episode.was_unfit = now >= episode.unfit_at;
-        if episode.was_unfit { Fitness::Unfit } else { Fitness::Unsettled }
+
+        if now < episode.unfit_at {
+            Fitness::Unsettled
+        } else if episode.has_evidence || self.condition.has(Fault::CannotStartPrograms) {
+            episode.was_unfit = true;
+            Fitness::Unfit
+        } else if has_unusable_disk {
+            Fitness::Stalled
+        } else {
+            Fitness::Unsettled
+        }
     }
 
     /// Notes that there is no disabling fault now. Returns whether that has lasted for long enough.
@@ -174,17 +226,17 @@ mod tests {
     /// Lets a fault last for some time. Returns how long after its end the member is fit again.
     fn recovery_time(own: &mut OwnFitness, now: &mut Instant, lasts_secs: u64) -> u64 {
         own.set(Fault::CannotStartPrograms, Some(String::new()));
-        own.update(*now, Duration::ZERO, true);
+        own.update(*now, Circumstances::default());
         *now = *now + Duration::from_secs(lasts_secs);
-        own.update(*now, Duration::ZERO, true);
+        own.update(*now, Circumstances::default());
         assert_eq!(own.is_unfit(), lasts_secs >= 3);
         assert!(!own.refuses_writes());
         let ended = *now;
         own.set(Fault::CannotStartPrograms, None);
-        own.update(*now, Duration::ZERO, true);
+        own.update(*now, Circumstances::default());
         while own.condition.fitness != Fitness::Fit {
             *now = own.next_due(*now).expect("a wake-up");
-            own.update(*now, Duration::ZERO, true);
+            own.update(*now, Circumstances::default());
         }
         now.since(ended).as_secs()
     }

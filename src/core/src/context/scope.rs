@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use collective_types::identity::MemberId;
 use collective_types::name::{NodeName, SiteName};
-use collective_types::roster::{Roster, Site};
+use collective_types::roster::{Roster, Site, SitePhase};
 
 use crate::context::Context;
 
@@ -65,6 +65,16 @@ impl Context {
     /// Returns whether the members with a property include all quorums of a scope.
     pub(crate) fn suffice(&self, scope: &Scope, has: impl Fn(MemberId) -> bool) -> bool {
         (!self.needs_collective(scope) || self.roster.is_majority(&has)) && scope.has_sites(&self.roster, has)
+    }
+
+    /// Returns whether the members with a property include the quorums that must store the audit record of an action.
+    /// A site that owns its nodes needs only its own, as it would if it were partitioned.
+    pub(crate) fn suffice_for_audit(&self, scope: &Scope, has: impl Fn(MemberId) -> bool) -> bool {
+        if scope.is_local && self.site().is_some_and(|site| site.phase == SitePhase::Active) {
+            scope.has_sites(&self.roster, has)
+        } else {
+            self.suffice(scope, has)
+        }
     }
 
     /// Returns the linked members that store this member's audit records: the voters and those of its site.

@@ -75,6 +75,8 @@ pub enum Input {
     Sighted(Box<Sighting>),
     /// All faults that the driver detects on this host now.
     Faults(Faults),
+    /// Whether an operation on this host's disk has been delayed recently.
+    DiskDelays(bool),
 }
 
 impl From<Event> for Input {
@@ -130,6 +132,7 @@ impl Core {
                 self.cx.fitness.on_reported(faults);
                 self.batch.mark_all_dirty();
             }
+            Input::DiskDelays(has_delays) => self.cx.fitness.has_disk_delays = has_delays,
         }
         Output::None
     }

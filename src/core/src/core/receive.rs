@@ -13,6 +13,7 @@ use collective_types::release;
 
 use crate::calls::encoding::RemoteCall;
 use crate::calls::relay::{self, Relayed};
+use crate::calls::sync_evidence;
 use crate::context::{About, AfterSave, Context, Link};
 use crate::core::Core;
 use crate::data::Data;
@@ -43,6 +44,7 @@ impl Core {
                 }
                 AfterSave::Reply(id, response, _) => self.cx.reply(id, *response),
                 AfterSave::Invited(id, sharing) => share(&mut self.cx, &self.leases, &mut self.data, id, *sharing),
+                AfterSave::SyncEvidence(to, call, demand) => sync_evidence::answer(&mut self.cx, to, call, demand),
             }
         }
     }
@@ -92,6 +94,7 @@ impl Core {
             Message::RemoteResponse(response) => {
                 self.actions.on_response(&mut self.cx, from, &response);
                 self.questions.on_response(&mut self.cx, from, &response);
+                self.sync_evidence.on_response(&mut self.cx, from, &response);
             }
         }
         true
@@ -106,6 +109,7 @@ impl Core {
             RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
             RemoteCall::ClaimFirst(nodes) => self.ownership.claim_first(nodes),
             RemoteCall::Release(ids) => self.ownership.on_release_request(cx, data, ids),
+            RemoteCall::SyncDisk(demand) => sync_evidence::on_request(cx, &self.peers, from, id, demand),
             RemoteCall::Probe(call) => actions.on_probe(cx, from, id, call),
             RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
             RemoteCall::Ask(question, within) => {
@@ -123,6 +127,7 @@ impl Core {
         let was_stopped = self.peers.state_of(member) == Some(Liveness::Left);
         self.actions.lose_calls(&mut self.cx, member, was_stopped);
         self.questions.lose_calls(&mut self.cx, member);
+        self.sync_evidence.lose_calls(member);
         for behind in relay::on_link_down(&mut self.cx, member) {
             self.lose_calls(behind);
         }

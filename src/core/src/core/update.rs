@@ -5,12 +5,13 @@
 use std::time::Duration;
 
 use collective_api::{EventKind, Refusal, Standing};
-use collective_protocols::fitness::{Condition, Fault, Fitness};
+use collective_protocols::fitness::{Condition, Fault};
 use collective_protocols::lease::LeaseRelease;
 use collective_protocols::message::Message;
 use collective_types::safeguards::RESYNC_FIRST;
 
 use crate::context::About;
+use crate::context::fitness::Circumstances;
 use crate::core::Core;
 use crate::data::writes::OnConfirmed;
 use crate::event::Effect;
@@ -34,6 +35,7 @@ impl Core {
         let Self { cx, leases, data, ownership, states, actions, .. } = self;
         actions.update_second_opinions(cx, leases, data, ownership, states);
         actions.probe_unreached_bmcs(cx, leases, data, ownership);
+        actions.survey_bmcs(cx, leases, data, ownership);
         self.update_fitness();
         if self.cx.removed.is_none() {
             self.peers.probe(&mut self.cx);
@@ -109,11 +111,17 @@ impl Core {
         cx.fitness.set(Fault::BmcsUnreachable, self.actions.unreached_bmcs());
         cx.fitness.set(Fault::BmcsSilent, self.actions.silent_bmcs());
         cx.fitness.set(Fault::ServiceStuck, self.ownership.stuck_services());
-        // An unsettled member may be on the same storage, and have finished its last slow sync a moment earlier.
-        let is_sound = |other: &Condition| !other.has_disk_fault() && other.fitness != Fitness::Unsettled;
-        let is_dispensable =
-            cx.fitness.condition().has_disk_fault() && self.peers.have_quorum(cx, &cx.local_scope(), is_sound);
-        cx.fitness.update(cx.now.boot, cx.roster.timing.lease(), is_dispensable);
+
+        let is_dispensable = cx.fitness.condition().has_disk_fault()
+            && self.peers.have_quorum(cx, &cx.local_scope(), Condition::has_sound_disk);
+        let circumstances = Circumstances {
+            lease: cx.roster.timing.lease(),
+            is_dispensable,
+            has_evidence: self.sync_evidence.update(cx, &self.peers),
+            lacks_bmcs: self.actions.lacks_bmcs(),
+        };
+        cx.fitness.update(cx.now.boot, circumstances);
+
         cx.answer_overdue_saves();
         if cx.stores_nothing() {
             // Such a write may hold the write lock, for which the other members wait.

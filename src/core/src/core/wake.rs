@@ -44,6 +44,7 @@ impl Core {
             completion_due(&self.cx),
             (!self.site_changes.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
             self.cx.fitness.next_due(self.cx.now.boot),
+            self.sync_evidence.next_due(),
             self.cx.saves_due(),
             self.pipeline.next_due(),
             self.jobs.next_due(&self.cx),

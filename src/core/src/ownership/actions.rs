@@ -8,6 +8,7 @@
 
 pub(crate) mod attempts;
 mod audit;
+mod bmc_survey;
 mod hand_over;
 mod partial_results;
 mod power_off;
@@ -37,7 +38,8 @@ use crate::event::{Effect, InvocationId, RequestId};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::attempts::Attempts;
-use crate::ownership::actions::audit::{AuditStage, Begun, Duty, Keeping};
+use crate::ownership::actions::audit::{AuditStage, Begun, Duty, RecordLine};
+use crate::ownership::actions::bmc_survey::BmcSurvey;
 use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::second_opinion::SecondOpinions;
@@ -64,11 +66,12 @@ pub(crate) struct Actions {
     /// The pending calls to the managers of other nodes.
     elsewhere: Calls<RemoteBatch>,
     /// The pending calls that store audit records on other members.
-    keeping: Calls<Keeping>,
+    keeping: Calls<RecordLine>,
     /// The pending requests for permission to start on more nodes, each with its batch.
     permissions: Calls<u64>,
     second_opinions: SecondOpinions,
     unreached: UnreachedBmcs,
+    survey: BmcSurvey,
     unsent: Unsent,
     attempts: Attempts,
     /// Whether no further step of a job starts here.
@@ -325,7 +328,7 @@ impl Actions {
             && running.weight == Weight::Light
             && let Some(ping) = self.ping_for(id, &running.name)
         {
-            self.unreached.on_answer(ping);
+            self.survey.on_answer(ping);
         }
         if is_unreached {
             self.second_opinions.begin(cx, id, result);
@@ -416,7 +419,7 @@ impl Actions {
             }
         }
         self.write_ends(cx, self.batches.len() < batches);
-        self.keeping.give_up(|call| call.purpose.until <= cx.now.boot);
+        self.forget_needless_audit_calls();
     }
 
     /// Closes the open nodes of a batch whose requester has stopped waiting.
@@ -425,6 +428,8 @@ impl Actions {
         let (is_console, strays) = (batch.is_console(), batch.strays.take());
         let why = if matches!(batch.task, Task::HandOver { .. }) {
             Refusal::new(ErrorCode::Failure, hand_over::BUSY, "")
+        } else if batch.audit_stage.is_overdue(cx.now.boot) {
+            audit::not_stored()
         } else {
             Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, "increase --timeout")
         };
@@ -472,10 +477,15 @@ impl Actions {
     }
 
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
-        let batches = self.batches.values().flat_map(|batch| [Some(batch.until), batch.strays.due()]).flatten();
-        let keeping = self.keeping.iter().map(|call| call.purpose.until);
-        let probes = [self.elsewhere.probe_due(), self.permissions.probe_due(), self.unreached.next_due()];
+        let of_batch = |batch: &Batch| [Some(batch.until), batch.strays.due(), batch.audit_stage.next_due(now)];
+        let batches = self.batches.values().flat_map(of_batch).flatten();
+        let probes = [
+            self.elsewhere.probe_due(),
+            self.permissions.probe_due(),
+            self.unreached.next_due(),
+            self.survey.next_due(now),
+        ];
         let others = [self.early_due(), self.ends_due, self.second_opinions.next_due(), self.has_more.then_some(now)];
-        batches.chain(keeping).chain(probes.into_iter().chain(others).flatten()).min()
+        batches.chain(probes.into_iter().chain(others).flatten()).min()
     }
 }

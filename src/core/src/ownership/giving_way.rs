@@ -143,15 +143,14 @@ fn impairments(cx: &Context, peers: &Peers) -> Impairments {
         if condition.fitness != Fitness::Fit {
             found.members.insert(id, condition.fitness);
         }
-        if condition.fitness == Fitness::Unfit && condition.refuses_writes {
+        if condition.fitness.is_disabled() && condition.refuses_writes {
             found.not_storing.insert(id);
         }
     }
     if found.members.is_empty() {
         return found;
     }
-    found.has_older_member =
-        peers.facts.iter().any(|(id, (facts, _))| !facts.has(Capability::Fitness) && peers.is_up(cx, *id));
+    found.has_older_member = peers.has_live_member_without(cx, Capability::Fitness);
     let stores = |condition: &Condition| !condition.has_disk_fault();
     if !peers.have_quorum(cx, &Scope::default(), stores) {
         found.without_storage.insert(None);

@@ -13,7 +13,6 @@ use collective_db::internal_keys::SERVICE_FAILURES;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::Source;
 use collective_planner::placement::election::{Expressions, Reason};
-use collective_protocols::fitness::Fitness;
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
@@ -108,9 +107,9 @@ impl Ownership {
             return None;
         }
         let history = FailureHistory::of(cx, data, node);
-        // The election may pass over a member that lacks other BMCs, but is the only one to reach this node.
+        // The election may pass over a member that reaches no other BMC, but is the only one to reach this node.
         let usable: BTreeSet<_> =
-            electorate.available().filter(|name| electorate.fitness(name) != Fitness::Unfit).collect();
+            electorate.available().filter(|name| !electorate.fitness(name).is_disabled()).collect();
         let mut others: Vec<_> = election
             .ranked
             .into_iter()

@@ -144,7 +144,7 @@ impl Services {
     /// Begins to stop the services of a node that goes to another member. Returns false if none runs.
     pub(super) fn leave(&mut self, cx: &Context, node: &NodeName) -> bool {
         let Some(of_node) = self.by_node.get_mut(node) else { return false };
-        of_node.needs_confirmed_stop |= cx.fitness.is_unfit();
+        of_node.needs_confirmed_stop |= cx.fitness.is_disabled();
         of_node.is_leaving |= !of_node.running.is_empty() || of_node.must_retry_stop();
         of_node.is_leaving
     }

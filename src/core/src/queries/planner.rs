@@ -10,7 +10,6 @@ use collective_planner::planner::Planner;
 use collective_planner::planning::Owners;
 use collective_planner::sites::access::SiteAccess;
 use collective_planner::stored_values::Stored;
-use collective_protocols::fitness::Fitness;
 use collective_types::memory::Allowance;
 
 use crate::event::RequestId;
@@ -53,7 +52,7 @@ impl CoreView<'_> {
             may_delete_expired: self.may_delete_expired(cx.now),
             incompatibility: cx.incompatible.values().next().cloned(),
             down: cx.roster.ids().filter(|id| !self.is_live(*id)).collect(),
-            unfit: cx.roster.ids().filter(|id| self.peers.condition(cx, *id).fitness == Fitness::Unfit).collect(),
+            unfit: cx.roster.ids().filter(|id| self.peers.condition(cx, *id).fitness.is_disabled()).collect(),
             me: cx.me,
             extras: None,
             sites: SiteAccess::default(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use collective_config::SetupItem;
 use collective_core::core::Input;
 use collective_core::event::Ticket;
-use collective_protocols::fitness::{Fault, Faults};
+use collective_protocols::fitness::{DiskDelays, Fault, Faults};
 use tokio::time::Instant;
 
 use super::EventLoop;
@@ -21,6 +21,9 @@ const STALLED_AFTER_CHECKS: u32 = 120;
 pub(super) struct FaultWatch {
     pub(super) due: Instant,
     reported: Faults,
+    delays: DiskDelays,
+    /// Whether the core knows of a recent delay.
+    has_delays: bool,
     boot: BootWatch,
     /// The oldest pending save, and in how many checks it has been that.
     oldest_save: Option<Ticket>,
@@ -32,6 +35,8 @@ impl FaultWatch {
         Self {
             due: Instant::now(),
             reported: Faults::new(),
+            delays: DiskDelays::default(),
+            has_delays: false,
             boot: BootWatch::new(),
             oldest_save: None,
             checks_pending: 0,
@@ -48,6 +53,8 @@ impl FaultWatch {
 impl EventLoop {
     pub(super) fn check_faults(&mut self) {
         self.fault_watch.due = Instant::now() + CHECK_INTERVAL;
+        self.check_disk_delays();
+
         let mut faults = self.machine.faults();
         faults.extend(self.boot_faults());
         if self.fault_watch.is_store_stalled(self.unsaved.keys().next().copied())
@@ -65,6 +72,13 @@ impl EventLoop {
         }
         self.fault_watch.reported.clone_from(&faults);
         self.handle_input(Input::Faults(faults));
+    }
+
+    fn check_disk_delays(&mut self) {
+        let has_delays = self.fault_watch.delays.update(self.machine.now().boot, self.machine.disk_latency());
+        if std::mem::replace(&mut self.fault_watch.has_delays, has_delays) != has_delays {
+            self.handle_input(Input::DiskDelays(has_delays));
+        }
     }
 
     fn boot_faults(&mut self) -> Faults {

@@ -15,7 +15,6 @@ use collective_nodes::attributes::{Scan, Scanned, Source};
 use collective_nodes::machines::ignores_monitor;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, MONITOR, SERVICE};
-use collective_protocols::fitness::Fitness;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
@@ -56,7 +55,7 @@ impl ReadSnapshot {
 
     /// Returns the manager of a node if it can run monitors and store their results. Otherwise the states are stale.
     pub(crate) fn polling_manager(&self, node: &NodeName) -> Option<&MemberName> {
-        self.manager_name(node).filter(|name| self.election.candidates.fitness(name) != Fitness::Unfit)
+        self.manager_name(node).filter(|name| !self.election.candidates.fitness(name).is_disabled())
     }
 
     pub(crate) fn manager_name(&self, node: &NodeName) -> Option<&MemberName> {

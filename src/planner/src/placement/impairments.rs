@@ -65,7 +65,7 @@ pub(super) fn fittest(electorate: &Candidates, election: &ElectionResult, has_ca
         let is_passed_over = if election.holder.as_ref() == Some(&ranked.member) {
             fitness == Fitness::Unfit && best.can_relieve()
         } else if ranked.pinned {
-            fitness == Fitness::Unfit && best < fitness
+            fitness.is_disabled() && best < fitness
         } else {
             best < fitness
         };

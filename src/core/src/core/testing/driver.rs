@@ -1,6 +1,6 @@
 //! The test driver of a core: it takes the place of the daemon, and records the effects.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use collective_api::{ActionResult, Response};
@@ -56,10 +56,16 @@ pub struct Driver {
     pub services: usize,
     /// The invocation of the last one.
     pub last_service: InvocationId,
-    /// Whether work that is not for a node ends at once. The next three fields select the results.
+    /// Whether work that is not for a node ends at once. The next fields select the results.
     pub answers_internal_work: bool,
     /// The exit status of BMC pings.
     pub ping_status: i32,
+    /// The nodes whose BMCs answer no ping, whatever that status is.
+    pub silent_bmcs: BTreeSet<NodeName>,
+    /// Whether audit records wait for [`Self::finish_audit_records`].
+    pub has_manual_audit_log: bool,
+    /// The invocations with the audit records that wait.
+    audit_records: Vec<(InvocationId, NodeName)>,
     /// Additional classes of actions, such as [`Work::LIGHT`].
     pub class: Vec<String>,
     /// Whether actions are classified as changing machines.
@@ -95,6 +101,9 @@ impl Driver {
             last_service: InvocationId::default(),
             answers_internal_work: false,
             ping_status: 0,
+            silent_bmcs: BTreeSet::new(),
+            has_manual_audit_log: false,
+            audit_records: Vec::new(),
             class: Vec::new(),
             needs_audit_records: false,
             duties: Vec::new(),
@@ -140,11 +149,22 @@ impl Driver {
         while self.finish_save() {}
     }
 
+    /// Ends the writing of all audit records that wait. The status is 0 if they are durable, and 1 if the disk is full.
+    pub fn finish_audit_records(&mut self, status: i32) {
+        for (id, member) in std::mem::take(&mut self.audit_records) {
+            let result = ActionResult { status: Some(status), ..ActionResult::new(member, None) };
+            self.handle(Event::JobDone { id, result });
+        }
+    }
+
     /// Performs an effect, and returns its result if that is available at once.
     fn perform_one(&mut self, effect: Effect) -> Option<Event> {
         match effect {
             Effect::Save { ticket, records } if self.has_manual_disk => self.saves.push_back((ticket, records)),
             Effect::Save { ticket, records } => return Some(self.complete_save(ticket, records)),
+            Effect::Run { id, job, .. } if self.has_manual_audit_log && matches!(job.work, Work::Keep { .. }) => {
+                self.audit_records.push((id, job.node));
+            }
             Effect::Run { id, job, .. } if self.answers_internal_work && !job.work.is_for_node() => {
                 return Some(Event::JobDone { id, result: self.run_internal_work(job) });
             }
@@ -180,6 +200,7 @@ impl Driver {
     fn run_internal_work(&mut self, invocation: Invocation) -> ActionResult {
         let status = match invocation.work {
             Work::Classify { .. } => i32::from(self.needs_audit_records),
+            Work::PingBmc { .. } if self.silent_bmcs.contains(&invocation.node) => 69,
             Work::PingBmc { .. } => self.ping_status,
             _ => 0,
         };

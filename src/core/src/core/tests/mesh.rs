@@ -1,7 +1,9 @@
 //! Test harness for several members, `m1`, `m2` and so on, whose messages arrive at once unless the test blocks them.
 
 mod actions;
+mod audit_records;
 mod data_keys;
+mod evidence;
 mod failback;
 mod failover;
 mod fitness;

@@ -1,5 +1,5 @@
 //! Write-ahead audit records for actions: before an action that may change nodes starts, a majority of the voters has
-//! recorded it. For the nodes of a site, its quorum has (R20).
+//! recorded it. For the nodes of a site, its quorum has instead. Both have while the site's ownership changes (R20).
 //!
 //! So every such action leaves a trace, and none starts on a member that has lost the majority without knowing it yet.
 //! The daemon classifies actions and writes the records to disk. Both are invocations, like the actions themselves.
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use collective_api::operation::ActionClass;
 use collective_api::{ActionResult, AuditRecord, ErrorCode, Refusal, Reservation};
+use collective_protocols::fitness::Fault;
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -16,15 +17,18 @@ use collective_types::safeguards::RESERVATIONS_ARE_KNOWN;
 use collective_types::time::{Instant, time_text};
 
 use super::{ActionInputs, Actions, Batch, Lane, Weight};
-use crate::calls::encoding::{self, Task};
+use crate::calls::encoding::{self, BmcPing, Task};
 use crate::calls::{self, Arrived};
 use crate::context::{Context, Scope};
 use crate::data::Data;
 use crate::data::read_barrier::Round;
 use crate::event::{InvocationId, Work};
 
-/// How long a majority may take to store an audit record.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
+/// How long an action waits for its audit record although no quorum can store it at the moment. Slow disks get the whole
+/// timeout of the command.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long members may take to store completion records.
+const ENDS_WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of nodes in one line of an audit record. Each line must fit into a frame.
 const NODES_PER_LINE: usize = 2_000;
 /// The maximum number of completion records in one message.
@@ -45,15 +49,7 @@ pub(super) enum AuditStage {
     /// The action may change machines, so an audit record must be written.
     Needed,
     /// The members are storing it.
-    Writing {
-        id: String,
-        /// How many lines each member has yet to confirm.
-        missing: BTreeMap<MemberId, usize>,
-        /// The read barrier, which brings the reservations and addresses that were acknowledged before (R14).
-        barrier: Round,
-        scope: Scope,
-        until: Instant,
-    },
+    Writing(PendingRecord),
     /// A majority has it, so the actions may begin.
     Kept(String),
     /// The action changes nothing.
@@ -64,13 +60,60 @@ impl AuditStage {
     /// Returns whether a member with a faulty disk should stop waiting for the read barrier.
     pub(super) fn lacks_changes(&self, cx: &Context, data: &Data) -> bool {
         match self {
-            Self::Writing { barrier, scope, until, .. } => {
-                let is_overdue = cx.now.boot >= *until && !data.has_passed(cx, *barrier, scope);
-                is_overdue || data.is_barrier_blocked(cx, *barrier, scope)
-            }
+            Self::Writing(record) => data.is_barrier_blocked(cx, record.barrier, &record.scope),
             // The changes that blocked an earlier barrier would block the next one too.
             Self::Needed => data.is_barrier_blocked(cx, data.barrier.next_round(), &cx.local_scope()),
             _ => false,
+        }
+    }
+
+    /// Returns whether a record has been pending for longer than it takes on working disks.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        matches!(self, Self::Writing(record) if now >= record.patient_until)
+    }
+
+    pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
+        match self {
+            Self::Writing(record) if record.patient_until > now => Some(record.patient_until),
+            _ => None,
+        }
+    }
+}
+
+/// An audit record that the members are storing.
+#[derive(Debug)]
+pub(super) struct PendingRecord {
+    id: String,
+    number: u64,
+    /// How many lines each member has yet to confirm. Members that were not asked, or have failed, are absent.
+    missing: BTreeMap<MemberId, usize>,
+    /// The read barrier, which brings the reservations and addresses that were acknowledged before (R14).
+    barrier: Round,
+    scope: Scope,
+    patient_until: Instant,
+}
+
+impl PendingRecord {
+    fn is_stored(&self, cx: &Context) -> bool {
+        cx.suffice_for_audit(&self.scope, |member| self.missing.get(&member) == Some(&0))
+    }
+
+    /// Returns whether the record may still be stored, and the barrier passed, if the disks are given time.
+    fn may_complete(&self, cx: &Context, inputs: ActionInputs<'_>) -> bool {
+        let is_up = |member| inputs.peers.is_up(cx, member);
+        let may_store = |member| match self.missing.get(&member) {
+            Some(0) => true,
+            Some(_) => is_up(member) && !inputs.peers.condition(cx, member).has(Fault::DiskHung),
+            None => false,
+        };
+        inputs.leases.has_any_seat() && cx.suffice(&self.scope, is_up) && cx.suffice_for_audit(&self.scope, may_store)
+    }
+
+    fn on_line_done(&mut self, member: MemberId, is_stored: bool) {
+        if is_stored {
+            self.missing.entry(member).and_modify(|lines| *lines = lines.saturating_sub(1));
+        } else {
+            self.missing.remove(&member);
         }
     }
 }
@@ -81,22 +124,24 @@ pub(super) enum Duty {
     /// Finds out whether the action of a batch changes machines, and whether it is urgent.
     Classify(u64),
     /// Writes this member's copy of a batch's audit record.
-    Keep(u64),
+    Keep(RecordLine),
     /// Records how actions ended. Nobody waits for it.
     KeepEnds,
     /// Pings the BMC that an invocation of this member did not reach.
     Ping(InvocationId),
     /// Pings the BMC of this node, to find out whether this member reaches it again.
     Probe(NodeName),
+    /// Pings a BMC, to find out whether this member reaches any.
+    Survey(BmcPing),
     /// Serves another member's call.
     Call(MemberId, u64),
 }
 
-/// A line of a batch's audit record that another member stores.
-#[derive(Debug)]
-pub(super) struct Keeping {
+/// Identifies the audit record to which a line belongs. A batch may have several, one after the other.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordLine {
     batch: u64,
-    pub(super) until: Instant,
+    number: u64,
 }
 
 /// The audit record of an action that has not finished.
@@ -130,16 +175,13 @@ impl Actions {
 
     /// Processes a response if it reports whether a member has stored an audit record. That fails on a full disk.
     pub(super) fn on_audit_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
-        if let Some(Arrived::Last(keeping, results)) = self.keeping.on_response(cx, from, response)
-            && results.iter().all(|result| result.status != Some(1))
-        {
-            self.on_audit_stored(keeping.batch, from);
+        if let Some(Arrived::Last(line, results)) = self.keeping.on_response(cx, from, response) {
+            self.on_line_done(line, from, results.iter().all(|result| result.status != Some(1)));
         }
     }
 
     /// Handles the end of such an invocation.
     pub(super) fn on_duty_done(&mut self, cx: &mut Context, duty: Duty, result: ActionResult) {
-        let succeeded = result.status == Some(0);
         match duty {
             Duty::Classify(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
@@ -157,11 +199,12 @@ impl Actions {
                     }
                 }
             }
-            Duty::Keep(key) if succeeded => self.on_audit_stored(key, cx.me),
             // If this member's disk fails, the others may still be a majority.
-            Duty::Keep(_) | Duty::KeepEnds => {}
+            Duty::Keep(line) => self.on_line_done(line, cx.me, result.status == Some(0)),
+            Duty::KeepEnds => {}
             Duty::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
             Duty::Probe(node) => self.unreached.on_own_result(&node, &result),
+            Duty::Survey(ping) => self.survey.on_result(ping, &result),
             Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
         }
     }
@@ -191,28 +234,25 @@ impl Actions {
                 let lacks_token = |node: &NodeName| inputs.expects_token(cx, node);
                 if !queue.iter().all(lacks_token) {
                     unlisted.extend(queue.extract_if(.., |node| lacks_token(node)));
+                    // The nodes of this member's site must not wait for the disks that only other nodes need.
+                    let is_of_site = |node: &NodeName| is_of_own_site(cx, inputs.data, node);
+                    if queue.iter().any(is_of_site) {
+                        unlisted.extend(queue.extract_if(.., |node| !is_of_site(node)));
+                    }
                     self.write_audit_record(cx, inputs, key);
                 }
                 false
             }
-            AuditStage::Writing { id, missing, barrier, scope, .. }
-                if cx.suffice(scope, |member| missing.get(&member) == Some(&0)) && is_current(*barrier, scope) =>
-            {
-                *audit_stage = AuditStage::Kept(id.clone());
+            AuditStage::Writing(record) if record.is_stored(cx) && is_current(record.barrier, &record.scope) => {
+                *audit_stage = AuditStage::Kept(record.id.clone());
                 true
             }
-
-            AuditStage::Writing { until, .. } if cx.now.boot >= *until => {
-                let why = "the action was not started because a majority of the members did not store its audit record";
-                self.fail_queued(
-                    cx,
-                    key,
-                    &Refusal::new(ErrorCode::NoQuorum, why, "check the members and their disks: collective status"),
-                );
+            AuditStage::Writing(record) if cx.now.boot >= record.patient_until && !record.may_complete(cx, inputs) => {
+                self.fail_queued(cx, key, &not_stored());
                 self.batches.entry(key).and_modify(|batch| batch.audit_stage = AuditStage::Open);
                 false
             }
-            AuditStage::Asked | AuditStage::Writing { .. } => false,
+            AuditStage::Asked | AuditStage::Writing(_) => false,
         }
     }
 
@@ -220,7 +260,7 @@ impl Actions {
     pub(crate) fn awaits_barrier(&self, round: Round) -> bool {
         self.batches
             .values()
-            .any(|batch| matches!(batch.audit_stage, AuditStage::Writing { barrier, .. } if barrier == round))
+            .any(|batch| matches!(&batch.audit_stage, AuditStage::Writing(record) if record.barrier == round))
     }
 
     /// Records what is about to happen to the queued nodes of a batch, here and on all voters that answer.
@@ -249,28 +289,53 @@ impl Actions {
             };
             lines.extend(serde_json::to_string(&line).ok());
         }
-        let until = batch.until.min(cx.now.boot + WRITTEN_WITHIN);
+
         let values = inputs.data.documents.values();
         let scope = cx.scope_of(batch.queue.iter().map(|node| Some(values.node_id(node))));
-        let voters = scope.members(&cx.roster);
-        let missing: BTreeMap<_, _> = voters.iter().map(|voter| (*voter, lines.len())).collect();
-        batch.audit_stage =
-            AuditStage::Writing { id, missing, barrier: inputs.data.barrier.next_round(), scope, until };
-        let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
+        let mut others = scope.members(&cx.roster);
+        others.retain(|id| *id != cx.me && cx.links.contains_key(id));
+        let until = batch.until;
+        batch.audit_stage = AuditStage::Writing(PendingRecord {
+            id,
+            number,
+            missing: others.iter().chain([&cx.me]).map(|member| (*member, lines.len())).collect(),
+            barrier: inputs.data.barrier.next_round(),
+            scope,
+            patient_until: cx.now.boot + PATIENCE,
+        });
+
+        let purpose = RecordLine { batch: key, number };
         for line in lines {
-            self.begin_duty(cx, Duty::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
-            for voter in &others {
-                let what = encoding::keep(&cx.name_of(*voter), vec![line.clone()], WRITTEN_WITHIN);
-                self.keeping.begin(cx, *voter, what, Keeping { batch: key, until });
+            self.begin_duty(cx, Duty::Keep(purpose), Work::Keep { lines: vec![line.clone()] }, until);
+            for member in &others {
+                let what = encoding::keep(&cx.name_of(*member), vec![line.clone()], until.since(cx.now.boot));
+                self.keeping.begin(cx, *member, what, purpose);
             }
         }
     }
 
-    /// Counts a line of a batch's audit record that a member has written.
-    fn on_audit_stored(&mut self, key: u64, member: MemberId) {
-        if let Some(Batch { audit_stage: AuditStage::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
-            missing.entry(member).and_modify(|lines| *lines = lines.saturating_sub(1));
+    /// Counts a line of a batch's audit record that a member has stored, or has failed to store.
+    fn on_line_done(&mut self, line: RecordLine, member: MemberId, is_stored: bool) {
+        if let Some(Batch { audit_stage: AuditStage::Writing(record), .. }) = self.batches.get_mut(&line.batch)
+            && record.number == line.number
+        {
+            record.on_line_done(member, is_stored);
         }
+    }
+
+    /// Stops counting on the audit records that a member has not confirmed, because no response can arrive from it.
+    pub(super) fn lose_audit_calls(&mut self, member: MemberId) {
+        for call in self.keeping.give_up(|call| call.member == member) {
+            self.on_line_done(call.purpose, member, false);
+        }
+    }
+
+    /// Forgets the calls for the audit records that no batch waits for. The members still store them.
+    pub(super) fn forget_needless_audit_calls(&mut self) {
+        self.keeping.give_up(|call| {
+            let stage = self.batches.get(&call.purpose.batch).map(|batch| &batch.audit_stage);
+            !matches!(stage, Some(AuditStage::Writing(record)) if record.number == call.purpose.number)
+        });
     }
 
     /// Records that an action of a batch begins, so that its end is recorded, too.
@@ -295,8 +360,9 @@ impl Actions {
 
     /// Records that the action did not start on a node that the batch's audit record lists.
     pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
-        if let Some(Batch { audit_stage: AuditStage::Kept(id) | AuditStage::Writing { id, .. }, .. }) =
-            self.batches.get(&key)
+        if let Some(Batch {
+            audit_stage: AuditStage::Kept(id) | AuditStage::Writing(PendingRecord { id, .. }), ..
+        }) = self.batches.get(&key)
         {
             let error = Some(why.message.chars().take(ERROR_CHARS_MAX).collect());
             let (id, node) = (id.clone(), node.clone());
@@ -336,11 +402,22 @@ impl Actions {
         let lines = std::mem::take(&mut self.ends);
         for voter in cx.linked_grantors() {
             for lines in lines.chunks(ENDS_PER_CALL) {
-                calls::send(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
+                calls::send(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), ENDS_WRITTEN_WITHIN));
             }
         }
-        self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+        self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + ENDS_WRITTEN_WITHIN);
     }
+}
+
+/// Returns the result of a node whose action has waited for its audit record in vain.
+pub(super) fn not_stored() -> Refusal {
+    let message = "the action was not started because a majority of the members did not store its audit record";
+    Refusal::new(ErrorCode::NoQuorum, message, "check the members and their disks: collective status")
+}
+
+fn is_of_own_site(cx: &Context, data: &Data, node: &NodeName) -> bool {
+    let owner = cx.roster.sites().of_id(data.documents.values().node_id(node));
+    owner.is_some_and(|site| site.members.contains(&cx.me))
 }
 
 /// Returns whether the daemon ended an invocation that had started, so that it may have done all of its work or none.

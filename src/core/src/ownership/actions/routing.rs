@@ -296,6 +296,7 @@ impl Actions {
     /// response can arrive.
     pub(crate) fn lose_calls(&mut self, cx: &mut Context, member: MemberId, was_stopped: bool) {
         self.unsent.forget(member, None);
+        self.lose_audit_calls(member);
         self.permissions.give_up(|call| call.member == member);
         let is_its = |(_, batch): &(&u64, &Batch)| batch.asked_on(cx) == member;
         let its = self.batches.iter().filter(is_its).map(|(key, batch)| (*key, batch.asker, batch.is_console()));

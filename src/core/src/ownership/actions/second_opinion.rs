@@ -149,12 +149,13 @@ impl Actions {
                     continue;
                 }
             }
-            if let Some(witness) = witness(cx, &inquiry.findings)
+            if inquiry.findings.get(&cx.name_of(cx.me)) != Some(&Finding::Reaches)
                 && let Some(ping) = self.ping_for(id, &node)
             {
-                self.unreached.add(cx, ping, witness, standbys.is_pinned);
-            } else if !inquiry.findings.values().any(|finding| *finding == Finding::Reaches) {
-                self.unreached.on_silence(cx);
+                self.survey.begin(ping.clone());
+                if let Some(witness) = witness(cx, &inquiry.findings) {
+                    self.unreached.add(cx, ping, witness, standbys.is_pinned);
+                }
             }
             let mut result = inquiry.result;
             match decide(&cx.name_of(cx.me), &inquiry.findings, &standbys) {
@@ -205,11 +206,8 @@ impl Actions {
     }
 }
 
-/// Returns a member that reaches the BMC, unless this one does.
+/// Returns a member that reaches the BMC.
 fn witness(cx: &Context, findings: &BTreeMap<MemberName, Finding>) -> Option<MemberId> {
-    if findings.get(&cx.name_of(cx.me)) == Some(&Finding::Reaches) {
-        return None;
-    }
     let (name, _) = findings.iter().find(|(_, finding)| **finding == Finding::Reaches)?;
     cx.roster.by_name(name).map(|member| member.id)
 }

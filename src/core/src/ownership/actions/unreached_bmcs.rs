@@ -1,18 +1,19 @@
 //! Keeps a sample of the BMCs that another member reaches and this one does not, and pings them until that has ended.
 //!
-//! From one member, a dead link and dead BMCs look alike. So the other member repeats its ping too. If no member
-//! reaches a BMC, this one pings those that answered it last, to tell one dead BMC from a network that all have lost.
+//! From one member, a dead link and dead BMCs look alike. So the other member repeats its ping too. Whether this
+//! member misses only these BMCs or all is for the [survey](super::bmc_survey) to find out.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::ActionResult;
 use collective_nodes::attributes::Source;
 use collective_planner::lookups::some_of;
-use collective_planner::placement::election::Expressions;
+use collective_planner::placement::election::{ElectionResult, Expressions, Ranked};
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
+use collective_types::safeguards::ALL_BMCS_MISSED;
 use collective_types::time::Instant;
 
 use crate::calls::encoding::{self, BmcPing};
@@ -32,10 +33,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct UnreachedBmcs {
     sample: BTreeMap<NodeName, Sampled>,
-    /// The BMCs that answered this member last, the latest one first.
-    answered: VecDeque<BmcPing>,
-    /// Those of them that have not answered a ping since a BMC was silent to all; none once any BMC has answered.
-    silent: Option<BTreeSet<NodeName>>,
     calls: Calls<NodeName>,
     due: Option<Instant>,
 }
@@ -58,30 +55,10 @@ impl UnreachedBmcs {
         }
     }
 
-    /// Notes that a BMC has answered an action.
-    pub(super) fn on_answer(&mut self, ping: BmcPing) {
-        self.silent = None;
-        self.answered.retain(|other| other.node != ping.node);
-        self.answered.push_front(ping);
-        self.answered.truncate(SAMPLE_MAX);
-    }
-
-    /// Notes that no member has reached a BMC.
-    pub(super) fn on_silence(&mut self, cx: &Context) {
-        self.silent.get_or_insert_default();
-        self.due.get_or_insert(cx.now.boot);
-    }
-
     pub(super) fn on_own_result(&mut self, node: &NodeName, result: &ActionResult) {
-        if result.status == Some(0) {
+        // An error means that the node has no usable BMC address any more.
+        if result.status == Some(0) || result.error.is_some() {
             self.sample.remove(node);
-            self.silent = None;
-        } else if result.error.is_some() {
-            // The node has no usable BMC address any more.
-            self.sample.remove(node);
-            self.answered.retain(|ping| ping.node != *node);
-        } else if let Some(silent) = &mut self.silent {
-            silent.insert(node.clone());
         }
     }
 
@@ -104,21 +81,44 @@ impl Actions {
     pub(crate) fn unreached_bmcs(&self) -> Option<String> {
         let sample = &self.unreached.sample;
         let (pinned, others): (Vec<_>, Vec<_>) = sample.keys().cloned().partition(|node| sample[node].is_pinned);
-        if !pinned.is_empty() {
-            Some(format!("{} cannot be controlled while collective.manager names it", some_of(&pinned)))
+        let named = if !pinned.is_empty() {
+            format!("{} cannot be controlled while collective.manager names it", some_of(&pinned))
         } else if !others.is_empty() {
-            Some(format!("for example {}", some_of(&others)))
+            format!("for example {}", some_of(&others))
         } else {
-            None
-        }
+            return None;
+        };
+        let extent = if self.lacks_bmcs() { "; it reaches no BMC at all, and gets no further nodes" } else { "" };
+        Some(named + extent)
     }
 
-    /// Names the BMCs that answered this member last, if there are several and all of them have fallen silent.
+    /// Returns whether this member reaches none of the BMCs that it has tried, although another member reaches one.
+    pub(crate) fn lacks_bmcs(&self) -> bool {
+        !self.unreached.sample.is_empty() && ALL_BMCS_MISSED.requires(!self.survey.silent().is_empty())
+    }
+
+    /// Names the BMCs that this member has tried, if there are several and no member is known to reach any of them.
     pub(crate) fn silent_bmcs(&self) -> Option<String> {
-        let silent = self.unreached.silent.as_ref()?;
-        let nodes: Vec<_> = self.unreached.answered.iter().map(|ping| ping.node.clone()).collect();
-        (nodes.len() > 1 && nodes.iter().all(|node| silent.contains(node)))
-            .then(|| format!("it has tried {}", some_of(&nodes)))
+        let silent = self.survey.silent();
+        (silent.len() > 1 && self.unreached.sample.is_empty()).then(|| format!("it has tried {}", some_of(silent)))
+    }
+
+    /// Continues the survey of the BMCs, while it can have a consequence.
+    pub(crate) fn survey_bmcs(&mut self, cx: &mut Context, leases: &Leases, data: &Data, ownership: &Ownership) {
+        // If no BMC has ever answered anybody, the nodes are not installed yet, and this member has lost nothing.
+        if self.unreached.sample.is_empty() && !self.survey.has_had_answer() {
+            return self.survey.end();
+        }
+
+        let mut electorate = None;
+        let mut expressions = Expressions::default();
+        let pings = self.survey.update(cx.now.boot, data, |node| {
+            let electorate = electorate.get_or_insert_with(|| ownership.electorate(cx, data));
+            own_rank(cx, ownership.verdict(cx, leases, data, node, electorate, &mut expressions)).is_some()
+        });
+        for ping in pings {
+            self.ping(cx, data, ping.clone(), Duty::Survey(ping));
+        }
     }
 
     /// Pings the BMCs of the sample, when that is due.
@@ -132,21 +132,12 @@ impl Actions {
         if self.unreached.due.take_if(|due| *due <= cx.now.boot).is_none() {
             return;
         }
-        self.unreached.answered.retain(|ping| data.documents.node_exists(&ping.node));
-        if self.unreached.silent.is_some() && self.unreached.answered.len() > 1 {
-            for ping in self.unreached.answered.clone() {
-                let duty = Duty::Probe(ping.node.clone());
-                self.ping(cx, data, ping, duty);
-            }
-            self.unreached.due = Some(cx.now.boot + PROBE_INTERVAL);
-        }
         self.unreached.calls.give_up(|_| true);
         let electorate = ownership.electorate(cx, data);
         for (node, Sampled { ping, witness, is_pinned }) in std::mem::take(&mut self.unreached.sample) {
             let election = ownership.verdict(cx, leases, data, &node, &electorate, &mut Expressions::default());
-            let own = election.ranked.iter().find(|ranked| Some(&ranked.member) == cx.name.as_ref());
             // A member need not reach the BMC of a node for which it is no candidate.
-            if let Some(own) = own
+            if let Some(own) = own_rank(cx, election)
                 && data.documents.node_exists(&node)
             {
                 self.unreached.calls.begin(cx, witness, encoding::ping_bmc(ping.clone(), PING_WITHIN), node.clone());
@@ -155,4 +146,9 @@ impl Actions {
             }
         }
     }
+}
+
+/// Returns this member's place in an election; none if it is no candidate.
+fn own_rank(cx: &Context, election: ElectionResult) -> Option<Ranked> {
+    election.ranked.into_iter().find(|ranked| Some(&ranked.member) == cx.name.as_ref())
 }

@@ -229,7 +229,7 @@ fn placement_alert(member: &MemberStatus, condition: &Condition) -> Option<Healt
     let is_disabled = condition.refuses_writes || condition.has(Fault::CannotStartPrograms);
     let is_repaired = !condition.faults.keys().any(|fault| fault.is_disabling());
     match condition.fitness {
-        Fitness::Unfit if is_disabled && member.manages > 0 => {
+        Fitness::Stalled | Fitness::Unfit if is_disabled && member.manages > 0 => {
             let message = format!("{name} cannot do its work, but still manages {}", count(member.manages, "node"));
             let hint = format!("Repair {name}, or give those nodes a fit candidate: collective managers --by-member");
             Some(Check::UnfitManager.finding(message, hint))

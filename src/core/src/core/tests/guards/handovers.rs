@@ -11,6 +11,7 @@ use collective_types::roster::testing::name;
 use super::claims::{acquire, candidate, hear_claims, manager, store, update_claim};
 use super::leases::{facts, gossip};
 use super::*;
+use crate::context::fitness::Circumstances;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -36,12 +37,19 @@ pub(super) fn report_fitness(core: &mut Core, member: u8, fitness: Fitness, faul
     gossip(core, member, facts);
 }
 
+/// Derives the fitness of m1, which is beside working disks and reaches no BMC once it has missed one.
+fn update_fitness(core: &mut Core) {
+    let lacks_bmcs = core.cx.fitness.condition().has(Fault::BmcsUnreachable);
+    let circumstances = Circumstances { lease: LEASE, is_dispensable: false, has_evidence: true, lacks_bmcs };
+    core.cx.fitness.update(core.cx.now.boot, circumstances);
+}
+
 /// Lets a fault of m1 last for long enough to make it unfit.
 fn suffer(core: &mut Core, fault: Fault) {
     core.cx.fitness.set(fault, Some(String::new()));
-    core.cx.fitness.update(core.cx.now.boot, LEASE, false);
+    update_fitness(core);
     core.pass(LEASE * 2);
-    core.cx.fitness.update(core.cx.now.boot, LEASE, false);
+    update_fitness(core);
 }
 
 fn note_service_failure(core: &mut Core, name: &str) {
@@ -112,7 +120,7 @@ fn a_node_does_not_move_during_an_action_or_to_an_impaired_member_or_to_where_it
     assert_moves_after(None, |core| core.ownership.keep_busy([node("n1"), node("n2")].into()));
     assert_moves_after(None, |core| {
         core.cx.fitness.set(Fault::BmcsUnreachable, Some(String::new()));
-        core.cx.fitness.update(core.cx.now.boot, LEASE, false);
+        update_fitness(core);
         report_fitness(core, 2, Fitness::BackingOff, None);
     });
     for (age_ms, expected) in [(3_599_999, None), (3_600_000, Some(60))] {

@@ -7,11 +7,11 @@ use super::*;
 use crate::core::Input;
 use crate::event::ServiceNews;
 
-const M3_FIRST: [&str; 2] = ["collective.managercandidates=m3,m2,m1", "collective.managerpolicy=ordered"];
+pub(super) const M3_FIRST: [&str; 2] = ["collective.managercandidates=m3,m2,m1", "collective.managerpolicy=ordered"];
 
 impl Mesh {
     /// Starts three voters, of which m3 manages n1.
-    fn with_n1_on_m3(attributes: &[&str]) -> Self {
+    pub(super) fn with_n1_on_m3(attributes: &[&str]) -> Self {
         let mut mesh = Self::start_in(&voters(3), &[]);
         mesh.pass(LEASE * 2);
         mesh.define("n1", attributes);
@@ -20,7 +20,7 @@ impl Mesh {
         mesh
     }
 
-    fn report(&mut self, number: u8, faults: &[Fault]) {
+    pub(super) fn report(&mut self, number: u8, faults: &[Fault]) {
         let member = self.member(number);
         let faults = faults.iter().map(|fault| (*fault, String::new())).collect();
         member.core.apply(Input::Faults(faults), member.now);
@@ -28,26 +28,31 @@ impl Mesh {
         self.deliver();
     }
 
-    fn hang_disk(&mut self, number: u8) {
+    pub(super) fn hang_disk(&mut self, number: u8) {
         self.hung_disks.insert(number);
         self.report(number, &[Fault::DiskSlow]);
     }
 
-    fn fitness(&self, number: u8) -> Fitness {
+    pub(super) fn fitness(&self, number: u8) -> Fitness {
         self.view(number).cx.fitness.condition().fitness
     }
 
     /// Lets time pass, during which m3 must manage n1 without a gap.
     #[track_caller]
-    fn assert_n1_stays(&mut self, time: Duration) {
+    pub(super) fn assert_n1_stays(&mut self, time: Duration) {
         let end = self.elapsed + time;
         self.until(|mesh| mesh.elapsed >= end || mesh.managed_by(3) == 0);
         assert_eq!(self.managed_by(3), 1);
     }
 
-    /// Runs an action on n1, whose BMC does not answer m3.
+    /// Runs an action on n1, while no BMC answers m3.
     fn miss_bmc_from_m3(&mut self) {
         self.member(3).ping_status = 69;
+        self.fail_login_from_m3();
+    }
+
+    /// Runs an action on n1, whose BMC does not answer the login from m3.
+    pub(super) fn fail_login_from_m3(&mut self) {
         self.member(1).request(Request::run("n1", "power", Vec::new()));
         self.until(|mesh| !mesh.running[&3].jobs.is_empty());
         let member = self.member(3);
