@@ -87,6 +87,10 @@ pub(crate) enum Rule {
     AssignmentTakesEffect,
     /// I30: while a fit majority and a fit candidate exist, an action completes in bounded time.
     Progress,
+    /// I35: while all disks have random latencies up to a common limit, no node moves and no service stops.
+    UnevenDisks,
+    /// I36: one unreachable BMC affects only its node.
+    OneBmc,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -138,6 +142,8 @@ impl Rule {
             Self::DoneRunsVersion => ("I24 done runs version", 2),
             Self::AssignmentTakesEffect => ("I29 assignment takes effect", 4),
             Self::Progress => ("I30 progress", 4),
+            Self::UnevenDisks => ("I35 uneven disks", 2),
+            Self::OneBmc => ("I36 one BMC", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

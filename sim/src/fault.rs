@@ -1,6 +1,7 @@
 //! The fault types that the simulator can inject, with their targets and durations.
 
 mod active;
+pub(crate) mod ordinary;
 pub(crate) mod plan;
 
 use std::fmt;
@@ -99,12 +100,14 @@ pub(crate) enum Kind {
         #[serde(rename = "event", with = "As::<SomeMs>")]
         event_ms: u64,
     },
-    /// Every save takes that long.
+    /// Every save takes that long, or a random time up to that if the disk is uneven.
     SlowDisk {
         #[serde(with = "As::<Member>")]
         member: usize,
         #[serde(rename = "fsync", with = "As::<SomeMs>")]
         fsync_ms: u64,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        uneven: bool,
     },
     /// The disk is full.
     DiskFull(#[serde(with = "As::<Member>")] usize),
@@ -159,6 +162,8 @@ pub(crate) enum Kind {
 
 /// The `fsync` from which a slow disk counts as hung, in milliseconds. Its saves complete when the fault ends.
 pub(crate) const HUNG_MS: u64 = 10_000;
+/// The highest `fsync` of uneven disks that must move nothing (I35), in milliseconds.
+pub(crate) const UNEVEN_MS_MAX: u64 = 12_000;
 
 /// The state of a machine's disk after a power cut.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -549,8 +554,9 @@ impl fmt::Display for Kind {
             Self::SlowCpu { member, event_ms } => {
                 write!(f, " {}, {} an event", name(*member), duration_to_text(event_ms * MS))
             }
-            Self::SlowDisk { member, fsync_ms } => {
-                write!(f, " {}, {} a save", name(*member), duration_to_text(fsync_ms * MS))
+            Self::SlowDisk { member, fsync_ms, uneven } => {
+                let up_to = if *uneven { "up to " } else { "" };
+                write!(f, " {}, {up_to}{} a save", name(*member), duration_to_text(fsync_ms * MS))
             }
             Self::WallClock { member, by_ms } => {
                 let sign = if *by_ms < 0 { '-' } else { '+' };

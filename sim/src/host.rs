@@ -13,7 +13,7 @@ use collective_daemon::recover;
 use collective_db::{Actor, Documents, Entity};
 use collective_nodes::secrets::MemberKey;
 use collective_protocols::facts::Facts;
-use collective_protocols::fitness::Faults;
+use collective_protocols::fitness::{DiskDelays, Faults};
 use collective_protocols::key_mismatch::KeyMismatch;
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::Message;
@@ -79,6 +79,9 @@ pub(crate) struct Host {
     pub(crate) mismatches: Vec<KeyMismatch>,
     /// The faults of the host that its core knows of.
     pub(crate) faults: Faults,
+    /// The delays of its disk, and whether its core knows of a recent one.
+    pub(crate) delays: DiskDelays,
+    pub(crate) has_delays: bool,
     /// The process crashes at this effect of its next event, in this way.
     pub(crate) pending_crash: Option<(usize, Death)>,
 }
@@ -139,6 +142,8 @@ impl Host {
             milestone: Milestone::Created,
             mismatches: Vec::new(),
             faults: Faults::new(),
+            delays: DiskDelays::default(),
+            has_delays: false,
             pending_crash: None,
         }
     }
@@ -227,6 +232,8 @@ impl Host {
         self.milestone = self.disk.milestone()?;
         self.mismatches.clear();
         self.faults.clear();
+        self.delays = DiskDelays::default();
+        self.has_delays = false;
         let seeds = if self.token.is_some() { SeedIntent::Join } else { SeedIntent::Stay };
         let life = LifeCycle::new(self.milestone, seeds, &secret);
         let (core, effects) = Core::start_with(birth, life, self.clock.now(time));

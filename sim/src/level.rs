@@ -48,7 +48,7 @@ const LIMITED: [(&[&str], &[Level], &str); 12] = [
     (&["stall", "join-crash"], VIRTUAL, "messages are encrypted, so they cannot be told apart"),
     (&["timing", "longest-lease"], VIRTUAL, "the checks assume a constant lease duration"),
     (&["churn", "invite-all", "renumber", "life-cycle"], VIRTUAL, "hosts keep their addresses, and join one at a time"),
-    (&["bmc-link", "start-error", "progress"], VIRTUAL, "actions are real programs, which use no BMC"),
+    (&["bmc-link", "start-error", "progress", "calm", "ordinary"], VIRTUAL, "actions are real programs, which use no BMC"),
     (&["violates"], VIRTUAL, "no assumption of the leases can be broken"),
 ];
 

@@ -130,7 +130,7 @@ pub(crate) fn of_name(name: &str) -> anyhow::Result<Scenario> {
 
 /// Scenarios for bugs that random faults find too rarely.
 const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
-    "assigned-while-down"
+    "assigned-while-down" "uneven-disks" "one-bmc"
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
@@ -239,6 +239,8 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::ReleaseStaysStaged, "operators", 0..60, 1),
     Find::new(PlantedBug::JobChangesVersion, "rollouts", 0..10, 5),
     Find::new(PlantedBug::AssignmentForgotten, "assigned-while-down", 0..10, 0),
+    Find::new(PlantedBug::GivesWayUnasked, "uneven-disks", 0..10, 0),
+    Find::new(PlantedBug::OneBmcDemotes, "one-bmc", 0..10, 0),
     Find::new(PlantedBug::NoTurns, "two-networks", 0..15, 0),
 ];
 

@@ -9,6 +9,7 @@ pub(crate) mod admin;
 mod assignments;
 pub(crate) mod audit_log;
 mod backup;
+mod calm;
 mod clients;
 mod conditions;
 mod consistency;
@@ -244,6 +245,10 @@ impl<P: Platform> Runner<P> {
         self.start_load(scenario.workload, begin + scenario.workload.window_ms * MS);
         if let Some(limit_ms) = scenario.expect.progress_ms {
             self.start_progress_checks(limit_ms);
+        }
+        let trouble = self.lock().trouble.clone();
+        if let Some(calm::Trouble::OneBmc(node)) = trouble {
+            tokio::spawn(self.clone().compare_forecasts(node));
         }
         let runner = self.clone();
         let probing = options.probe.then(|| tokio::spawn(async move { runner.probe(begin).await }));

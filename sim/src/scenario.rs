@@ -227,6 +227,9 @@ pub(crate) struct Expect {
     /// I30: how long actions may fail beside a sick member. Without a limit, that is not checked.
     #[serde(rename = "progress", with = "As::<Option<SomeMs>>")]
     pub(crate) progress_ms: Option<u64>,
+    /// I35, I36: whether to check that ordinary trouble moves nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) calm: bool,
     /// The required number of each observation.
     pub(crate) seen: BTreeMap<String, Bound>,
     /// The rule that must be violated, if the scenario breaks an assumption on purpose.
@@ -282,6 +285,7 @@ impl Default for Expect {
             converge_ms: 30_000,
             event_budget: 300_000,
             progress_ms: None,
+            calm: false,
             seen: BTreeMap::new(),
             violates: None,
             planted: None,
@@ -387,16 +391,25 @@ impl Scenario {
         let first = expanded.faults.len() as u64;
         // With missing connections, the members without permanent faults might not be able to form a quorum.
         let random = Random { forever: random.forever && self.mesh.unlinked.is_empty(), ..random.clone() };
-        let drawn = plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random, self.profile());
+        let drawn = if random.ordinary {
+            let nodes = Vec::from_iter(self.node_names());
+            crate::fault::ordinary::plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random, &nodes)
+        } else {
+            plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random, self.profile())
+        };
         // A clone needs a machine to run on.
         let is_clone = |fault: &Fault| matches!(fault.kind, crate::fault::Kind::Clone { .. });
         if drawn.iter().any(is_clone) {
             expanded.mesh.spare = expanded.mesh.spare.max(1);
         }
         expanded.faults.extend(drawn.into_iter().map(|fault| Fault { number: first + fault.number, ..fault }));
-        if random.kinds.contains(&"start-error") {
+        if random.kinds.contains(&"start-error") || random.ordinary {
             let limit_ms = SICKNESS_NOTICED_MS + 4 * u64::from(expanded.longest_lease_ms());
             expanded.expect.progress_ms.get_or_insert(limit_ms);
+        }
+        if random.ordinary {
+            expanded.expect.calm = true;
+            return expanded;
         }
         let heals = expanded.faults.iter().all(|fault| fault.until.is_some());
         // Churn may leave members outside the roster for a while, so it is not combined with lost disks.

@@ -200,7 +200,7 @@ mod tests {
         for at in [100, 500, 900] {
             faults.push(fault(at, 300, Kind::Duplicate(100)));
             faults.push(fault(at, 300, Kind::WallClock { member: 1, by_ms: 5_000 }));
-            faults.push(fault(at, 300, Kind::SlowDisk { member: 2, fsync_ms: 20 }));
+            faults.push(fault(at, 300, Kind::SlowDisk { member: 2, fsync_ms: 20, uneven: false }));
         }
         for (number, fault) in faults.iter_mut().enumerate() {
             fault.number = number as u64;

@@ -2,7 +2,8 @@
 
 use std::mem::discriminant;
 
-use super::{Fault, HUNG_MS, Kind, MS, Network, are_apart};
+use super::{Fault, HUNG_MS, Kind, MS, Network, SECOND, UNEVEN_MS_MAX, are_apart};
+use crate::mix::{Mix, Purpose};
 
 /// How long a link takes to change to another network, at a level that has no addresses.
 const CHANGE_TAKES: u64 = 100 * MS;
@@ -161,16 +162,18 @@ impl Active {
     /// Returns how long a save of a member takes, if its disk is slow.
     pub(crate) fn fsync_ms(&self, of: usize) -> Option<u64> {
         let slow = self.0.iter().filter_map(|holding| match holding.kind {
-            Kind::SlowDisk { member, fsync_ms } if member == of => Some(fsync_ms),
+            Kind::SlowDisk { member, fsync_ms, .. } if member == of => Some(fsync_ms),
             _ => None,
         });
         slow.max()
     }
 
-    /// Returns how much longer a disk operation takes that begins now, in nanoseconds, if the disk is slow.
-    pub(crate) fn disk_delay(&self, of: usize, now: u64) -> Option<u64> {
+    /// Returns how much longer a disk operation takes that begins now, in nanoseconds, if the disk is slow. An uneven
+    /// disk derives that from `random_bits`.
+    pub(crate) fn disk_delay(&self, of: usize, now: u64, random_bits: u64) -> Option<u64> {
         let delays = self.0.iter().filter_map(|holding| match holding.kind {
-            Kind::SlowDisk { member, fsync_ms } if member == of => match holding.until {
+            Kind::SlowDisk { member, fsync_ms, uneven } if member == of => match holding.until {
+                _ if uneven => Some(random_bits % (fsync_ms * MS)),
                 Some(until) if fsync_ms >= HUNG_MS => Some(until.saturating_sub(now).min(fsync_ms * MS)),
                 _ => Some(fsync_ms * MS),
             },
@@ -179,13 +182,31 @@ impl Active {
         delays.max()
     }
 
-    /// Returns how long the slowest operation on a member's disk has been delayed so far, in nanoseconds.
-    pub(crate) fn disk_latency(&self, of: usize, now: u64) -> u64 {
+    /// Returns the latency that the probe of a member's disk finds, in nanoseconds.
+    pub(crate) fn disk_latency(&self, of: usize, now: u64, mix: Mix) -> u64 {
         let latencies = self.0.iter().filter_map(|holding| match holding.kind {
-            Kind::SlowDisk { member, fsync_ms } if member == of => Some((now - holding.since).min(fsync_ms * MS)),
+            Kind::SlowDisk { member, fsync_ms, uneven: true } if member == of => {
+                let mix = mix.fork(Purpose::Fsync, holding.since).fork(Purpose::Fsync, of as u64);
+                Some(uneven_latency(mix, now - holding.since, fsync_ms * MS))
+            }
+            Kind::SlowDisk { member, fsync_ms, .. } if member == of => Some((now - holding.since).min(fsync_ms * MS)),
             _ => None,
         });
         latencies.max().unwrap_or(0)
+    }
+
+    /// Returns the longest time that a save takes on a member's disk, unless that is hung or has no fault.
+    pub(crate) fn slow_fsync_ms(&self, of: usize) -> Option<u64> {
+        if self.is_disk_hung(of) { None } else { self.fsync_ms(of) }
+    }
+
+    pub(crate) fn is_disk_hung(&self, of: usize) -> bool {
+        self.kinds().any(|kind| match *kind {
+            Kind::SlowDisk { member, fsync_ms, uneven } => {
+                member == of && fsync_ms >= HUNG_MS && !(uneven && fsync_ms <= UNEVEN_MS_MAX)
+            }
+            _ => false,
+        })
     }
 
     /// Returns how long each event takes a member, if its processor is slow.
@@ -206,10 +227,11 @@ impl Active {
     pub(crate) fn has_only_sick_members(&self) -> bool {
         let mut others = self.0.iter().filter(|holding| holding.until.is_some() || !holding.kind.takes_out());
         !self.is_quiet()
-            && others.all(|holding| match holding.kind {
-                Kind::SlowDisk { fsync_ms, .. } => fsync_ms >= HUNG_MS,
-                Kind::StartError(_) | Kind::DiskFull(_) => true,
-                _ => false,
+            && others.all(|holding| {
+                matches!(
+                    holding.kind,
+                    Kind::SlowDisk { .. } | Kind::DiskFull(_) | Kind::StartError(_) | Kind::BmcLink { .. }
+                )
             })
     }
 
@@ -226,6 +248,21 @@ impl Active {
     pub(crate) fn has(&self, kind: &Kind) -> bool {
         self.0.iter().any(|holding| holding.kind == *kind)
     }
+}
+
+/// Returns the longer of the last and the running probe of an uneven disk. The daemon pauses a second between probes.
+fn uneven_latency(mix: Mix, elapsed: u64, limit: u64) -> u64 {
+    let mut began = mix.bits(Purpose::Fsync, 0) % SECOND;
+    let mut last = 0;
+    for probe in 1.. {
+        let takes = mix.bits(Purpose::Fsync, probe) % limit;
+        if began + takes > elapsed {
+            break;
+        }
+        began += takes + SECOND;
+        last = takes;
+    }
+    last.max(elapsed.saturating_sub(began))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ const AFTER_CLONE: u64 = 8 * SECOND;
 /// The kind of fault that [`timing_changes`] draws.
 const TIMING: &str = "timing";
 /// The kinds of fault that only [`sick_members`] draws.
-const BMC_LINK: &str = "bmc-link";
+pub(super) const BMC_LINK: &str = "bmc-link";
 const START_ERROR: &str = "start-error";
 /// For how long a member may stay sick after the window, in milliseconds. That exceeds the limit of I30.
 const SICK_AFTER_WINDOW_MS: u64 = 45_000;
@@ -44,12 +44,15 @@ pub(crate) struct Random {
     pub(crate) forever: bool,
     /// Whether members leave and join in half of the runs without permanent faults.
     pub(crate) churn: bool,
+    /// Whether each seed draws only [ordinary trouble](super::ordinary).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ordinary: bool,
 }
 
 impl Default for Random {
     fn default() -> Self {
         let kinds = words().filter(|word| *word != FORBIDDEN).collect();
-        Self { kinds, count: (3, 12), swarm: true, forever: true, churn: true }
+        Self { kinds, count: (3, 12), swarm: true, forever: true, churn: true, ordinary: false }
     }
 }
 
@@ -80,8 +83,9 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, pr
             // Correlated faults: all disks slow down, then some members lose power.
             Kind::Power { .. } => {
                 let slow_members = if length % 2 == 0 { members } else { 0 };
-                let slow = (0..slow_members)
-                    .map(|member| Fault::new(at, 3_000, Kind::SlowDisk { member, fsync_ms: 200 + length % 1_300 }));
+                let slow = (0..slow_members).map(|member| {
+                    Fault::new(at, 3_000, Kind::SlowDisk { member, fsync_ms: 200 + length % 1_300, uneven: false })
+                });
                 slow.chain([Fault::new(at + 2_000, length, kind)]).collect()
             }
             Kind::WallClock { member, .. } => {
@@ -141,7 +145,9 @@ fn sick_members(mix: Mix, members: usize, window_ms: u64, random: &Random) -> Ve
             let kind = match word {
                 BMC_LINK => Kind::BmcLink { members: vec![member], nodes: None },
                 START_ERROR => Kind::StartError(member),
-                _ if random.kinds.contains(&START_ERROR) => Kind::SlowDisk { member, fsync_ms: 3_600_000 },
+                _ if random.kinds.contains(&START_ERROR) => {
+                    Kind::SlowDisk { member, fsync_ms: 3_600_000, uneven: false }
+                }
                 _ => continue,
             };
             let at = mix.range(Purpose::Faults, 1, 0, window_ms * 3 / 4);
@@ -315,7 +321,7 @@ fn draw(mix: Mix, word: &str, members: usize, at_ms: u64) -> Kind {
         "pause" => Kind::Pause(member),
         "stop" => Kind::Stop(member),
         "slow-cpu" => Kind::SlowCpu { member, event_ms: 1 + draw(2) % 40 },
-        "slow-disk" => Kind::SlowDisk { member, fsync_ms: 50 + draw(2) % 2_000 },
+        "slow-disk" => Kind::SlowDisk { member, fsync_ms: 50 + draw(2) % 2_000, uneven: false },
         "disk-full" => Kind::DiskFull(member),
         "fsync-error" => Kind::FsyncError(member),
         "wall-clock" => {
@@ -334,7 +340,7 @@ fn draw(mix: Mix, word: &str, members: usize, at_ms: u64) -> Kind {
 }
 
 /// Numbers the faults in the order in which they begin.
-fn numbered(mut faults: Vec<Fault>) -> Vec<Fault> {
+pub(super) fn numbered(mut faults: Vec<Fault>) -> Vec<Fault> {
     faults.sort_by_key(|fault| fault.at);
     for (number, fault) in faults.iter_mut().enumerate() {
         fault.number = number as u64;

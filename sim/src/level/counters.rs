@@ -25,7 +25,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
     ]),
     (VIRTUAL, &[
         "action done", "service", "job step", "join disturbed", "renumbered", "managers compared",
-        "stopped by the disk", "violated as expected", "start failed", "BMC unreached", "action beside a sick member",
+        "stopped by the disk", "violated as expected", "start failed", "BMC unreached", "action beside a sick member", "forecast compared",
         "audit record refused",
     ]),
     (CORE, &[

@@ -130,6 +130,11 @@ impl Machine for SimMachine {
         state.detected_faults(state.time(), self.member)
     }
 
+    fn disk_latency(&self) -> Duration {
+        let state = self.cluster.lock();
+        state.disk_latency(state.time(), self.member)
+    }
+
     fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Storage>> {
         let disk = self.cluster.lock().hosts[self.member].disk.clone();
         let (cluster, process) = (self.cluster.clone(), self.process.clone());

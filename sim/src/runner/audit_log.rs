@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn records_that_arrive_during_an_fsync_share_the_next_batch() {
-        let mut run = run_with(Kind::SlowDisk { member: 0, fsync_ms: 6_000 });
+        let mut run = run_with(Kind::SlowDisk { member: 0, fsync_ms: 6_000, uneven: false });
         let first = run.queue_audit_records(0, &["{}".to_owned()]);
         assert_eq!(run.poll_audit_batch(0, 0, first), PendingUntil(6 * SECOND));
 

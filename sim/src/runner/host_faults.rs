@@ -28,9 +28,14 @@ pub(crate) struct Intercepted {
 impl Run {
     /// Returns the faults that the probes of a daemon find on its host.
     pub(crate) fn detected_faults(&self, time: u64, member: usize) -> Faults {
-        let of_disk = Fault::of_disk_latency(Duration::from_nanos(self.active.disk_latency(member, time)));
+        let of_disk = Fault::of_disk_latency(self.disk_latency(time, member));
         let of_programs = self.active.has(&Kind::StartError(member)).then_some(Fault::CannotStartPrograms);
         of_disk.into_iter().chain(of_programs).map(|fault| (fault, String::new())).collect()
+    }
+
+    /// Returns the latency that the probe of a daemon finds on its disk.
+    pub(crate) fn disk_latency(&self, time: u64, member: usize) -> Duration {
+        Duration::from_nanos(self.active.disk_latency(member, time, self.mix))
     }
 
     /// Returns whether a member reaches the BMC of a node. The machines of rounds and rollouts have their own models.

@@ -33,6 +33,7 @@ use crate::notation::names;
 use crate::notation::units::in_seconds;
 use crate::outcome::Outcome;
 use crate::runner::backup::Rewrites;
+use crate::runner::calm::Trouble;
 use crate::runner::services::Served;
 use crate::scenario::{Scenario, Usual};
 use crate::step::{Bound, What};
@@ -51,6 +52,8 @@ pub(crate) struct Run {
     fsync: (u64, u64),
     pub(crate) active: Active,
     pub(crate) faults: Vec<Fault>,
+    /// What the faults amount to, if they must move nothing.
+    pub(super) trouble: Option<Trouble>,
     pub(crate) planted: Planted,
     /// Whether a core handles events in batches, as on a busy member. This is enabled for every fourth seed.
     pub(crate) shares_turns: bool,
@@ -173,6 +176,7 @@ impl Run {
             usual: scenario.net,
             fsync: scenario.disk.fsync,
             active: Active::without(&scenario.mesh.unlinked),
+            trouble: if scenario.expect.calm { Trouble::of(&scenario.faults, scenario.joined()) } else { None },
             planted: scenario.expect.planted.map(Planted::only).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
@@ -245,7 +249,8 @@ impl Run {
     pub(crate) fn fsync_delay(&self, member: usize, number: u64, now: u64) -> u64 {
         let (least, most) = self.fsync;
         let usual = self.mix.range(Purpose::Fsync, (member as u64) << 48 | number, least, most);
-        usual + self.active.disk_delay(member, now).unwrap_or(0)
+        let random_bits = self.mix.fork(Purpose::Fsync, member as u64).bits(Purpose::Fsync, number);
+        usual + self.active.disk_delay(member, now, random_bits).unwrap_or(0)
     }
 
     /// Returns whether a member has a permanent fault.

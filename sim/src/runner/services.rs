@@ -43,6 +43,11 @@ impl Served {
         }
     }
 
+    /// Returns whether its stop has begun.
+    pub(super) fn is_stopping(&self, now: Instant) -> bool {
+        now >= self.until
+    }
+
     /// Returns whether its hook has stopped it.
     pub(crate) fn is_gone(&self, now: Instant) -> bool {
         now >= self.until + self.stop_takes * self.lease_ms / Timing::LAN.lease_ms

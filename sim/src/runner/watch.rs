@@ -36,6 +36,8 @@ pub(crate) struct Watched {
     acting: Vec<(NodeName, Instant)>,
     /// The serial numbers of those among them that have one. They identify machines across renames.
     serials: BTreeMap<NodeName, String>,
+    /// Those among them that `collective.manager` keeps on it, although it cannot reach their BMCs.
+    pub(super) pinned_unreachable: Vec<NodeName>,
     /// Whether no other member has acted for these nodes since it acts for them.
     acts_alone: bool,
     /// The version of its documents, and the members that these currently exclude from managing nodes.
@@ -58,6 +60,11 @@ impl Watched {
     pub(crate) fn acts(&self, node: &NodeName, now: Instant) -> bool {
         let place = self.acting.binary_search_by(|(other, _)| other.cmp(node));
         place.is_ok_and(|place| self.acting[place].1 > now)
+    }
+
+    /// Returns the nodes that it acts for, in order, and until when.
+    pub(super) fn acting(&self) -> &[(NodeName, Instant)] {
+        &self.acting
     }
 
     fn acts_for_machine(&self, serial: &str, now: Instant) -> bool {
@@ -121,6 +128,8 @@ impl Run {
         let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| view.acts_until(node)) };
         let acting: Vec<_> = view.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
         let mine = now(at);
+        self.watch_calm(time, at, &acting, mine);
+        self.watch_pins(at, view, &acting);
         let watched = &mut self.watched[at];
         watched.acts_alone &= watched.acts_for_the_same(&acting, mine);
         let documents = view.documents().root();

@@ -140,6 +140,17 @@ impl World {
     /// Reports each change in the faults of the hosts to their cores, until the run ends.
     pub(super) fn poll_faults(&mut self) {
         for at in 0..self.hosts.len() {
+            if !self.is_awake(at) {
+                continue;
+            }
+
+            let latency = self.disk_latency(self.time, at);
+            let host = &mut self.hosts[at];
+            let has_delays = host.delays.update(host.now(self.time).boot, latency);
+            if std::mem::replace(&mut host.has_delays, has_delays) != has_delays {
+                self.apply(at, Input::DiskDelays(has_delays));
+            }
+
             let faults = self.detected_faults(self.time, at);
             if self.is_awake(at) && faults != self.hosts[at].faults {
                 self.hosts[at].faults.clone_from(&faults);

@@ -65,7 +65,7 @@ pub struct Driver {
     /// Whether audit records wait for [`Self::finish_audit_records`].
     pub has_manual_audit_log: bool,
     /// The invocations with the audit records that wait.
-    audit_records: Vec<(InvocationId, NodeName)>,
+    pub audit_records: Vec<(InvocationId, NodeName)>,
     /// Additional classes of actions, such as [`Work::LIGHT`].
     pub class: Vec<String>,
     /// Whether actions are classified as changing machines.
