@@ -18,6 +18,8 @@ use crate::actions::shortage;
 /// The pauses between probes. Members that share a fault must all notice it before the first of them gives way.
 const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRAM_PROBE_INTERVAL: Duration = Duration::from_millis(1_500);
+/// A write may wait for three syncs, and its client waits for 10 s.
+const DELAYS_WRITES_FROM: Duration = Duration::from_millis(3_300);
 /// Less than the time after which tokio ends an idle thread.
 const KEEP_THREAD_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -37,6 +39,8 @@ struct DiskState {
     fault: Option<Fault>,
     /// The error of the last probe.
     error: Option<String>,
+    /// How many probes in a row took so long that writes may time out.
+    slow_probes: u32,
 }
 
 impl DiskState {
@@ -50,12 +54,18 @@ impl DiskState {
         }
     }
 
+    fn finding(&self) -> Option<Fault> {
+        // A single slow probe may be a short stall, or a suspended process.
+        self.fault.or((self.slow_probes >= 2).then_some(Fault::SlowSyncs))
+    }
+
     fn on_probe(&mut self, result: &io::Result<()>, took: Duration) {
         // The store detects a full disk itself, and has space in reserve.
         let is_full = |error: &io::Error| {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
         };
         self.error = result.as_ref().err().filter(|error| !is_full(error)).map(ToString::to_string);
+        self.slow_probes = if took >= DELAYS_WRITES_FROM { self.slow_probes.saturating_add(1) } else { 0 };
         if self.error.is_some() {
             self.fault = Some(Fault::DiskHung);
         } else if self.fault.is_some() {
@@ -79,7 +89,7 @@ impl LocalFaults {
         let mut faults = lock(&self.faults).clone();
         let mut disk = lock(&self.disk);
         disk.on_running(latency::longest_running());
-        if let Some(fault) = disk.fault {
+        if let Some(fault) = disk.finding() {
             faults.insert(fault, disk.error.clone().unwrap_or_default());
         }
         faults
@@ -147,6 +157,17 @@ mod tests {
         assert_eq!(after_checks(&mut disk, &[3, 3, 0, 60]), None);
         disk.on_probe(&Ok(()), Duration::from_secs(60));
         assert_eq!(after_checks(&mut disk, &[0]), None);
+    }
+
+    #[test]
+    fn syncs_that_let_writes_time_out_are_reported_only_if_they_recur() {
+        let mut disk = DiskState::default();
+        for (took_ms, expected) in
+            [(4_500, None), (3_299, None), (3_300, None), (3_300, Some(Fault::SlowSyncs)), (5, None)]
+        {
+            disk.on_probe(&Ok(()), Duration::from_millis(took_ms));
+            assert_eq!(disk.finding(), expected);
+        }
     }
 
     #[test]
