@@ -117,6 +117,8 @@ impl Run {
     /// Checks a member after an event. A violation can only begin at an event. `now` reads the clock of each member.
     pub(crate) fn watch(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
         let view = core.view();
+        let has_new_roster =
+            self.watched[at].roster.as_ref().is_none_or(|known| known.version != view.roster().version);
         self.see_roster(time, at, view.roster());
         if self.held[at].id.replace(view.id()) != Some(view.id()) {
             // A member that joins again starts with an empty database.
@@ -134,7 +136,8 @@ impl Run {
         watched.acts_alone &= watched.acts_for_the_same(&acting, mine);
         let documents = view.documents().root();
         let has_changed = (watched.me, watched.documents) != (Some(view.id()), documents);
-        if has_changed {
+        // The replacement of a drained member is drained before it is on the roster.
+        if has_changed || has_new_roster {
             watched.draining = view.roster().ids().filter(|id| view.is_draining(*id)).collect();
         }
         (watched.me, watched.documents) = (Some(view.id()), documents);
