@@ -146,7 +146,8 @@ mod tests {
 
     #[test]
     fn the_manual_matches_the_table_of_levels() {
-        let manual = include_str!("../../docs/scenarios.md");
+        let manual =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/scenarios.md")).expect("the manual");
         for (keys, levels, _) in LIMITED {
             let cells: Vec<_> = ALL.iter().map(|level| if levels.contains(level) { "Yes" } else { "No" }).collect();
             let row = format!("| `{}` | {} |", keys.join("`, `"), cells.join(" | "));

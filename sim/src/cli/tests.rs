@@ -27,7 +27,8 @@ fn a_description_is_the_file_of_its_scenario() {
 
 #[test]
 fn the_help_begins_with_the_commands_for_users_and_the_man_page_has_their_options() {
-    let page = include_str!("../../../src/cli/src/commands/gen/collective-sim.1").replace("\\-", "-");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/cli/src/commands/gen/collective-sim.1");
+    let page = std::fs::read_to_string(path).expect("the man page").replace("\\-", "-");
     let mut command = command_line();
     let listed: Vec<_> = command.get_subcommands().filter(|command| !command.is_hide_set()).collect();
     assert!(listed.iter().map(|command| command.get_name()).eq(FOR_USERS));

@@ -26,6 +26,10 @@ pub use allocator::restart_with_allocator_settings;
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 
+/// The example configuration, which explains every key. The packages install it.
+#[doc(hidden)]
+pub const EXAMPLE: &str = include_str!("example.toml");
+
 /// The default configuration file. It may be missing.
 pub const CONFIG_FILE: &str = "/etc/collective/collective.toml";
 /// The default directory of the sockets.

@@ -14,11 +14,14 @@ use crate::inspect::System;
 use crate::root::Root;
 use crate::{Error, Options, decompress};
 
+/// The shell functions that tell local disks from shared ones. The boot service also gives them to running nodes.
+pub const CLASSIFY_DISKS: &str = include_str!("stage/classify.sh");
+
 const SCRIPTS: [(&str, &str); 7] = [
     ("init", include_str!("stage/init")),
     ("collective/functions.sh", include_str!("stage/functions.sh")),
     ("collective/disk", include_str!("stage/disk")),
-    ("collective/classify.sh", include_str!("stage/classify.sh")),
+    ("collective/classify.sh", CLASSIFY_DISKS),
     ("collective/wipe.sh", include_str!("stage/wipe.sh")),
     ("collective/report", include_str!("stage/report")),
     ("collective/collective-report.service", include_str!("stage/collective-report.service")),

@@ -27,6 +27,8 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 pub use self::architecture::Architecture;
+#[doc(hidden)]
+pub use self::first_stage::CLASSIFY_DISKS;
 use self::inspect::{Selinux, System};
 pub use self::record::{FullRecord, Record, account_names, denies_root_login, is_private_key};
 use self::source::Unpacked;

@@ -3,11 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use collective_image::CLASSIFY_DISKS;
+
 use super::builtin::UNITS;
 use crate::settings::Attributes;
 
 const SCRIPT_PATH: &str = "/usr/libexec/collective/disks";
-const SCRIPT: &str = concat!(include_str!("../../../image/src/stage/classify.sh"), include_str!("disks.sh"));
+const SCRIPT: &str = include_str!("disks.sh");
 /// GPT has room for 36 characters, and the label of a partition begins with `collective-`.
 const NAME_CHARS_MAX: usize = 25;
 const SYSTEM_DIRECTORIES: [&str; 10] =
@@ -115,7 +117,7 @@ pub(super) fn files(attributes: &Attributes) -> Vec<(String, String)> {
     if partitions.is_empty() {
         return Vec::new();
     }
-    let mut script = SCRIPT.to_owned();
+    let mut script = format!("{CLASSIFY_DISKS}{SCRIPT}");
     // The kernel rereads a partition table only while none of its partitions is in use.
     for step in ["create", "activate"] {
         for Partition { name, device, size_mib, format, mount, options } in &partitions {

@@ -3,8 +3,7 @@
 
 use std::fmt::Write;
 
-/// The example configuration, which explains every key.
-pub(super) const EXAMPLE: &str = include_str!("../../../../../packaging/collective.toml");
+use collective_config::EXAMPLE;
 
 /// Creates the man page of the configuration; `files` and `environment` are the topics with those names.
 pub(super) fn configuration(files: &str, environment: &str) -> String {
