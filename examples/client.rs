@@ -6,14 +6,14 @@
 //! The nodes stay defined. Before another run, remove them with `collective node remove 'example[1-3]'`. The attribute
 //! `bmc` is an alias, so the response names it `hardwaremanagement.manager`.
 //!
-//! A program like this needs only `collective-client` and `collective-api`.
+//! A program like this needs no other crate of Collective than `collective-client`.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use collective_api::{Request, Response, Target};
 use collective_client::Client;
+use collective_client::api::{Request, Response, Target};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {

@@ -10,12 +10,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response, Standing};
-use collective_core::core::{Core, testing};
+use collective_core::core::{Core, Input};
 use collective_core::event::{Effect, Event, InitialState, RequestId};
-use collective_db::{Actor, Documents};
-use collective_nodes::secrets::MemberKey;
-use collective_types::identity::{Fingerprint, MemberId, SessionId};
-use collective_types::roster::testing::voters;
+use collective_core::life_cycle::{LifeCycle, Milestone, SeedIntent};
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
+use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::{Instant, Now, WallTime};
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
@@ -66,7 +65,7 @@ impl Cluster {
             response: None,
         };
         for member in MEMBERS {
-            let (core, effects) = Core::start(initial_state(member), now);
+            let (core, effects) = start_member(member, now);
             for other in MEMBERS {
                 cluster.send(
                     member,
@@ -116,7 +115,9 @@ impl Cluster {
             self.now = Now { boot: self.now.boot + TICK, wall: self.now.wall.plus(TICK) };
             self.events.extend(MEMBERS.map(|member| (member, Event::Wake)));
             while let Some((member, event)) = self.events.pop_front() {
-                let effects = self.cores.get_mut(&member).expect("a member").handle(event, self.now);
+                let core = self.cores.get_mut(&member).expect("a member");
+                core.apply(Input::Event(event), self.now);
+                let effects = core.end_batch(self.now);
                 self.perform(member, effects);
                 assert!(self.managers().count() <= 1, "a node must never have two managers");
             }
@@ -161,17 +162,29 @@ fn address(member: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, member], 7461))
 }
 
-/// Returns a member with an empty disk, using the feature `testing`. A real member needs random IDs, keys and seeds.
-fn initial_state(member: u8) -> InitialState {
-    let me = MemberId([member; 16]);
-    InitialState {
-        me,
-        session: SessionId([member; 8]),
-        fingerprint: key(member),
-        addresses: vec![address(member)],
-        seed: [member; 32],
-        member_key: MemberKey::new(&[member; 32]),
-        actor: Actor::new(me, [member; 8]),
-        ..testing::initial_state(voters(3), Documents::new(), 1)
+/// Starts a member with an empty disk. A real member draws its ID, its key and its secret at random.
+fn start_member(member: u8, now: Now) -> (Core, Vec<Effect>) {
+    let secret = [member; 32];
+    let mut initial = InitialState::of_new_member(roster(), entry(member).id, &secret).expect("it is on the roster");
+    initial.addresses.push(address(member));
+
+    let milestone = if member == MEMBERS[0] { Milestone::Founded } else { Milestone::Joined };
+    Core::start_with(initial, LifeCycle::new(milestone, SeedIntent::Stay, &secret), now)
+}
+
+/// Returns the member list after the others have joined the first member, and have got their votes.
+fn roster() -> Roster {
+    let mut roster = Roster::genesis(ClusterId([9; 16]), Timing::LAN, entry(MEMBERS[0]));
+    for member in MEMBERS[1..].iter().copied().map(entry) {
+        let id = member.id;
+        let add = Change::Add { member, invite: InviteId([id.0[0]; 8]), expires: WallTime(1), uses_max: 1 };
+        roster = roster.next(&add, WallTime(0)).expect("a new member with an unused invitation");
+        roster = roster.next(&Change::Promote { id }, WallTime(0)).expect("a learner");
     }
+    roster
+}
+
+fn entry(member: u8) -> Member {
+    let name = format!("m{member}").parse().expect("a valid name");
+    Member { id: MemberId([member; 16]), name, role: Role::Voter, learner: false, fingerprints: vec![key(member)] }
 }

@@ -10,6 +10,7 @@
 
 pub use collective_import::{Import, ImportFormat};
 pub use collective_nodes::secrets::TokenText;
+pub use collective_types::name::{MemberName, NodeName, SiteName};
 
 mod attributes;
 mod audit;

@@ -1,5 +1,36 @@
 //! The client library for the daemon's API: one connection to a member, through its Unix socket, HTTPS or SSH.
 //!
+//! A program needs no other crate of Collective, because [`api`] has the requests and responses. Start at [`Client`].
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use std::time::Duration;
+//!
+//! use collective_client::Client;
+//! use collective_client::api::{Refusal, Request, Response};
+//!
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let mut client = Client::connect(Path::new("/run/collective/admin.sock")).await?;
+//!     let request = Request::run("rack1", "power", vec!["status".to_owned()]);
+//!
+//!     // An `Err` means that no response arrived. A refusal is a response.
+//!     match client.request(&request, Duration::from_secs(30)).await? {
+//!         Response::Ran(ran) => {
+//!             for result in ran.results {
+//!                 match result.error {
+//!                     Some(Refusal { message, .. }) => eprintln!("{}: {message}", result.node),
+//!                     None => println!("{}: {}", result.node, result.output.join(" ")),
+//!                 }
+//!             }
+//!             Ok(())
+//!         }
+//!         Response::Error(refused) => Err(refused.error.message.into()),
+//!         _ => Err("unexpected response".into()),
+//!     }
+//! }
+//! ```
+//!
 //! This crate must never know the core, the database or the daemon: it needs only the types of `collective-api`.
 
 mod body;
@@ -20,6 +51,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+/// The requests and responses of the API.
+pub use collective_api as api;
 use collective_api::{CONSOLE_ACTION, ErrorCode, Refusal, Request, Response};
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Either, Full, Limited};

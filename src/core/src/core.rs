@@ -92,7 +92,6 @@ use crate::peers::Peers;
 pub use crate::queries::status::duplicate_addresses::AddressScan;
 use crate::view::CoreView;
 
-#[doc(hidden)]
 pub use crate::core::input::{Input, Output};
 #[doc(hidden)]
 pub use crate::membership::restore_proof::RestoreProbe;
@@ -134,15 +133,15 @@ impl Core {
     /// The job id with which [`Effect::Extend`] addresses all hooks that act for nodes.
     pub const EVERY_HOOK: InvocationId = EVERY_HOOK;
 
-    /// Starts a member from the contents of its store.
-    ///
-    /// Returns the member and its first effects: links to keep, facts to publish and the first wake-up.
+    /// Like [`Self::start_with`], but without the safety rule R21: the member makes no restore proofs, so others cannot
+    /// stop a copy of it that was restored from before they joined.
     pub fn start(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
         Self::start_with(initial, LifeCycle::default(), now)
     }
 
-    /// Like [`Self::start`], for a member that may have to wait for its seeds and that makes restore proofs.
-    #[doc(hidden)]
+    /// Starts a member from the contents of its store, with all safety rules if `life` comes from [`LifeCycle::new`].
+    ///
+    /// Returns the member and its first effects: links to keep, facts to publish and the first wake-up.
     pub fn start_with(initial: InitialState, life: LifeCycle, now: Now) -> (Self, Vec<Effect>) {
         let InitialState { me, session, stamp, roster, peers, .. } = initial;
         let mut rng = ChaCha8Rng::from_seed(initial.seed);

@@ -1,5 +1,72 @@
-//! All decisions of a member, as a deterministic state machine without I/O. Events go in and effects come out; start at
-//! the `core` module.
+//! All decisions of a member, as a deterministic state machine without I/O. [Inputs](core::Input) go in through
+//! [`Core::apply`](core::Core::apply), and [effects](event::Effect) come out of [`Core::end_batch`](core::Core::end_batch).
+//!
+//! The program around the core is its clock, its disk and its network. This one runs a collective of one member, and
+//! defines a node. `examples/partition.rs` in the repository runs three members through a partition.
+//!
+//! ```
+//! use std::collections::VecDeque;
+//! use std::time::Duration;
+//!
+//! use collective_api::{Request, Response, Standing};
+//! use collective_core::core::{Core, Input};
+//! use collective_core::event::{Effect, Event, InitialState, RequestId};
+//! use collective_core::life_cycle::{LifeCycle, Milestone, SeedIntent};
+//! use collective_types::identity::{ClusterId, Fingerprint, MemberId};
+//! use collective_types::roster::{Member, Role, Roster, Timing};
+//! use collective_types::time::{Instant, Now, WallTime};
+//!
+//! /// Performs effects, and those that follow from them. Returns the response, if one was due.
+//! fn perform(core: &mut Core, effects: Vec<Effect>, now: Now) -> Option<Response> {
+//!     let mut effects = VecDeque::from(effects);
+//!     let mut reply = None;
+//!     while let Some(effect) = effects.pop_front() {
+//!         let event = match effect {
+//!             // A real driver makes the records durable first.
+//!             Effect::Save { ticket, .. } => Event::Saved { tickets: vec![ticket] },
+//!             Effect::Plan { id, job } => match job.run() {
+//!                 Some(plan) => Event::Planned { id, plan },
+//!                 None => continue,
+//!             },
+//!             Effect::Reply { response, .. } => {
+//!                 reply = Some(response);
+//!                 continue;
+//!             }
+//!             _ => continue,
+//!         };
+//!         core.apply(Input::Event(event), now);
+//!         effects.extend(core.end_batch(now));
+//!     }
+//!     reply
+//! }
+//!
+//! // A real member draws its IDs, its key and its secret at random.
+//! let secret = [7; 32];
+//! let fingerprints = vec![Fingerprint([1; 32])];
+//! let me = Member { id: MemberId([1; 16]), name: "mgt1".parse()?, role: Role::Voter, learner: false, fingerprints };
+//! let roster = Roster::genesis(ClusterId([9; 16]), Timing::LAN, me.clone());
+//! let initial = InitialState::of_new_member(roster, me.id, &secret).ok_or("mgt1 is not on the roster")?;
+//! let life_cycle = LifeCycle::new(Milestone::Founded, SeedIntent::Stay, &secret);
+//! let mut now = Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(1_800_000_000_000) };
+//! let (mut core, effects) = Core::start_with(initial, life_cycle, now);
+//! perform(&mut core, effects, now);
+//!
+//! // A real driver wakes the core at the time that `Effect::WakeAt` names.
+//! while core.view().standing() != Standing::Seated {
+//!     now.boot = now.boot + Duration::from_millis(50);
+//!     core.apply(Input::Event(Event::Wake), now);
+//!     let effects = core.end_batch(now);
+//!     perform(&mut core, effects, now);
+//! }
+//!
+//! let request = Request::DefineNodes { nodes: "n1".to_owned(), assignments: Vec::new() };
+//! let entropy = Box::new([3; 40]);
+//! core.apply(Input::Event(Event::Request { id: RequestId(1), request, requester: None, within_ms: 5_000, entropy }), now);
+//! let effects = core.end_batch(now);
+//! assert!(matches!(perform(&mut core, effects, now), Some(Response::Done(_))));
+//! assert_eq!(core.view().documents().nodes().count(), 1);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 //!
 //! This crate must never use a clock, socket, file, thread, async runtime, system randomness or hash iteration order.
 //! The same events therefore produce the same effects in the daemon and in the simulator.
@@ -17,9 +84,9 @@ mod event_log;
 pub mod hooks;
 mod jobs;
 mod leases;
-#[doc(hidden)]
 pub mod life_cycle;
 mod membership;
+mod new_member;
 mod ownership;
 mod peers;
 pub mod planning;

@@ -29,8 +29,10 @@ pub enum Input {
     /// What the seeds and the token file ask for at this moment.
     SeedIntent(SeedIntent),
     /// The servers with which handshakes fail because of a key.
+    #[doc(hidden)]
     KeyMismatches(Vec<KeyMismatch>),
     /// A join is to begin, during which writes are refused. The result is an [`Output::Join`].
+    #[doc(hidden)]
     BeginJoin {
         /// The invitation.
         token: Box<InviteToken>,
@@ -38,6 +40,7 @@ pub enum Input {
         replace: bool,
     },
     /// The join in progress has failed.
+    #[doc(hidden)]
     JoinFailed,
     /// R21: a server claims that this member was restored. The result is [`Output::Superseded`] if it has proved that.
     RestoreProof {
@@ -74,6 +77,7 @@ pub enum Input {
     /// This member has seen a machine for the first time.
     Sighted(Box<Sighting>),
     /// All faults that the driver detects on this host now.
+    #[doc(hidden)]
     Faults(Faults),
     /// Whether an operation on this host's disk has been delayed recently.
     DiskDelays(bool),
@@ -92,6 +96,7 @@ pub enum Output {
     /// There is nothing to report.
     None,
     /// Whether the join has begun. It is `Ok(None)` if another join or a write has to end first.
+    #[doc(hidden)]
     Join(Result<Option<JoinPermit>, Refusal>),
     /// This member has stopped permanently, because it was restored (R21).
     Superseded,
@@ -102,10 +107,11 @@ pub enum Output {
 impl Core {
     /// Applies an input to the state. [`Self::end_batch`] returns its effects.
     ///
-    /// An input that changes what `update` derives must call `mark_all_dirty` on the batch.
-    #[doc(hidden)]
+    /// End the batch before and after an event, unless it [may share one](crate::view::CoreView::may_share_batch). `now`
+    /// is read from both clocks just before the call, and never goes back on the boot clock.
     pub fn apply(&mut self, input: Input, now: Now) -> Output {
         self.cx.now = now;
+        // An input that changes what `update` derives must call `mark_all_dirty` on the batch.
         match input {
             Input::Event(event) => self.on_event(event),
             Input::Backlog(others_wait) => self.cx.others_wait = others_wait,
