@@ -526,7 +526,7 @@ pub struct ManagerStatus {
     pub node: NodeName,
     /// The site that owns it; none if the collective does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub site: Option<collective_types::name::SiteName>,
+    pub site: Option<SiteName>,
     /// The acting manager. None means that there is none or, if the answer is stale, that this member does not know it.
     pub manager: Option<MemberName>,
     /// The desired manager, which the election names.
