@@ -1,15 +1,21 @@
 //! Console logs on disk: each node's console output with a timestamp on every line, rotated between two files.
+//!
+//! A file ends with the rows that the screen shows but has not finished, such as a prompt. They are replaced whenever
+//! they change, so a reader sees them at once, and a progress bar still takes a single line.
+
+mod screen;
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anstream::adapter::StripBytes;
 use collective_api::ConsoleLine;
 use collective_types::name::NodeName;
 
+use self::screen::Screen;
 use super::dir::{self, Make};
 
 /// The directory of the files, in the state directory.
@@ -18,86 +24,96 @@ const DIRECTORY: &str = "consoles";
 const FILE_BYTES: u64 = 512 << 10;
 /// The total size limit. Above it, the least recently written files are deleted.
 const ALL_BYTES: u64 = 256 << 20;
-/// A longer line is written in parts.
-const LINE_BYTES_MAX: usize = 8 << 10;
 
 /// The log of one console.
 #[derive(Debug)]
 pub struct ConsoleWriter {
     dir: PathBuf,
     node: NodeName,
-    file: Option<(File, u64)>,
-    strip: StripBytes,
-    /// The output of the current, incomplete line.
-    line: Vec<u8>,
+    file: Option<LogFile>,
+    screen: Screen,
+    /// The unfinished lines at the end of the file.
+    unfinished: Vec<String>,
+}
+
+#[derive(Debug)]
+struct LogFile {
+    file: File,
+    /// The offset at which the unfinished lines begin.
+    finished_bytes: u64,
+    bytes: u64,
 }
 
 impl ConsoleWriter {
     /// Creates the log writer for a node. Its file is created with the first line.
     pub fn new(state_dir: &Path, node: &NodeName) -> Self {
         let dir = state_dir.join(DIRECTORY);
-        Self { dir, node: node.clone(), file: None, strip: StripBytes::new(), line: Vec::new() }
+        Self { dir, node: node.clone(), file: None, screen: Screen::default(), unfinished: Vec::new() }
     }
 
-    /// Adds what a console has printed. Lines are written when they end.
+    /// Adds what a console has printed. It can be read at once, even if its line has not ended.
     ///
     /// # Errors
     /// When the disk is full or fails.
     pub fn append(&mut self, printed: &[u8], now: SystemTime) -> io::Result<()> {
-        let text: Vec<u8> = self.strip.strip_next(printed).flatten().copied().collect();
-        let mut lines = Vec::new();
-        for piece in text.split_inclusive(|byte| *byte == b'\n') {
-            self.line.extend_from_slice(piece);
-            if piece.ends_with(b"\n") || self.line.len() >= LINE_BYTES_MAX {
-                self.end_line(&mut lines, now);
-            }
-        }
-        self.write(&lines)
+        let finished = self.screen.draw(printed);
+        self.write(&finished, self.screen.unfinished(), now)
     }
 
-    /// Writes the last line, which may have no end.
+    /// Ends the lines that are still on the screen, so that further output does not replace them.
     ///
     /// # Errors
     /// When the disk is full or fails.
     pub fn finish(&mut self, now: SystemTime) -> io::Result<()> {
-        let mut lines = Vec::new();
-        if !self.line.is_empty() {
-            self.end_line(&mut lines, now);
-        }
-        self.write(&lines)
+        let finished = self.screen.finish();
+        self.write(&finished, Vec::new(), now)
     }
 
-    fn end_line(&mut self, lines: &mut Vec<u8>, now: SystemTime) {
-        let line = std::mem::take(&mut self.line);
-        let line = line.trim_ascii_end();
-        // Of a line that was overwritten, such as a progress bar, only the final state is logged.
-        let shown = line.rsplit(|byte| *byte == b'\r').next().unwrap_or_default();
-        lines.extend(format!("{} ", humantime::format_rfc3339_millis(now)).into_bytes());
-        lines.extend(String::from_utf8_lossy(shown).into_owned().into_bytes());
-        lines.push(b'\n');
-    }
-
-    fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        if lines.is_empty() {
+    /// Replaces the unfinished lines at the end of the file.
+    fn write(&mut self, finished: &[String], unfinished: Vec<String>, now: SystemTime) -> io::Result<()> {
+        if finished.is_empty() && unfinished == self.unfinished {
             return Ok(());
         }
-        let (path, old) = paths(&self.dir, &self.node);
-        if self.file.as_ref().is_some_and(|(_, bytes)| *bytes >= FILE_BYTES) {
-            self.file = None;
-            std::fs::rename(&path, old)?;
+        let time = humantime::format_rfc3339_millis(now).to_string();
+        let mut text = timestamped(finished, &time);
+        let finished_bytes = text.len() as u64;
+        text += &timestamped(&unfinished, &time);
+
+        let mut log = self.take_file()?;
+        log.file.write_all_at(text.as_bytes(), log.finished_bytes)?;
+        let end = log.finished_bytes + text.len() as u64;
+        if end < log.bytes {
+            log.file.set_len(end)?;
         }
-        if self.file.is_none() {
-            dir::make_dir(&self.dir, rustix::process::geteuid().as_raw()).map_err(io::Error::other)?;
-            drop_oldest(&self.dir)?;
-            let mut file = dir::open_private(&path, Make::IfMissing).map_err(io::Error::other)?;
-            let bytes = file.seek(SeekFrom::End(0))?;
-            self.file = Some((file, bytes));
-        }
-        let Some((file, bytes)) = &mut self.file else { return Ok(()) };
-        file.write_all(lines)?;
-        *bytes += lines.len() as u64;
+        log.finished_bytes += finished_bytes;
+        log.bytes = end;
+        self.file = Some(log);
+        self.unfinished = unfinished;
         Ok(())
     }
+
+    /// Returns the file to write to, which is a new one if the last is full.
+    fn take_file(&mut self) -> io::Result<LogFile> {
+        let (path, old) = paths(&self.dir, &self.node);
+        match self.file.take() {
+            Some(log) if log.finished_bytes < FILE_BYTES => return Ok(log),
+            Some(full) => {
+                full.file.set_len(full.finished_bytes)?;
+                std::fs::rename(&path, old)?;
+            }
+            None => {}
+        }
+
+        dir::make_dir(&self.dir, rustix::process::geteuid().as_raw()).map_err(io::Error::other)?;
+        drop_oldest(&self.dir)?;
+        let file = dir::open_private(&path, Make::IfMissing).map_err(io::Error::other)?;
+        let bytes = file.metadata()?.len();
+        Ok(LogFile { file, finished_bytes: bytes, bytes })
+    }
+}
+
+fn timestamped(lines: &[String], time: &str) -> String {
+    lines.iter().map(|line| format!("{time} {line}\n")).collect()
 }
 
 /// Returns what the console of a node has printed since a time, at most the last `last` lines.
@@ -108,12 +124,12 @@ pub fn read_console(state_dir: &Path, node: &NodeName, since: &str, last: usize)
     let mut lines = VecDeque::new();
     let (path, old) = paths(&state_dir.join(DIRECTORY), node);
     for path in [old, path] {
-        let file = match File::open(path) {
+        // The file is read in one piece, because its end may be replaced meanwhile.
+        let bytes = match std::fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            file => file?,
+            bytes => bytes?,
         };
-        for line in BufReader::new(file).split(b'\n') {
-            let line = String::from_utf8_lossy(&line?).into_owned();
+        for line in String::from_utf8_lossy(&bytes).lines() {
             let Some((at, text)) = line.split_once(' ').filter(|(at, _)| *at >= since) else { continue };
             lines.push_back(ConsoleLine { at: at.to_owned(), member: None, text: text.to_owned() });
             if lines.len() > last {
@@ -181,5 +197,37 @@ mod tests {
         let sizes = std::fs::read_dir(dir.path().join(DIRECTORY)).expect("there");
         let sizes: Vec<_> = sizes.map(|file| file.and_then(|file| file.metadata()).expect("there").len()).collect();
         assert!(sizes.len() == 2 && sizes.iter().all(|bytes| *bytes < 2 * FILE_BYTES), "{sizes:?}");
+    }
+
+    #[test]
+    fn a_waiting_prompt_is_readable_at_once_and_logged_once() {
+        let dir = tempfile::tempdir().expect("writable");
+        let node = NodeName::new("n1").expect("a name");
+        let texts = |last| {
+            let lines = read_console(dir.path(), &node, "", last).expect("readable");
+            lines.into_iter().map(|line| line.text).collect::<Vec<_>>().join("|")
+        };
+        let mut log = ConsoleWriter::new(dir.path(), &node);
+        for (printed, expected) in [
+            ("boot\r\nlogin: ", "boot|login:"),
+            ("root", "boot|login: root"),
+            ("\r\nplease wait", "boot|login: root|please wait"),
+            ("\r\x1b[K", "boot|login: root"),
+            ("#", "boot|login: root|#"),
+        ] {
+            log.append(printed.as_bytes(), SystemTime::UNIX_EPOCH).expect("written");
+            assert_eq!(texts(9), expected);
+        }
+
+        // The daemon was killed, and the next session begins.
+        let mut log = ConsoleWriter::new(dir.path(), &node);
+        log.append(b"again", SystemTime::UNIX_EPOCH).expect("written");
+        assert_eq!(texts(9), "boot|login: root|#|again");
+
+        let until_full = [b"\n".repeat(FILE_BYTES as usize / 20), b"one\ntw".to_vec()].concat();
+        log.append(&until_full, SystemTime::UNIX_EPOCH).expect("written");
+        log.append(b"o", SystemTime::UNIX_EPOCH).expect("written");
+        assert!(paths(&log.dir, &node).1.exists());
+        assert_eq!(texts(2), "one|two", "the rotated file keeps no unfinished line");
     }
 }
