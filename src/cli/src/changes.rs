@@ -60,7 +60,9 @@ pub(crate) fn change_many(
     // A user who confirms in advance probably expects a large change.
     match cx.change(&request(yes), if yes { BULK_TIMEOUT } else { WRITE_TIMEOUT }) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce && !yes && !refusal.needs_flag => {
-            if cx.confirm_nodes(noderange, format!("{}. Continue?", refusal.message))? {
+            if cx.is_selection_confirmed(noderange)
+                || cx.confirm_nodes(noderange, format!("{}. Continue?", refusal.message))?
+            {
                 cx.change(&request(true), BULK_TIMEOUT)
             } else {
                 Err(refusal.into())

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, Refusal, Refused, Request, Response, SiteState, Standing};
+use collective_api::{ErrorCode, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError};
@@ -21,6 +21,7 @@ use nix::unistd::{Uid, User};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
+use self::exclusions::Exclusions;
 use super::destination::Destination;
 use super::format::{age, fold_for_people, paint, table};
 use super::offline::Offline;
@@ -144,6 +145,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) command: String,
     /// All words of the command line, as they were typed.
     pub(super) typed: Vec<String>,
+    /// Whether the command was confirmed in advance with `--yes`.
+    pub(super) has_yes: bool,
     /// The member to which requests are relayed, as in `collective @mgt2 events`.
     relayed_to: Option<MemberName>,
     /// The change that further requests undo.
@@ -152,9 +155,11 @@ pub(super) struct Context<'a, 'io> {
     pub(super) colored: bool,
     pub(super) destination: Destination,
     session: Option<Session>,
-    printed_warnings: BTreeSet<String>,
-    /// The noderanges whose exclusions were checked.
-    checked_noderanges: BTreeSet<String>,
+    /// The warnings and notes that were printed ahead of a response, which may repeat them.
+    printed: BTreeSet<String>,
+    /// Those of them that the user had seen when confirming the command.
+    accepted: BTreeSet<String>,
+    exclusions: Exclusions,
 }
 
 impl<'a, 'io> Context<'a, 'io> {
@@ -190,6 +195,7 @@ impl<'a, 'io> Context<'a, 'io> {
             is_confluent: false,
             command: String::new(),
             typed: Vec::new(),
+            has_yes: false,
             relayed_to: None,
             undoes: None,
             header: !global.no_header,
@@ -200,8 +206,9 @@ impl<'a, 'io> Context<'a, 'io> {
             },
             destination: Destination::select(global.socket, global.host.as_deref(), environment)?,
             session: None,
-            printed_warnings: BTreeSet::new(),
-            checked_noderanges: BTreeSet::new(),
+            printed: BTreeSet::new(),
+            accepted: BTreeSet::new(),
+            exclusions: Exclusions::default(),
             io,
             environment,
             offline,
@@ -287,7 +294,7 @@ impl<'a, 'io> Context<'a, 'io> {
         request: &Request,
         usual: Duration,
     ) -> Result<Response, Failure> {
-        self.check_typed_noderange(request)?;
+        self.review_exclusions(request)?;
         let limit = self.timeout.unwrap_or(usual);
         let relayed = self.relayed_to.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
         let request = relayed.as_ref().unwrap_or(request);
@@ -351,7 +358,7 @@ impl<'a, 'io> Context<'a, 'io> {
         every: Duration,
         mut poll: impl AsyncFnMut(&mut Client, &mut Io<'_>),
     ) -> Result<Response, Failure> {
-        self.check_typed_noderange(request)?;
+        self.review_exclusions(request)?;
         let limit = self.timeout.unwrap_or(usual);
         let runtime = runtime()?;
         let answer = runtime.block_on(async {
@@ -433,9 +440,12 @@ impl<'a, 'io> Context<'a, 'io> {
         self.print_text(text)
     }
 
-    /// Prints a note to stderr, unless `--quiet`.
+    /// Prints a note to stderr. `--quiet` hides it, unless it is marked as a warning.
     pub(super) fn note(&mut self, line: &str) -> Result<(), Failure> {
-        if !self.quiet && !self.printed_warnings.contains(line) {
+        if line.starts_with(WARNING_PREFIX) {
+            return self.warn(line);
+        }
+        if !self.quiet && !self.printed.contains(line) {
             let line = self.hint(line);
             writeln!(self.io.stderr, "{}", shown(&line))?;
         }
@@ -444,11 +454,21 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Prints a warning to stderr, even with `--quiet`. It is printed once, also if a response repeats it as a note.
     pub(super) fn warn(&mut self, line: &str) -> Result<(), Failure> {
-        if self.printed_warnings.insert(line.to_owned()) {
+        if self.printed.insert(line.to_owned()) {
             let line = self.hint(line);
             writeln!(self.io.stderr, "{}", shown(&line))?;
         }
         Ok(())
+    }
+
+    /// Records that the user has confirmed the command after all warnings so far, so that none is asked about again.
+    pub(super) fn accept_warnings(&mut self) {
+        self.accepted.clone_from(&self.printed);
+    }
+
+    /// Returns whether the user has confirmed the command after this warning.
+    pub(super) fn is_accepted(&self, warning: &str) -> bool {
+        self.accepted.contains(warning)
     }
 
     /// Prints a note that data was read without quorum, how long quorum has been missing, and what that means.

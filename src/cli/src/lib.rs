@@ -125,6 +125,7 @@ pub fn run(
         cx.is_confluent = confluents.is_some() && !json;
         cx.command = confluents.unwrap_or_else(|| name_of(&words));
         cx.typed = typed;
+        cx.has_yes = args::has_yes(&words);
         if let Some(other) = other {
             cx.set_remote_member(&other)?;
             if is_about_this_machine(&cli.command) {

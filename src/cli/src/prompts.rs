@@ -22,7 +22,11 @@ impl Context<'_, '_> {
         }
         write!(self.io.stderr, "{question} [y/N] ")?;
         self.io.stderr.flush()?;
-        Ok(matches!(self.read_line()?.trim(), "y" | "Y" | "yes"))
+        let is_confirmed = matches!(self.read_line()?.trim(), "y" | "Y" | "yes");
+        if is_confirmed {
+            self.accept_warnings();
+        }
+        Ok(is_confirmed)
     }
 
     /// Asks a question about data that may change while the user thinks. After a yes, `current` builds the question

@@ -1,18 +1,16 @@
-//! Asks at a terminal before a change that creates a duplicate address, or alters an address as a side effect.
+//! Asks at a terminal before a change that causes a warning, such as one that creates a duplicate address.
 
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response};
 
 use crate::context::{Context, Failure, refuse};
-use crate::prompts::is_interactive;
-use crate::text::Text;
 
 /// Shows the warnings that a change would cause, and asks whether to make it. Returns whether it asked.
 ///
 /// Scripts are not asked: they get the warnings with the response to the change itself.
 pub(crate) fn confirm_warnings(cx: &mut Context<'_, '_>, request: &Request, limit: Duration) -> Result<bool, Failure> {
-    if !is_interactive(cx) || cx.is_confluent {
+    if !cx.may_ask_about_warnings() {
         return Ok(false);
     }
     let dry_run = request.to_dry_run();
@@ -31,7 +29,11 @@ pub(crate) fn confirm_warnings(cx: &mut Context<'_, '_>, request: &Request, limi
     if done.warnings().next().is_none() {
         return Ok(false);
     }
-    if cx.confirm(&format!("{}Continue?", Text::of_lines(done.warnings())))? {
+
+    done.warnings().try_for_each(|warning| cx.warn(warning))?;
+    // One question covers all warnings, and that about an exclusion also names the nodes.
+    cx.confirm_exclusions()?;
+    if done.warnings().all(|warning| cx.is_accepted(warning)) || cx.confirm("Continue?")? {
         return Ok(true);
     }
     Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "confirm with --yes"))

@@ -4,12 +4,14 @@ use serde_json::{Value, json};
 
 use super::{reports, selected, start, succeeds_without_warning};
 use crate::actions::script;
+use crate::power::at_terminal;
 use crate::rights::{BMC, words};
 use crate::socket_http;
 use crate::test_member::TestMember;
 
 const WRONG_CASE: &str = "everything,-custom.owner=physics";
 const UNMATCHED: &str = "n3,-custom.broken=yes";
+const MISTYPED: &str = "n1,-custom.Owner=phsyics";
 
 /// Starts a member whose mock `bmc` records its calls in the file `calls`.
 fn start_with_bmcs() -> TestMember {
@@ -63,9 +65,51 @@ fn an_exclusion_in_the_wrong_case_stops_changes_but_not_queries() {
     succeeds_without_warning(&member, "attrib n3 --if custom.lock= custom.owner=me");
     reports(&member, "attrib n1 --if custom.owner= info.note=x", 0, "ignores the value of custom.Owner");
     for line in ["power NODES off", "-q power NODES off", "attrib NODES info.note=y", "-q attrib NODES info.note=z"] {
-        let notes = reports(&member, &line.replace("NODES", UNMATCHED), 0, "custom.broken=yes");
-        assert_eq!(notes.matches("excludes no node").count(), 1, "{notes}");
+        let notes = reports(&member, &line.replace("NODES", UNMATCHED), 0, "");
+        assert_eq!(notes.matches("excludes no node").count(), usize::from(!line.starts_with("-q")), "{line}: {notes}");
+        let notes = reports(&member, &line.replace("NODES", MISTYPED), 0, "warning: ");
+        assert_eq!(notes.matches("custom.Owner=phsyics").count(), 1, "{line}: {notes}");
     }
+}
+
+/// Runs a command on a terminal, and asserts its exit code and how many questions it asks.
+#[track_caller]
+fn asks(member: &TestMember, line: &str, typed: &str, code: i32, questions: usize) {
+    let (exit, screen) = at_terminal(member, line, typed);
+    assert_eq!((exit, screen.matches("[y/N]").count()), (Some(code), questions), "{line}: {screen}");
+    assert!(screen.matches("excludes no node").count() <= 1, "{line}: {screen}");
+}
+
+#[test]
+fn only_a_likely_slip_asks_and_only_once_before_a_change() {
+    let member = start_with_bmcs();
+    member.ok(&words("group define maint"));
+    member.ok(&["group", "define", "slipped", &format!("noderange={MISTYPED}")]);
+    let changes = [
+        "attrib NODES info.note=x",
+        "-q power NODES off",
+        "power NODES cycle",
+        "monitor NODES power",
+        "reserve NODES --for 1h why",
+        "node remove NODES",
+    ];
+    for line in changes {
+        asks(&member, &line.replace("NODES", MISTYPED), "n\n", 107, 1);
+    }
+    asks(&member, "reserve slipped --for 1h why", "n\n", 107, 1);
+    assert!(!member.home().join("calls").exists());
+    assert_eq!(selected(&member, "info.note=@collective.monitor.power="), "n1 n2 n3");
+
+    for line in ["node list NODES", "power NODES", "node remove NODES --dry-run", "attrib NODES info.note=y -y"] {
+        asks(&member, &line.replace("NODES", MISTYPED), "", 0, 0);
+    }
+    for line in changes {
+        asks(&member, &line.replace("NODES", "n3,-maint"), "", 0, 0);
+    }
+    for line in ["power NODES off", "attrib NODES info.note=z", "attrib NODES info.note=w -m 1", "node remove NODES"] {
+        asks(&member, &line.replace("NODES", "rack1,-custom.Owner=phsyics"), "y\ny\n", 0, 1);
+    }
+    assert_eq!(selected(&member, "everything"), "");
 }
 
 #[test]

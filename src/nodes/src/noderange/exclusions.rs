@@ -13,7 +13,8 @@ use super::{Atom, Comparison, Expression, Operator, Selection, Universe, few, pa
 use crate::attributes::{self, GROUPS, NODERANGE, Nodes, Row, Scan, Source};
 use crate::schema;
 
-/// Maximum number of terms that are reported for one noderange, apart from those with [`Cause::WrongCase`].
+/// Maximum number of likely slips, and of other terms, that are reported for one noderange. Those with
+/// [`Cause::WrongCase`] have no limit.
 const REPORTED_MAX: usize = 10;
 /// Maximum number of characters of a term that a message shows, and of a value for which a near match is searched.
 const TERM_CHARS_MAX: usize = 100;
@@ -61,6 +62,12 @@ impl Cause {
     /// Returns whether a name in the term is wrong, whatever the values of the nodes are.
     pub const fn is_wrong_name(&self) -> bool {
         matches!(self, Self::WrongCase(_) | Self::UnknownName { .. })
+    }
+
+    /// Returns whether anything points to a typing mistake. A term that merely matches no node may well be right, such
+    /// as `custom.broken=yes` while nothing is broken.
+    pub const fn is_likely_slip(&self) -> bool {
+        !matches!(self, Self::NoMatch(None))
     }
 }
 
@@ -225,7 +232,8 @@ impl<'a, S: Source> Search<'a, S> {
     fn visit(&mut self, expression: &Expression, selection: &Selection, group: Option<&GroupName>, is_excluded: bool) {
         for step in &selection.steps {
             let is_excluded = is_excluded != (step.operator == Operator::Exclude);
-            let has_room = self.found.len() < REPORTED_MAX;
+            let slips = self.found.iter().filter(|found| found.cause.is_likely_slip()).count();
+            let has_room = slips < REPORTED_MAX;
             let cause = match &step.atom {
                 Atom::Parentheses(inner) => {
                     let reported = self.found.len();
@@ -239,6 +247,8 @@ impl<'a, S: Source> Search<'a, S> {
                 _ => None,
             };
             let Some(cause) = cause else { continue };
+            // Notes have a limit of their own, so that many empty groups cannot hide a slip behind them.
+            let has_room = if cause.is_likely_slip() { has_room } else { self.found.len() - slips < REPORTED_MAX };
             let is_wanted = has_room && (cause.is_wrong_name() || !self.only_wrong_names);
             // A refusal depends on a wrong case, so it must be found behind any number of other terms.
             if is_wanted || matches!(cause, Cause::WrongCase(_)) {

@@ -1,4 +1,4 @@
-//! Decides what follows from an exclusion that matches no node: a warning, or the refusal of a change.
+//! Decides what follows from an exclusion that matches no node: a note, a warning, or the refusal of a change.
 
 use collective_api::{ErrorCode, Named, Refusal, Request, WARNING_PREFIX};
 use collective_db::{PRESENT, Put, Values};
@@ -10,8 +10,8 @@ use crate::lookups::owner_of;
 /// Maximum number of warnings about dynamic groups for one write.
 const GROUP_WARNINGS_MAX: usize = 10;
 
-/// Returns the warnings about a noderange. It is refused for a change if it excludes by an attribute that exists only
-/// in another letter case. Any other exclusion may be right, such as `custom.broken=yes` while nothing is broken.
+/// Returns the notes and warnings about a noderange. It is refused for a change if it excludes by an attribute that
+/// exists only in another letter case.
 pub(crate) fn check_noderange(values: &Values, noderange: &str, for_change: bool) -> Result<Vec<String>, Refusal> {
     let found = unmatched(values, noderange);
     for term in &found {
@@ -23,7 +23,7 @@ pub(crate) fn check_noderange(values: &Values, noderange: &str, for_change: bool
             return Err(refuse_case(term.to_string(), stored));
         }
     }
-    Ok(found.iter().map(warning).collect())
+    Ok(found.iter().map(describe).collect())
 }
 
 /// Returns the refusal for an attribute that is stored in another letter case.
@@ -79,9 +79,11 @@ pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Vec<Stri
         let known = [wrong_names_in_groups(values), found.clone()].concat();
         found.extend(wrong_names_in_groups(&after).into_iter().filter(|term| !known.contains(term)));
     }
-    found.iter().take(GROUP_WARNINGS_MAX).map(warning).collect()
+    found.sort_by_key(|term| !term.cause.is_likely_slip());
+    found.iter().take(GROUP_WARNINGS_MAX).map(describe).collect()
 }
 
-fn warning(term: &Unmatched) -> String {
-    format!("{WARNING_PREFIX}{term}")
+/// Returns a warning for a likely slip, and an ordinary note for any other term.
+fn describe(term: &Unmatched) -> String {
+    if term.cause.is_likely_slip() { format!("{WARNING_PREFIX}{term}") } else { term.to_string() }
 }

@@ -137,7 +137,7 @@ fn check_exclusions(cx: &mut Context<'_, '_>, values: &Values, noderange: &str) 
         if matches!(term.cause, Cause::WrongCase(_)) && term.group.is_none() {
             return Err(refuse(ErrorCode::BadData, format!("in the backup, {term}"), "nothing was restored"));
         }
-        cx.warn(&format!("! in the backup, {term}"))?;
+        cx.report_exclusion(&format!("in the backup, {term}"), term.cause.is_likely_slip())?;
     }
     Ok(())
 }

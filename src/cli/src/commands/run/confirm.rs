@@ -1,6 +1,6 @@
 //! The confirmation prompt before an action changes several nodes.
 
-use collective_api::{ErrorCode, NODES_UNASKED_MAX, call};
+use collective_api::{ActionSummary, ErrorCode, NODES_UNASKED_MAX, call};
 use collective_types::count::count;
 
 use super::preview::Preview;
@@ -25,6 +25,9 @@ pub(super) fn confirm_if_needed(
         }
     }
     note_machines(cx, &order.nodes)?;
+    if cx.has_unconfirmed_slip() && may_change(order, run_options, &known_actions(cx)) {
+        cx.confirm_exclusions()?;
+    }
     Ok(None)
 }
 
@@ -48,8 +51,7 @@ fn ask_at_terminal(
         _ => return Ok(None),
     };
     let known = known_actions(cx);
-    // An action that only the managers have may change machines.
-    if order.changes(&known) == Some(false) && run_options.rollout.actions().next().is_none() {
+    if !may_change(order, run_options, &known) {
         return Ok(None);
     }
     order.check_rights(cx)?;
@@ -71,6 +73,11 @@ fn ask_at_terminal(
         return Err(refuse(ErrorCode::NeedsForce, message, "run the command again"));
     }
     Ok(Some(preview))
+}
+
+/// Returns whether a call or its further steps may change nodes. So may an action that only the managers have.
+fn may_change(order: &ActionCall, run_options: &RunOptions, known: &[ActionSummary]) -> bool {
+    order.changes(known) != Some(false) || run_options.rollout.actions().next().is_some()
 }
 
 /// Refuses a call that changes more than [`NODES_UNASKED_MAX`] nodes, unless the user confirms it.

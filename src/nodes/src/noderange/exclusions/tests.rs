@@ -126,6 +126,8 @@ fn a_report_has_the_cause_and_a_near_match() {
     assert_eq!(unmatched(&memory, "everything,-(storage@rack=north)"), []);
     let long = format!("everything{},-custom.owner=physics", ",-~^x".repeat(2 * REPORTED_MAX));
     assert_eq!(unmatched(&memory, &long)[REPORTED_MAX].cause, Cause::WrongCase(other()));
+    let long = format!("everything{},-rack=North", ",-~^x".repeat(2 * REPORTED_MAX));
+    assert_eq!(unmatched(&memory, &long)[REPORTED_MAX].cause, near("north"), "notes do not hide a slip");
     define(&mut memory, node("echo"), "custom.owner=physics").expect("valid");
     assert_eq!(unmatched(&memory, "custom.owner!=physics")[0].cause, Cause::MixedCase(other()));
 }
