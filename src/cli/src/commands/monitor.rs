@@ -1,27 +1,24 @@
 //! `collective monitor`: enables and disables monitors, and shows the last monitored states without contacting the
 //! nodes. It also provides the states for `node list`.
 
-mod groups;
+mod setting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{
-    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Response, STATE_UNKNOWN, Target, WARNING_PREFIX, Wait,
-    call,
-};
+use collective_api::{Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Response, STATE_UNKNOWN, call};
 use collective_nodes::noderange;
 use collective_nodes::schema::{MONITOR, MONITOR_OFF};
 use collective_types::name::NodeName;
 
+use self::setting::Setting;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{age, age_since};
 use crate::membership::query_members;
 use crate::noderanges::{machine_range, print_nodes};
 use crate::options::{Format, duration};
 use crate::render::Form;
-use crate::timeouts::MANY_TIMEOUT;
 
 /// The default monitors.
 const USUAL: [&str; 2] = ["power", "health"];
@@ -35,7 +32,7 @@ collective monitor rack1 power health    enables monitoring for these nodes
 collective monitor                       shows the last known states of all nodes
 collective node list -l rack1            shows the states of each node
 
-For `everything` or a static group, the setting also applies to nodes that are added later.
+For `everything` or a static group, the setting follows the group as nodes join and leave it.
 
 Any read-only action that needs no arguments can be a monitor. Each state change emits the event
 machine-changed, which hooks can handle.")]
@@ -93,10 +90,7 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
         humantime::format_duration(every.unwrap_or(EVERY)).to_string().replace(' ', "")
     };
     let names: Vec<_> = monitors.iter().map(|monitor| format!("{MONITOR}{monitor}")).collect();
-    // The nodes get their own values, because an earlier one, or that of another group, would override the group's.
-    let mut done = set(cx, Target::Nodes(nodes.clone()), &names, &value)?;
-    done.notes.retain(|note| note.starts_with(WARNING_PREFIX));
-    groups::cover_later_nodes(cx, &typed, &names, &value, &mut done)?;
+    let done = Setting { names, value: value.clone() }.apply(cx, &typed, &nodes)?;
     let monitors = monitors.join(" and ");
     let message = if off {
         format!("{nodes}: monitoring of {monitors} is disabled")
@@ -104,14 +98,6 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
         format!("{nodes}: monitoring of {monitors} starts within 10s and polls every {value}")
     };
     cx.print_change(&Response::Done(Done { message, ..done }))
-}
-
-/// Sets the attributes of monitors to one value.
-fn set(cx: &mut Context<'_, '_>, target: Target, names: &[String], value: &str) -> Result<Done, Failure> {
-    let assignments = names.iter().map(|name| format!("{name}={value}")).collect();
-    let request =
-        call::SetAttributes { target, assignments, clear: Vec::new(), wait: Wait::Majority, dry_run: false, yes: true };
-    cx.call(request, MANY_TIMEOUT)
 }
 
 /// Checks that actions can be monitors.
