@@ -124,6 +124,29 @@ fn a_monitor_on_a_group_covers_its_present_and_later_nodes() {
 }
 
 #[test]
+fn a_monitor_follows_the_group_unless_another_group_would_override_it() {
+    let member = start();
+    let polled = || selected(&member, "collective.monitor.health=1m");
+    member.ok(&words("node define front groups=rack1 collective.service.address=192.0.2.50/24"));
+    member.ok(&words("monitor n1,n3 health --every 1h"));
+    member.ok(&words("monitor rack1 health --off"));
+    member.ok(&words("monitor rack2 health"));
+    member.ok(&words("attrib n1 groups=rack2"));
+    member.ok(&words("attrib n3 groups=rack1"));
+    assert_eq!(polled(), "n1");
+
+    member.ok(&words("attrib n2 groups=rack1,rack2"));
+    reports(&member, "monitor rack2 health", 0, "also stored on n2,");
+    assert_eq!(polled(), "n1 n2");
+    member.ok(&words("monitor rack1 health"));
+    assert_eq!(polled(), "n1 n2 n3", "a virtual IP is not polled");
+    member.ok(&words("attrib n2 groups="));
+    assert_eq!(polled(), "n1 n3");
+    member.ok(&words("monitor rack2,n2 health"));
+    assert_eq!(polled(), "n1 n2 n3");
+}
+
+#[test]
 fn a_user_of_one_rack_can_undo_and_monitor_only_that_rack() {
     if !Uid::effective().is_root() {
         return test_support::skip("only root can run commands as other users");
@@ -152,6 +175,19 @@ fn messages_about_common_slips_name_the_next_step() {
     member.ok(&words("attrib --group rack1 info.note=x"));
     reports(&member, "attrib history n1 info.note", 0, "attrib history --group rack1 info.note");
     assert_eq!(member.ok(&words("attrib n1 -c custom.none")), "1 node unchanged\n");
+    assert_eq!(member.ok(&words("attrib n3 groups^=rack1")), "1 node unchanged\n");
+    for (line, code, hint) in [
+        ("power rack1 -n1 off", 64, " power rack1,-n1 off"),
+        ("power rack1 off --exclude n1", 64, "NODES,-NODE"),
+        ("node list n1.cluster.local", 105, "did you mean n1?"),
+        ("attrib n3 custom.owner=bio", 0, "did you mean custom.Owner?"),
+        ("-q attrib n3 custom.pduPass=made-up", 0, "custom.nodesecret.pduPass"),
+        ("undo rack1 custom.Owner", 64, "to clear it: collective attrib rack1 -c custom.Owner"),
+    ] {
+        reports(&member, line, code, hint);
+    }
+    assert_eq!(reports(&member, "attrib n2 custom.Owner=bio custom.other=x", 0, ""), "");
+    assert!(!reports(&member, "undo rack1", 105, "--group rack1").contains("that of the nodes"));
     for (file, is_warned) in [("list", true), ("./show", false)] {
         let output = run(member.client().current_dir(member.home()).args(["backup", file]));
         assert_eq!(output.stderr.contains("no subcommands"), is_warned, "{output:?}");

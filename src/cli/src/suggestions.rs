@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use collective_api::REBOOT;
 use collective_api::operation::POWER_ACTION;
+use collective_nodes::schema;
 use collective_types::power::PowerCommand;
 
 use crate::hints::shell_word;
@@ -238,6 +239,13 @@ pub(super) fn is_numbered_name(word: &str) -> bool {
         && !word.contains(['=', '/'])
 }
 
+/// Returns the name of which a word is a prefix or a misspelling. A prefix goes first: `of` means `off`, not `on`.
+pub(super) fn resembling<'a>(word: &str, names: &[&'a str]) -> Option<&'a str> {
+    // Two letters begin too many names, unless only one more is missing.
+    let completes = |name: &&str| name.starts_with(word) && (word.len() > 2 || (word.len(), name.len()) == (2, 3));
+    names.iter().copied().find(completes).or_else(|| schema::nearest(word, names.iter().copied()))
+}
+
 /// Returns the hint for a word that `command` does not know. At the top level, `command` is empty.
 pub(super) fn for_unknown_word(command: &str, word: &str) -> Option<String> {
     let (.., hint) = WORDS.iter().find(|(commands, words, _)| has(commands, command) && has(words, word))?;
@@ -290,7 +298,7 @@ pub(super) fn for_missing_argument(command: &str) -> Option<String> {
 /// Returns whether a word is probably meant as a right, and not as nodes or a user.
 pub(super) fn may_be_right(word: &str) -> bool {
     const ACTIVITIES: [&str; 6] = ["power", "console", "shell", "read", "write", "admin"];
-    collective_nodes::schema::nearest(word, ACTIVITIES).is_some()
+    schema::nearest(word, ACTIVITIES).is_some()
 }
 
 /// Returns the hint for a word that is no right.

@@ -7,10 +7,9 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, Command};
 use collective_api::{ErrorCode, Refusal};
-use collective_nodes::schema;
 
 use crate::aliases;
-use crate::suggestions::{self, has, is_numbered_name};
+use crate::suggestions::{self, has, is_numbered_name, resembling};
 use crate::typed_command::{TypedCommand, command_line, parse, synopsis};
 
 /// The IDs of the arguments that take several names with commas.
@@ -88,12 +87,6 @@ fn meant_subcommand<'a>(command: &'a TypedCommand, word: &str) -> Option<&'a Com
     parent.find_subcommand(resembling(word, &names)?)
 }
 
-/// Returns the name of which a word is a prefix or a misspelling.
-fn resembling<'a>(word: &str, names: &[&'a str]) -> Option<&'a str> {
-    let completed = names.iter().copied().find(|name| word.len() > 2 && name.starts_with(word));
-    completed.or_else(|| schema::nearest(word, names.iter().copied()))
-}
-
 /// Returns the command line with a rejected word and its neighbor swapped, if the parser accepts that.
 fn order_hint(command: &TypedCommand, word: &str) -> Option<String> {
     for (first, pair) in command.words.windows(2).enumerate() {
@@ -134,6 +127,9 @@ fn invalid_value_hint(command: &TypedCommand, argument: &str, value: &str) -> Op
 }
 
 fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
+    if let Some(hint) = exclusion_hint(command, option) {
+        return hint;
+    }
     if let Some(hint) = suggestions::for_unknown_option(&command.name, option) {
         return hint;
     }
@@ -153,6 +149,27 @@ fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
     }
     let usage = command.usage();
     if usage.contains("[OPTIONS]") { format!("{usage}; list the options: {}", command.help()) } else { usage }
+}
+
+/// Shows how to exclude nodes, for `--exclude n1` and for a `-n1` that lacks its comma.
+fn exclusion_hint(command: &TypedCommand, option: &str) -> Option<String> {
+    if !command.usage().contains("NODERANGE") {
+        return None;
+    }
+    if has("--exclude,--except,--without,-x", option) {
+        return Some("exclude nodes in the noderange: NODES,-NODE, or 'NODES,-(NODE,NODE)' for several".to_owned());
+    }
+
+    // The parser reports only the first letter of `-r1n1`.
+    let at = command.words.iter().position(|word| word.starts_with(option) && word.len() > 2)?;
+    let before = command.words.get(at.checked_sub(1)?)?;
+    if !is_numbered_name(&command.words[at][1..]) || before.starts_with('-') || command.is_in_path(before) {
+        return None;
+    }
+    let mut words = command.words.clone();
+    let excluded = words.remove(at);
+    words[at - 1] = format!("{},{excluded}", before.trim_end_matches(','));
+    has_list(&words, &words[at - 1]).then(|| format!("an exclusion follows a comma: {}", command_line(&words)))
 }
 
 /// Returns whether a word names a positional argument of the command, or one of its operations.
@@ -201,13 +218,19 @@ fn commas_hint(command: &TypedCommand) -> Option<String> {
             _ => words.push(word.clone()),
         }
     }
-    let (list, all) = (list?, parse(&words)?);
+    has_list(&words, &list?).then(|| format!("separate the names with commas: {}", command_line(&words)))
+}
+
+/// Returns whether the parser accepts a command line, and takes this word of it as a list of names.
+fn has_list(words: &[String], list: &str) -> bool {
+    let Some(all) = parse(words) else { return false };
     let mut matches = &all;
     while let Some((_, inner)) = matches.subcommand() {
         matches = inner;
     }
-    let has_list = |id| matches.try_get_raw(id).ok().flatten().is_some_and(|mut values| values.any(|it| it == &*list));
-    LISTS.split(',').any(has_list).then(|| format!("separate the names with commas: {}", command_line(&words)))
+    LISTS
+        .split(',')
+        .any(|id| matches.try_get_raw(id).ok().flatten().is_some_and(|mut values| values.any(|it| it == list)))
 }
 
 /// Points to an option that was typed without its dashes.

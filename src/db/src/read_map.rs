@@ -537,6 +537,12 @@ impl Values {
         }
     }
 
+    /// Returns the names of all attributes without reading any node. They include some that are no longer set.
+    #[doc(hidden)]
+    pub fn attribute_names(&self) -> impl Iterator<Item = &str> {
+        self.attributes.iter().map(|name| &**name)
+    }
+
     fn intern_attribute(&mut self, attribute: &str) -> Arc<str> {
         if let Some(known) = self.attributes.get(attribute) {
             return known.clone();

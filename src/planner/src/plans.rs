@@ -14,7 +14,9 @@ use collective_types::count::count;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
-use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions, notes_on_plain_secrets};
+use crate::attributes::advice::{
+    note_on_profile, notes_on_change, notes_on_expressions, notes_on_letter_case, notes_on_plain_secrets,
+};
 use crate::attributes::credentials::Replay;
 use crate::attributes::exclusions::{check_write, notes_on_dynamic_groups};
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
@@ -101,6 +103,7 @@ impl Planner {
             self.carry_over_rotations(&mut plan);
             let assignments = parse_all(request.assignments())?;
             plan.notes.extend(notes_on_plain_secrets(&assignments));
+            plan.notes.extend(notes_on_letter_case(&self.values, &assignments));
             plan.notes.extend(check_write(&self.values, request, &assignments)?);
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
@@ -276,7 +279,8 @@ impl Planner {
         };
         let mut notes = notes_on_overrides(stored, &owners, &parsed, &changes);
         notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
-        let outcome = if assignments.is_empty() && changes.is_empty() { "unchanged" } else { "set" };
+        let only_removes = parsed.iter().all(|it| matches!(it, Assignment::Clear { .. } | Assignment::Remove { .. }));
+        let outcome = if only_removes && changes.is_empty() { "unchanged" } else { "set" };
         let mut plan = self.plan_of(changes, ask.describe(&what, outcome))?;
         plan.notes.extend(notes);
         // The assignments of an undo were not typed, so they contain no mistakes to point out. `keep_credentials`

@@ -22,7 +22,6 @@ use collective_api::{
     only_read,
 };
 use collective_nodes::noderange::exclusions::may_exclude_by_attribute;
-use collective_nodes::schema;
 use collective_types::name::NodeName;
 
 use self::failures::Causes;
@@ -523,7 +522,7 @@ fn arguments_hint(cx: &mut Context<'_, '_>, order: &ActionCall) -> String {
         return hint;
     }
     // The command may have operations that its action lacks, such as `reboot`.
-    match schema::nearest(first, suggestions::operations_of(action).iter().copied()) {
+    match suggestions::resembling(first, suggestions::operations_of(action)) {
         Some(meant) if meant != first => format!("did you mean {meant}?"),
         _ => format!("for usage: collective help {action}"),
     }

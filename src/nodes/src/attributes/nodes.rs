@@ -383,6 +383,12 @@ impl<S: Source> Universe for Nodes<'_, S> {
     }
 
     fn nearest(&self, name: &str) -> Option<String> {
+        // Logs and alerts name a node with its domain.
+        if let Some((host, _)) = name.split_once('.')
+            && self.contains(host)
+        {
+            return Some(host.to_owned());
+        }
         let nodes = self.rows().iter().map(|(node, _)| node.as_str());
         let others = self.source.groups().map(GroupName::as_str).chain(nodes).filter(|other| *other != name);
         schema::nearest_name(name, others).map(str::to_owned)

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use collective_api::{Target, WARNING_PREFIX};
+use collective_db::Values;
 use collective_nodes::attributes::{
     Assignment, Change, Changed, GROUPS, Origin, Owner, Source, all_of, effective, groups_of, listed,
 };
 use collective_nodes::expression::has_braces;
+use collective_nodes::noderange::exclusions::sole_other_case;
 use collective_nodes::schema::{self, BIOS, CANDIDATES, CUSTOM_SECRET, MANAGER};
 use collective_nodes::secrets::names::words;
 use collective_nodes::secrets::values::{is_secret, is_secret_value};
@@ -59,6 +61,21 @@ pub(crate) fn note_on_profile(data: BootData<'_>, assignments: &[Assignment]) ->
     }
     let refusal = data.profile_named(name).err()?;
     Some(format!("! {PROFILE}: {}; {}", refusal.message, refusal.hint))
+}
+
+/// Returns a note for each assignment that creates an attribute beside one that differs only in letter case.
+pub(crate) fn notes_on_letter_case(values: &Values, assignments: &[Assignment]) -> Vec<String> {
+    let mut notes = Vec::new();
+    for assignment in assignments.iter().filter(|it| matches!(it, Assignment::Set { .. } | Assignment::Add { .. })) {
+        let name = assignment.attribute();
+        // The list of names spares nearly every write a pass over all nodes.
+        if values.attribute_names().any(|other| other != name && other.eq_ignore_ascii_case(name))
+            && let Some(stored) = sole_other_case(values, name)
+        {
+            notes.push(format!("{name} is a new attribute, because names are case-sensitive; did you mean {stored}?"));
+        }
+    }
+    notes
 }
 
 /// Returns a warning for each probable secret that is assigned to an attribute without encryption.

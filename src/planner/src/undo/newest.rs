@@ -84,7 +84,11 @@ impl Undo<'_> {
         if let Some(rival) = rival
             && newest.as_ref().is_none_or(|newest| rival.compare(newest).is_gt())
         {
-            return Err(self.refuse_ambiguous(range, &rival.writing, newest.as_ref()));
+            let of_nodes = newest.map(|newest| label_of(&newest.writing));
+            let is_definition = of_nodes.as_ref().is_some_and(|change| {
+                self.takeback(past, change, Some(nodes)).is_ok_and(|takeback| takeback.removes_nodes())
+            });
+            return Err(self.refuse_ambiguous(range, &rival.writing, of_nodes.as_deref(), is_definition));
         }
         let Some(LastWrite { writing, .. }) = newest else {
             let message = format!("{range} now selects no node with a change to undo");
@@ -94,6 +98,13 @@ impl Undo<'_> {
         let change = label_of(&writing);
         let takeback = self.takeback(past, &change, Some(nodes))?;
         if chosen.is_some_and(|chosen| !takeback.is_limited_to(&chosen)) {
+            // Whoever names an attribute does not mean to remove its nodes.
+            if takeback.removes_nodes() {
+                let message = format!("{} has no earlier value: change {change} defined the nodes", names.join(", "));
+                let names: Vec<_> = names.iter().map(|name| shell_word(name)).collect();
+                let hint = format!("to clear it: collective attrib {} -c {}", shell_word(range), names.join(" "));
+                return Err(Refusal::new(ErrorCode::Usage, message, hint));
+            }
             let message = format!("change {change} also wrote other attributes than {}", names.join(", "));
             let hint = format!("to undo all of them: {}", undo_command(range, &change));
             return Err(Refusal::new(ErrorCode::Usage, message, hint));
@@ -135,10 +146,11 @@ impl Undo<'_> {
         last_writes(past, &all.filter(|id| !selected.contains(id)).collect(), Some(&compared))
     }
 
-    fn refuse_ambiguous(&self, range: &str, rival: &Writing, of_nodes: Option<&LastWrite>) -> Refusal {
+    /// `of_nodes` is the newest change of the nodes, and `is_definition` whether it defined some of them.
+    fn refuse_ambiguous(&self, range: &str, rival: &Writing, of_nodes: Option<&str>, is_definition: bool) -> Refusal {
         let entity = self.now.name(&rival.entity);
         let message = format!("the {entity} was changed more recently than the nodes of {range}; nothing was undone");
-        let (Entity::Group(_), Some(LastWrite { writing, .. })) = (&entity, of_nodes) else {
+        let (Entity::Group(_), Some(change)) = (&entity, of_nodes) else {
             // The change that the user means may have taken all nodes out of the selection.
             return Refusal::new(ErrorCode::NotFound, format!("cannot tell which change {range} means"), LOG_HINT);
         };
@@ -147,7 +159,9 @@ impl Undo<'_> {
             as_typed(&entity),
             label_of(rival)
         );
-        hint += &format!("; for that of the nodes: {}", undo_command(range, &label_of(writing)));
+        if !is_definition {
+            hint += &format!("; for that of the nodes: {}", undo_command(range, change));
+        }
         Refusal::new(ErrorCode::NotFound, message, hint)
     }
 }

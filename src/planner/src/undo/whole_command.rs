@@ -246,7 +246,12 @@ impl CommandUndo {
     pub(super) fn is_limited_to(&self, chosen: &Chosen) -> bool {
         let assigned = self.inventory.assignments.values().flatten().map(|(name, _)| name);
         let mut names = assigned.chain(self.inventory.cleared.values().flatten());
-        self.defined.0.is_empty() && names.all(|name| chosen.choose(name.as_str()).is_some())
+        !self.removes_nodes() && names.all(|name| chosen.choose(name.as_str()).is_some())
+    }
+
+    /// Returns whether the change defined nodes, which its undo removes.
+    pub(super) fn removes_nodes(&self) -> bool {
+        !self.defined.0.is_empty()
     }
 
     /// Returns what the request `undo` writes, with a note on everything that it leaves as it is.
