@@ -246,7 +246,7 @@ impl Caller {
             (None, Some(uid)) => self.process.user.get_or_init(|| name_of(uid, peer.pid)).await.clone(),
             (None, None) => return Ok(origin),
         };
-        let command = self.command.clone().unwrap_or_else(|| request.kind().to_owned());
+        let command = self.command.clone().unwrap_or_else(|| default_command(request).to_owned());
         let invalid = || Refusal::new(ErrorCode::Usage, format!("invalid header {PRECONDITION_HEADER}"), "");
         let parse = |text| Precondition::parse(text).map(Arc::new).ok_or_else(invalid);
         let precondition = self.precondition.as_deref().map(parse).transpose()?;
@@ -284,4 +284,12 @@ async fn name_of(uid: u32, pid: Option<i32>) -> String {
 /// Truncates a name to the length that is kept, without control characters.
 fn plain(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(NAME_CHARS_MAX).collect()
+}
+
+/// Returns the name under which the request of a client that names no command is recorded.
+fn default_command(request: &Request) -> &'static str {
+    match request {
+        Request::Drain { drain: false, .. } => "undrain",
+        other => other.kind(),
+    }
 }
