@@ -78,6 +78,21 @@ fn share_action(member: &TestMember, name: &str, script: &str, rest: &str) {
 }
 
 #[test]
+fn the_dashboard_shows_a_node_as_healthy_only_if_its_health_is_polled() {
+    let member = Plan::new("mgt1").wan().start();
+    share_action(&member, "power", "echo on", "");
+    share_action(&member, "health", "echo ok", "");
+    managed(&member, "n1", &["collective.monitor.power=1h"]);
+    managed(&member, "n2", &["collective.monitor.power=1h", "collective.monitor.health=1h"]);
+    wait_until("both nodes were polled", PATIENCE * 2, || {
+        let page = get(&member, "/?filter=power%3Don");
+        page.contains("of 2 nodes") && page.contains("title=\"n2: OK\"")
+    });
+    let page = get(&member, "/");
+    assert!(page.contains("title=\"n1: Not monitored\"") && page.contains("health not polled"), "{page}");
+}
+
+#[test]
 fn one_missed_poll_is_not_an_event_and_two_in_a_row_are() {
     let member = Plan::new("mgt1").wan().start();
     let script = "echo >>$home/polls; case $(wc -l <$home/polls) in 1) echo on ;; 3) echo off ;; *) exit 69 ;; esac";

@@ -75,8 +75,8 @@ pub enum Condition {
     Unknown,
     /// It is powered off.
     Off,
-    /// No monitor reports a problem.
+    /// Its health is polled, and no monitor reports a problem.
     Ok,
-    /// No monitor has polled it.
+    /// No monitor reports a problem, but its health is not polled.
     Unmonitored,
 }

@@ -3,9 +3,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use collective_api::{Condition, Deployment, MachineSummary, Overview, Rack, RackedNode, Standing, severity_of_state};
+use collective_api::{
+    Condition, Deployment, MachineSummary, Overview, Rack, RackedNode, SERVICE_STATE, Standing, severity_of_state,
+};
 use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT};
 use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
+use collective_nodes::machines::is_machine;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{GroupName, MemberName, NodeName, natural_cmp};
@@ -17,6 +20,8 @@ use crate::lookups::snapshot::ReadSnapshot;
 const RACK: [&str; 3] = ["location.room", "location.row", "location.rack"];
 const UNIT: &str = "location.u";
 const HEIGHT: &str = "location.height";
+/// The monitor that polls the health of a machine.
+const HEALTH: &str = "health";
 /// How long a deployment is listed after it has ended.
 const DEPLOYMENT_SHOWN_MS: u64 = 86_400_000;
 
@@ -41,7 +46,7 @@ impl ReadSnapshot {
             let manager = if standing == Standing::Seated { self.manager_name(node) } else { None };
             let is_polled = manager.is_some() && self.polling_manager(node).is_some();
             let condition = match standing {
-                Standing::Seated if is_polled => condition(&known),
+                Standing::Seated if is_polled => self.condition(node, &known),
                 Standing::Seated if is_managed => Condition::Unknown,
                 Standing::Seated if lacks_manager => Condition::Unmanaged,
                 Standing::Seated => Condition::Unmonitored,
@@ -77,6 +82,25 @@ impl ReadSnapshot {
         Overview { racks, summary, groups, deployments }
     }
 
+    /// Returns the most urgent condition that the monitors and services of a managed node report.
+    fn condition(&self, node: &NodeName, known: &NodeStates<'_>) -> Condition {
+        let worst = known.results().map(|(monitor, state)| condition_of_result(monitor, state)).min();
+        match worst {
+            // A machine that is powered on, or answers a ping, may still be overheating.
+            Some(Condition::Ok) if !self.knows_health(node, known) => Condition::Unmonitored,
+            Some(condition) => condition,
+            None => Condition::Unmonitored,
+        }
+    }
+
+    /// Returns whether the health of a node was polled. For a node that only carries a service, that service counts.
+    fn knows_health(&self, node: &NodeName, known: &NodeStates<'_>) -> bool {
+        if known.results().any(|(monitor, _)| monitor == HEALTH) {
+            return true;
+        }
+        known.results().any(|(monitor, _)| monitor.starts_with(SERVICE_STATE)) && !is_machine(&self.values, node)
+    }
+
     /// Returns the deployment of a node if it is armed, or has ended within the last day.
     fn recent_deployment(&self, node: &NodeName, values: &[Scanned<'_>]) -> Option<Deployment> {
         value(values, DEPLOYMENT).or_else(|| value(values, LAST_BOOT))?;
@@ -104,13 +128,11 @@ fn last_manager(values: &[Scanned<'_>]) -> Option<MemberName> {
     Some(value(values, ManagerRecord::ATTRIBUTE)?.parse::<ManagerRecord>().ok()?.value)
 }
 
-/// Returns the most urgent condition that the monitors and services of a managed node report.
-fn condition(known: &NodeStates<'_>) -> Condition {
-    let of_result = |(monitor, state)| match severity_of_state(state) {
+fn condition_of_result(monitor: &str, state: &str) -> Condition {
+    match severity_of_state(state) {
         Some("critical") => Condition::Critical,
         Some(_) => Condition::Warning,
         None if (monitor, state) == ("power", "off") => Condition::Off,
         None => Condition::Ok,
-    };
-    known.results().map(of_result).min().unwrap_or(Condition::Unmonitored)
+    }
 }

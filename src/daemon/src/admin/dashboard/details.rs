@@ -4,6 +4,7 @@ use collective_api::{MachineStatus, SERVICE_STATE, severity_of_state};
 use maud::{Markup, html};
 
 use super::monitors::reservation;
+use super::node_status::HEALTH;
 use super::search::{Found, FoundNode};
 use super::text::{self, Tone, node_count};
 use super::{controls, deployments};
@@ -58,6 +59,8 @@ fn one(found: &FoundNode, stale: bool, is_signed_in: bool) -> Markup {
             }
             @if states().all(|(name, _)| name.starts_with(SERVICE_STATE)) {
                 dt { "State" } dd { "not monitored" small { code { "collective power " (node.node) } } }
+            } @else if states().all(|(name, _)| name != HEALTH) {
+                dt { "Health" } dd { "not monitored" small { code { "collective health " (node.node) } } }
             }
             @if let Some(phase) = found.deployment {
                 dt { "Deployment" }

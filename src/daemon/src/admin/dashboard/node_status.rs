@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use collective_api::{Condition, Phase, RackedNode};
 
+/// The monitor without which a machine is not shown as healthy.
+pub(super) const HEALTH: &str = "health";
+
 /// The status of a node. The most urgent one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum NodeStatus {
@@ -94,10 +97,11 @@ impl Tally {
         self.0.get(&status).copied().unwrap_or_default()
     }
 
-    /// Returns the status of a rack with these nodes. A rack only counts as off if no node is known to be on.
+    /// Returns the status of a rack with these nodes. A rack only counts as off if no node may be on.
     pub(super) fn overall(&self) -> NodeStatus {
         match self.0.keys().next() {
             Some(NodeStatus::Off) if self.0.contains_key(&NodeStatus::Ok) => NodeStatus::Ok,
+            Some(NodeStatus::Off) if self.0.contains_key(&NodeStatus::Unmonitored) => NodeStatus::Unmonitored,
             worst => worst.copied().unwrap_or(NodeStatus::Unmonitored),
         }
     }
