@@ -1,6 +1,7 @@
 //! Tests of the HTTPS API, its tokens, and `collective --host`.
 
 mod certificates;
+mod dashboard;
 mod every_request;
 mod integrations;
 mod resources;

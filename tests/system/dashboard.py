@@ -16,6 +16,13 @@ from playwright.sync_api import expect, sync_playwright
 from sandbox import attempt, create_certificate, enter, run, spawn, wait_until, write
 
 MARKUP = "<img src=x onerror=alert(1)><b id=injected>bold</b>"
+FITS_80_COLUMNS = """block => {
+    const text = block.firstChild.firstChild;
+    const line = new Range();
+    line.setStart(text, text.data.indexOf("="));
+    line.setEnd(text, text.data.indexOf("=") + 80);
+    return line.getClientRects().length === 1 && block.scrollWidth <= block.clientWidth;
+}"""
 NGINX = """daemon off; user root; pid /run/nginx.pid; events {}
 http {
     access_log off; ssl_certificate proxy.pem; ssl_certificate_key proxy.pem;
@@ -58,7 +65,7 @@ def test_sign_in(lab: Lab) -> None:
 
 def test_on_call(lab: Lab) -> None:
     write("machines/a2.health", "critical: Fan 3: 0 RPM")
-    write("machines/a2.console", "Kernel panic - not syncing\r\n")
+    write("machines/a2.console", "Kernel panic - not syncing\r\n" + "=" * 80 + "\r\nPassphrase: ")
     lab.define("a[1-2]", "collective.monitor.health=1h crypted.rootpassword=hush-root")
     lab.cli("attrib a2 console.logging=full collective.manager=mgt2")
     wait_until("the console is recorded", lambda: "panic" in lab.cli("console --log a2"))
@@ -71,7 +78,8 @@ def test_on_call(lab: Lab) -> None:
     tab.inspect("Sensors", "0 RPM (critical)")
     tab.inspect("Event log", "Simulated BMC started")
     tab.inspect("Revision", "compute")
-    tab.inspect("Console", "Kernel panic")
+    tab.inspect("Console", "Kernel panic", "Passphrase:")
+    assert tab.page.locator("#inspector pre").evaluate(FITS_80_COLUMNS)
     tab.choose_power("Reset", "a2")
     tab.shows("dialog .preview", "a2: power reset")
     assert calls("a2") == []
@@ -184,16 +192,45 @@ def test_double_click_and_refresh(lab: Lab) -> None:
     for reloads in False, True:
         if reloads:
             tab.page.reload()
-        tab.shows("dialog", "twice1, twice3", "Reset 2 nodes")
+        tab.shows("dialog", "twice[1,3]", "Reset 2 nodes")
         expect(tab.page.locator("[data-select]:checked")).to_have_count(2)
     tab.confirm.dblclick(delay=100)
-    tab.has_result("done", "twice1, twice3")
+    tab.has_result("done", "twice[1,3]")
     tab.click("Close")
     tab.button("Identify").dblclick()
     expect(tab.confirm).to_be_enabled()
     tab.confirm.evaluate("button => { button.click(); button.click(); }")
-    tab.has_result("done", "twice1, twice3")
+    tab.has_result("done", "twice[1,3]")
     assert [calls(f"twice{number}") for number in range(4)] == [[], ["power reset", "identify on"]] * 2
+
+
+def test_rack_selection(lab: Lab) -> None:
+    lab.define("z[1,10]u[08-10]", "'location.rack=z{n1}' 'net.ipv4_address=10.0.{n1}.{n2}'")
+    tab = lab.sign_in("racks switch")
+    field = tab.page.get_by_label("Filter the nodes")
+    field.fill("z1")
+    tab.shows("#interpretation", "rack z1")
+    tab.click("Select 3 nodes")
+    field.fill("rack=z10")
+    tab.shows("#interpretation", "noderange rack=z10")
+    for direction in "ascending", "descending":
+        tab.page.get_by_role("link", name="Address").click()
+        tab.shows(f"#rows [aria-sort={direction}]", "Address")
+    expect(tab.page.locator("#rows th.name")).to_have_text(["z10u10", "z10u09", "z10u08"])
+    tab.click("Select 3 nodes")
+    tab.shows("#selection", "6 nodes")
+
+    tab.choose_power("Power on")
+    tab.shows("dialog", "z[1,10]u[08-10]", "2 racks: z1 (3), z10 (3)")
+    expect(tab.confirm).to_have_text("Power on 6 nodes")
+    expect(tab.confirm).to_have_class("primary")
+    tab.page.get_by_role("radio", name="Power off").check()
+    expect(tab.confirm).to_have_class("primary destructive")
+    hold = write("machines/z1u08.hold", "")
+    tab.confirm.click()
+    tab.shows("dialog", "5 of 6 nodes finished")
+    hold.unlink()
+    tab.has_result("done", "z[1,10]u[08-10]")
 
 
 def test_reservations(lab: Lab) -> None:
@@ -204,19 +241,33 @@ def test_reservations(lab: Lab) -> None:
     expect(tab.confirm).to_be_enabled()
     lab.cli("reserve e2 --for 1h burn-in")
     tab.confirm.click()
-    tab.shows("dialog", "Nothing was sent", "e2: reserved by", "burn-in")
+    tab.shows("dialog", "Nothing was sent", "e2: reserved by", "burn-in", "Skipped", "e1: power reset")
+    expect(tab.confirm).to_have_text("Reset e1")
     tab.confirm.click()
     tab.has_result("done", "e1")
     tab.has_result("failed", "e2")
     tab.click("Close")
     tab.choose_power("Power off")
     tab.page.get_by_label("Override").check()
+    tab.shows("dialog .preview", "e[1-2]: power off", "will be overridden")
     tab.finish("done")
     assert calls("e2") == ["power off"]
     tab.click("Reserve")
     tab.page.get_by_label("Reason").fill("new DIMMs")
     tab.finish("reserved")
     assert "token/reserver" in lab.cli("reserve")
+    tab.choose_power("Power cycle")
+    tab.shows("dialog .preview", "e1: power cycle", "Your own reservation does not block")
+    tab.confirm.click()
+    tab.has_result("done", "e1")
+    assert calls("e2") == ["power off"]
+    tab.click("Close")
+    tab.find("e2")
+    tab.choose_power("Power on", "e2")
+    tab.shows("dialog .preview", "No node is changed")
+    expect(tab.confirm).to_be_disabled()
+    tab.click("Close")
+    tab.page.keyboard.press("Escape")
     tab.click("Release")
     tab.finish("released")
     assert "DIMMs" not in lab.cli("reserve") and "burn-in" in lab.cli("reserve")
@@ -296,6 +347,7 @@ def test_drain(lab: Lab) -> None:
     assert lab.document("members mgt3")["members"][0]["draining"]
     tab.finish("mgt3")
     expect(tab.button("Drain mgt3")).to_be_visible()
+    assert "undrain mgt3" in lab.cli("log")
     lab.cli("node remove pinned")
 
 
@@ -420,6 +472,7 @@ def test_no_quorum(lab: Lab) -> None:
         member.process.send_signal(signal.SIGSTOP)
     try:
         tab.shows("#stale", "Stale data", "Tokens cannot be checked, because this member has no quorum")
+        expect(tab.page.locator("#stale").get_by_role("link", name="mgt2")).to_have_attribute("href", url_of(2))
         tab.confirm.click()
         tab.is_refused("quorum")
         reloaded.page.reload()

@@ -40,7 +40,7 @@ def tour(tab: Tab, token: str, prefix: str) -> None:
     expect(tab.confirm).to_be_enabled()
     capture("preview")
     tab.confirm.click()
-    tab.has_result("done", ", ".join(f"gpu{number}" for number in range(1, 9)))
+    tab.has_result("done", "gpu[1-8]")
     capture("result")
     tab.click("Close")
     tab.click("Jobs")

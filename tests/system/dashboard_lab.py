@@ -32,7 +32,8 @@ DEMO_HEALTH=$(cat $node.health 2>/dev/null || echo ok) exec sh {machines}/bmc "$
 
 def launch(playwright: Playwright) -> Browser:
     expect.set_options(timeout=PATIENCE_MS)
-    return playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-gpu"])
+    flags = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+    return playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags)
 
 
 def url_of(member: int) -> str:

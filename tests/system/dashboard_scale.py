@@ -22,6 +22,8 @@ from sandbox import enter
 SAMPLES = 8
 INTERVAL_SECONDS = 5
 RATIO_MAX = 2
+# It compares an attribute of each node, and leaves nearly all of them to be sorted.
+FILTER = "filter=everything,-rack%3D7"
 
 
 def processor_ms(lab: Lab) -> float:
@@ -29,25 +31,25 @@ def processor_ms(lab: Lab) -> float:
     return sum(time.clock_gettime(~member.process.pid << 3 | 2) for member in lab.members) * 1000
 
 
-def fetch(token: str) -> bytes:
+def fetch(token: str, query: str) -> bytes:
     """Reads the page on a new connection, so the signed-in page also pays for a TLS handshake."""
     if token:
         trust = ssl.create_default_context(cafile=Path("mgt1/state/https.pem"))
         connection = http.client.HTTPSConnection("127.0.9.1", 7464, context=trust)
     else:
         connection = http.client.HTTPConnection("127.0.9.1", 7462)
-    connection.request("GET", "/", headers={"Authorization": f"Bearer {token}"} if token else {})
+    connection.request("GET", f"/?{query}", headers={"Authorization": f"Bearer {token}"} if token else {})
     return connection.getresponse().read()
 
 
 def is_complete(page: bytes, token: str) -> bool:
-    return b"of 10,000 nodes" in page and b"still loading" not in page and (b"data-action" in page) == bool(token)
+    return "1–50 of".encode() in page and b"still loading" not in page and (b"data-action" in page) == bool(token)
 
 
-def sample(lab: Lab, token: str | None) -> dict[str, float]:
+def sample(lab: Lab, token: str | None, query: str = "") -> dict[str, float]:
     used = processor_ms(lab)
     began = time.monotonic()
-    page = b"" if token is None else fetch(token)
+    page = b"" if token is None else fetch(token, query)
     took = time.monotonic() - began
     time.sleep(max(0, INTERVAL_SECONDS - took))
     if token is not None and not is_complete(page, token):
@@ -58,8 +60,12 @@ def sample(lab: Lab, token: str | None) -> dict[str, float]:
 
 def measure(lab: Lab) -> None:
     tokens = {"open": "", "idle": None, "all nodes": lab.token("all switch"), "one rack": lab.token("rack switch --nodes rack1")}
+    queries = {"sorted by node": f"{FILTER}&sort=-node", "sorted by address": f"{FILTER}&sort=-address"}
+    tokens |= dict.fromkeys(queries, tokens["all nodes"])
     wait_until("the page is complete", partial(sample, lab, ""))
-    samples = {name: [wait_until(name, partial(sample, lab, token)) for _ in range(SAMPLES)] for name, token in tokens.items()}
+    samples = {}
+    for name, token in tokens.items():
+        samples[name] = [wait_until(name, partial(sample, lab, token, queries.get(name, ""))) for _ in range(SAMPLES)]
     ratios = []
     for unit in "processor ms", "response ms", "kB":
         means = {name: mean(one[unit] for one in samples[name]) for name in tokens}
@@ -91,6 +97,7 @@ def main() -> None:
         # With shorter leases, a busy host would cost these members their quorum.
         lab.repeat("member timing wan")
         lab.define("n[1-10000]", "location.rack={(n1-1)/40+1} location.u={(n1-1)%40+1}")
+        lab.repeat("attrib --group everything net.ipv4_address=10.0.{n1/250}.{n1%250+1} -y")
         lab.repeat("group define rack1 nodes=n[1-40]")
         lab.repeat("reserve n[31-130] --for 1h burn-in")
         measure(lab)

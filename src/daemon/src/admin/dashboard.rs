@@ -10,16 +10,19 @@ mod activity;
 mod alerts;
 pub(super) mod assets;
 mod cache;
+mod columns;
 mod controls;
 mod deployments;
 mod details;
 mod discovered;
+mod filter;
 mod headline;
 mod html;
 mod jobs;
 mod members;
 mod monitors;
 mod node_status;
+mod order;
 mod racks;
 mod redaction;
 mod search;
@@ -79,10 +82,12 @@ pub(super) struct Selection {
     rack: Option<String>,
     room: String,
     row: String,
-    /// The words that the nodes in the table must match.
+    /// A noderange, a rack, or words that the nodes in the table must match.
     filter: String,
     /// The status that they must have; empty for any.
     status: String,
+    /// The column by which the table is sorted, after a dash if the order is descending.
+    sort: String,
     /// The page of the table, from 1. It is text, so that a mistake in it does not discard the whole query.
     page: String,
     /// If present, the table also names the matching nodes of all its pages, so that they can be selected.
@@ -146,9 +151,9 @@ pub(super) async fn page(
     let mut details = None;
     if let Some(nodes) = &nodes {
         status.machines = nodes.overview.summary.clone();
-        table = draw_table(nodes.clone(), selection.clone(), is_signed_in).await;
+        table = table::draw(&viewer, nodes, &selection).await;
         if !search_text.is_empty() {
-            let mut found = search::find(&api, &caller, search_text, &nodes.overview).await;
+            let mut found = search::find(&viewer, search_text, &nodes.overview).await;
             if !is_signed_in && let Ok(found) = &mut found {
                 redaction::redact_found(&viewer, found).await;
             }
@@ -169,9 +174,4 @@ async fn read_nodes(viewer: Viewer) -> Option<Nodes> {
         redaction::redact_summary(&viewer, &mut overview.summary).await;
     }
     tokio::task::spawn_blocking(move || Nodes::draw(overview)).await.ok()
-}
-
-/// Filters all nodes, outside the thread of the API server.
-async fn draw_table(nodes: Arc<Nodes>, selection: Selection, is_signed_in: bool) -> Option<Markup> {
-    tokio::task::spawn_blocking(move || table::page(&nodes.overview, &selection, is_signed_in)).await.ok()
 }

@@ -7,12 +7,13 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use collective_api::{ChangeLine, LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
+use collective_api::{CONSOLE_ACTION, ChangeLine, LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
+use collective_nodes::noderange;
 use collective_types::power::PowerCommand;
 use collective_types::time::millis;
 use maud::{Markup, html};
 
-use super::text::{self, Tone, node_count};
+use super::text::{self, Tone, node_count, number};
 use super::viewer::{Scope, Viewer};
 
 /// How far the page looks back.
@@ -86,6 +87,7 @@ fn list(log: &Log, shows_users: bool) -> Markup {
 fn entry(line: &LogLine) -> Markup {
     // The text after the colon may contain addresses and errors.
     let reported = line.result.split(": ").next().unwrap_or_default();
+    let unsuccessful = unsuccessful_part(line);
     let (title, result) = match (line.kind, line.outcome) {
         (LineKind::Member, _) => (format!("{} {}", line.target, line.arguments.join(" ")), reported),
         (LineKind::Manager, _) => (manager_event(&line.command).to_owned(), reported),
@@ -93,7 +95,10 @@ fn entry(line: &LogLine) -> Markup {
             (format!("{}: {reported}", capitalized(line.command.split(' ').next().unwrap_or_default())), "")
         }
         (_, Outcome::Done) => (operation(line), ""),
+        // A session has no result while it lasts, and a recorded console stays open for days.
+        (LineKind::Action, Outcome::Unknown) if line.command == CONSOLE_ACTION => ("Console opened".to_owned(), ""),
         (_, Outcome::Unknown) => (operation(line), "in progress, or result unknown"),
+        (_, Outcome::Failed) if unsuccessful.is_some() => (operation(line), "failed or did not finish"),
         (_, Outcome::Failed) => (operation(line), "failed"),
     };
     html! {
@@ -108,8 +113,16 @@ fn entry(line: &LogLine) -> Markup {
             }
         }
         @if line.repeats > 0 { ", " (line.repeats + 1) " times" }
-        @if !result.is_empty() { " " small { (result) } }
+        @if !result.is_empty() {
+            " " small { @if let Some(nodes) = unsuccessful { "(" (number(nodes)) " " (result) ")" } @else { (result) } }
+        }
     }
+}
+
+/// Returns on how many nodes an action has not succeeded, if it has on others.
+fn unsuccessful_part(line: &LogLine) -> Option<usize> {
+    let nodes = noderange::expand_names(&noderange::parse(&line.failed).ok()?).ok()?.len();
+    (nodes < line.count).then_some(nodes)
 }
 
 fn manager_event(command: &str) -> &str {
@@ -211,6 +224,29 @@ mod tests {
                 ..LogLine::default()
             };
             assert_eq!(entry(&line).into_string(), format!("<strong>{title}</strong>"));
+        }
+    }
+
+    #[test]
+    fn an_action_is_not_called_failed_or_unknown_on_nodes_where_it_works() {
+        for (command, outcome, failed, shown) in [
+            ("power", Outcome::Failed, "n7", "<small>(1 failed or did not finish)</small>"),
+            ("power", Outcome::Failed, "n[1:2014]", "<small>failed</small>"),
+            ("power", Outcome::Unknown, "n[1:2]", "<small>(2 in progress, or result unknown)</small>"),
+            (CONSOLE_ACTION, Outcome::Unknown, "n[1:2014]", "</span>"),
+            (CONSOLE_ACTION, Outcome::Failed, "n[1:2014]", "<small>failed</small>"),
+        ] {
+            let line = LogLine {
+                kind: LineKind::Action,
+                command: command.to_owned(),
+                nodes: "n[1:2014]".to_owned(),
+                count: 2_014,
+                outcome,
+                failed: failed.to_owned(),
+                ..LogLine::default()
+            };
+            let text = entry(&line).into_string();
+            assert!(text.ends_with(shown), "{text}");
         }
     }
 

@@ -14,7 +14,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; c
 pub(super) const HTML: &str = "text/html; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
-const MODULES: [(&str, &str); 9] = [
+const MODULES: [(&str, &str); 11] = [
     ("actions.js", include_str!("scripts/actions.js")),
     ("api.js", include_str!("scripts/api.js")),
     ("dialog.js", include_str!("scripts/dialog.js")),
@@ -22,6 +22,8 @@ const MODULES: [(&str, &str); 9] = [
     ("inspector.js", include_str!("scripts/inspector.js")),
     ("jobs.js", include_str!("scripts/jobs.js")),
     ("main.js", include_str!("scripts/main.js")),
+    ("names.js", include_str!("scripts/names.js")),
+    ("reservations.js", include_str!("scripts/reservations.js")),
     ("selection.js", include_str!("scripts/selection.js")),
     ("session.js", include_str!("scripts/session.js")),
 ];

@@ -7,6 +7,9 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::{Content, alerts, controls, deployments, headline, members, monitors, table, text, tiles};
 
+/// How many other members the banner about stale data offers.
+const OTHER_MEMBERS_MAX: usize = 4;
+
 /// Returns the whole page.
 pub(super) fn page(content: &Content) -> String {
     let status = &content.status;
@@ -23,7 +26,7 @@ pub(super) fn page(content: &Content) -> String {
                 noscript { meta http-equiv="refresh" content="10"; }
             }
             body {
-                div #stale role="alert" hidden { strong { "Stale data" } span {} }
+                div #stale role="alert" hidden { strong { "Stale data" } span #stale-cause {} span #others {} }
                 (top_bar(content))
                 main {
                     section #headline data-live { (headline::banner(&headline, nodes.map(|nodes| &nodes.tally))) }
@@ -139,10 +142,15 @@ fn details(content: &Content) -> Markup {
 
 fn top_bar(content: &Content) -> Markup {
     let status = &content.status;
+    let mut others: Vec<_> = status.members.iter().filter(|member| Some(&member.name) != status.me.as_ref()).collect();
+    others.sort_by_key(|member| !member.is_alive());
+    let others: Vec<_> = others.iter().take(OTHER_MEMBERS_MAX).map(|member| member.name.as_str()).collect();
     html! {
         header {
             a .brand href="./" { (brand()) }
             p #updated data-live {
+                // The script links to them when this member stops responding.
+                span #other-members hidden data-me=[&status.me] data-names=(others.join(",")) {}
                 "Reported by " strong { (status.me.as_ref().map_or("a removed member", |me| me.as_str())) } " at "
                 time datetime=(status.time) { (status.time.get(11..19).unwrap_or_default()) " UTC" }
             }
@@ -156,7 +164,7 @@ fn top_bar(content: &Content) -> Markup {
             @if let Some(token) = &content.token {
                 div #account {
                     button #list-jobs type="button" { "Jobs" }
-                    span { "Token " strong { (token.name) } }
+                    span { "Token " strong #token-name { (token.name) } }
                     button #sign-out type="button" { "Sign out" }
                 }
             }

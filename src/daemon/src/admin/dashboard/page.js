@@ -11,7 +11,7 @@ const STALE_MS = 15000;
 // The pause in typing after which the node table is filtered.
 const TYPING_MS = 200;
 // The parameters of the node table. The details panel has all others.
-const TABLE = ["filter", "status", "page"];
+const TABLE = ["filter", "status", "sort", "page"];
 
 const root = document.documentElement;
 let updatedAt = Date.now();
@@ -24,7 +24,7 @@ let typing;
 // The selector of the element that gets the focus back when the details panel closes.
 let detailsOpener;
 
-const dashboard = { start, refresh, navigate, parsePage, fetchPage, describeFailure: () => "This member is not responding." };
+const dashboard = { start, refresh, navigate, parsePage, fetchPage, otherMembers, urlOfMember, describeFailure: () => "This member is not responding." };
 
 async function fetchPage(url, signal) {
   const request = new AbortController();
@@ -76,6 +76,28 @@ function apply(page) {
   dispatchEvent(new Event("refreshed"));
 }
 
+function otherMembers() {
+  return document.getElementById("other-members").dataset.names.split(",").filter(Boolean);
+}
+
+// The open page knows only the names of members, so it assumes that they have the same domain and port as this one.
+function urlOfMember(member) {
+  const { me } = document.getElementById("other-members").dataset;
+  const domain = location.hostname.startsWith(`${me}.`) ? location.hostname.slice(me.length) : "";
+  const url = new URL("/", location);
+  url.hostname = member + domain;
+  return url.href;
+}
+
+function linkOtherMembers() {
+  const links = [];
+  for (const member of otherMembers()) {
+    const href = dashboard.urlOfMember(member);
+    if (href) links.push(" ", Object.assign(document.createElement("a"), { href, textContent: member }));
+  }
+  document.getElementById("others").replaceChildren(...(links.length > 0 ? ["Try another member:", ...links] : []));
+}
+
 function showAge() {
   const age = Date.now() - updatedAt;
   const isStale = failure !== "" || age > STALE_MS;
@@ -83,8 +105,9 @@ function showAge() {
   const seconds = Math.round(age / 1000);
   const ago = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
   const cause = failure || "Updates are paused.";
+  if (isStale && banner.hidden) linkOtherMembers();
   banner.hidden = !isStale;
-  banner.lastElementChild.textContent = `${cause} Last update ${ago} ago.`;
+  document.getElementById("stale-cause").textContent = `${cause} Last update ${ago} ago.`;
   root.classList.toggle("stale", isStale);
   if (isStale) document.title = "Stale data – Collective";
 }
@@ -166,7 +189,7 @@ function applyFilter() {
 
 function onClick(event) {
   const link = event.target.closest("a[href]");
-  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  if (!link || link.origin !== location.origin || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   if (link.hash !== "#nodes") navigate(link.href);
   else showTable(link.matches(".jump") ? null : link.href);

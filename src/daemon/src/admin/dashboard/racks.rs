@@ -14,6 +14,8 @@ const DRAWN_NODES_MAX: usize = 1_500;
 const DRAWN_RACKS_MAX: usize = 48;
 /// How many tiles are drawn. Of more racks, those with the most urgent conditions are chosen.
 const TILES_MAX: usize = 400;
+/// Up to this many tiles are drawn large.
+const LARGE_TILES_MAX: usize = 80;
 /// The highest position and the largest height that are drawn, in rack units.
 const UNIT_MAX: u8 = 60;
 const HEIGHT_MAX: u8 = 10;
@@ -50,7 +52,7 @@ pub(super) fn all(overview: &Overview) -> Markup {
             @let place = place(row[0].0);
             @let top = top_unit(row.iter().flat_map(|(rack, _)| &rack.nodes));
             @if !place.is_empty() { h3 { (place) } }
-            div .row {
+            div .row.dense[racks.len() > LARGE_TILES_MAX] {
                 @for (rack, tally) in row {
                     @if draws_nodes || overview.racks.len() == 1 {
                         (elevation(rack, tally, top))

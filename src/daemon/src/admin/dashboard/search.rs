@@ -13,8 +13,7 @@ use collective_nodes::search_key::SearchKey;
 use collective_types::name::NodeName;
 
 use super::text;
-use crate::admin::api::Api;
-use crate::admin::caller::Caller;
+use super::viewer::Viewer;
 
 /// The attributes that are searched, and their labels.
 const SEARCHED: [(&str, &str); 8] = [
@@ -62,13 +61,12 @@ pub(super) struct FoundNode {
 
 /// A search on behalf of a visitor.
 struct Search<'a> {
-    api: &'a Api,
-    caller: &'a Caller,
+    viewer: &'a Viewer,
 }
 
 /// Searches among all nodes. The error is the message of a request that failed.
-pub(super) async fn find(api: &Api, caller: &Caller, text: &str, all: &Overview) -> Result<Found, String> {
-    let search = Search { api, caller };
+pub(super) async fn find(viewer: &Viewer, text: &str, all: &Overview) -> Result<Found, String> {
+    let search = Search { viewer };
     let (by, mut names) = search.names(text, all).await?;
     let mut found = Found { text: text.to_owned(), by, count: names.len(), ..Found::default() };
     if names.len() > DESCRIBED_MAX {
@@ -86,10 +84,7 @@ pub(super) async fn find(api: &Api, caller: &Caller, text: &str, all: &Overview)
 
 impl Search<'_> {
     async fn call<C: Call>(&self, call: C) -> Result<C::Output, String> {
-        let answer = self.api.ask(call.into(), self.caller).await;
-        // A streamed answer is computed as it is collected, which must not block the API server.
-        let response = tokio::task::spawn_blocking(move || answer.whole()).await.map_err(|error| error.to_string())?;
-        C::parse(response).map_err(|refusal| refusal.message)
+        self.viewer.call(call).await.map_err(|refusal| refusal.message)
     }
 
     /// Returns the nodes that match a text, and how they match: by name, group, value, or else part of a name.

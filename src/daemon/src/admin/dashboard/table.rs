@@ -1,20 +1,48 @@
-//! The dashboard's table of nodes. It is filtered and divided into pages here, so that the page stays small.
-//!
-//! The filter only matches what the table shows. Other attributes would leak their values.
+//! The dashboard's table of nodes. It is filtered, sorted and divided into pages here, so that the page stays small.
+
+use std::sync::Arc;
 
 use collective_api::{Condition, Overview, Rack, RackedNode, severity_of_state};
 use maud::{Markup, html};
 
+use super::columns::{self, AttributeCells, Cells, Column, POWER};
+use super::filter::{FILTER_CHARS_MAX, Filter};
 use super::node_status::{NodeStatus, Tally};
+use super::order::Order;
 use super::racks::LABEL_MAX;
 use super::text::{self, node_count, number, query_value};
-use super::{Selection, controls, deployments};
+use super::viewer::Viewer;
+use super::{Nodes, Selection, controls, deployments};
 
 const ROWS_PER_PAGE: usize = 50;
-/// The longest filter, in characters.
-const FILTER_CHARS_MAX: usize = 200;
-/// The monitor that has a column of its own.
-const POWER: &str = "power";
+/// How many characters of a node's groups or addresses are shown.
+const VALUE_CHARS_MAX: usize = 200;
+
+/// A node, and where it stands.
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub(super) rack: &'a Rack,
+    pub(super) node: &'a RackedNode,
+}
+
+/// One page of the table.
+pub(super) struct Table {
+    selection: Selection,
+    is_signed_in: bool,
+    order: Order,
+    /// How the filter was understood.
+    explanation: Markup,
+    /// The nodes that match the filter, whatever their status is.
+    tally: Tally,
+    /// The number of nodes on all pages.
+    total: usize,
+    /// Their names, if the page asks for them.
+    names: Option<String>,
+    /// The number of this page, from 1.
+    page: usize,
+    /// Its nodes, each with a copy of its rack that has no nodes.
+    shown: Vec<(Rack, RackedNode)>,
+}
 
 /// Returns the field for the filter. The script does not replace it, so that a refresh does not disturb typing.
 pub(super) fn form(selection: &Selection) -> Markup {
@@ -22,94 +50,138 @@ pub(super) fn form(selection: &Selection) -> Markup {
         form #filter method="get" action="./#nodes" {
             input name="filter" type="search" value=(text::cut(&selection.filter, FILTER_CHARS_MAX))
                 aria-label="Filter the nodes"
-                maxlength=(FILTER_CHARS_MAX) placeholder="Filter: name, rack, site, manager, state"
+                maxlength=(FILTER_CHARS_MAX) placeholder="Filter: noderange, group, rack or text"
                 autocapitalize="none"
                 autocomplete="off" spellcheck="false";
         }
     }
 }
 
-/// Returns one page of the selected nodes: the most urgent status first, and then in the order of the racks.
-pub(super) fn page(overview: &Overview, selection: &Selection, is_signed_in: bool) -> Markup {
-    if selection.filter.chars().count() > FILTER_CHARS_MAX {
-        return html! { p .empty { "The filter is longer than " (FILTER_CHARS_MAX) " characters." } };
-    }
-    let words: Vec<_> = selection.filter.split_whitespace().collect();
-    let mut rows: Vec<_> =
-        overview.racks.iter().flat_map(|rack| rack.nodes.iter().map(move |node| (rack, node))).collect();
-    rows.retain(|(rack, node)| words.iter().all(|word| matches(word, rack, node)));
-    let tally = Tally::of(rows.iter().map(|(_, node)| *node));
-    rows.retain(|(_, node)| selection.status.is_empty() || NodeStatus::of(node).class() == selection.status);
-    rows.sort_by_key(|(_, node)| NodeStatus::of(node));
-
-    let pages = rows.len().div_ceil(ROWS_PER_PAGE).max(1);
-    let page = selection.page.parse().unwrap_or(1_usize).clamp(1, pages);
-    let skipped = (page - 1) * ROWS_PER_PAGE;
-    let shown = &rows[skipped..rows.len().min(skipped + ROWS_PER_PAGE)];
-    let query = |status: &str, page: usize| {
-        let status = query_value(&text::cut(status, LABEL_MAX));
-        format!("?filter={}&status={status}&page={page}", query_value(&selection.filter))
+/// Returns the page of the table that a viewer has selected.
+pub(super) async fn draw(viewer: &Viewer, nodes: &Arc<Nodes>, selection: &Selection) -> Option<Markup> {
+    let is_signed_in = viewer.is_signed_in();
+    let filter = match Filter::resolve(viewer, &nodes.overview, &selection.filter).await {
+        Ok(filter) => filter,
+        Err(reason) => return Some(html! { p .empty { (reason) } }),
     };
-    html! {
-        nav .chips aria-label="Status" {
-            a .current[selection.status.is_empty()] href={ (query("", 1)) "#nodes" } {
-                "All " b { (number(tally.0.values().sum())) }
-            }
-            @for (status, nodes) in &tally.0 {
-                a .current[selection.status == status.class()] href={ (query(status.class(), 1)) "#nodes" } {
-                    i .node.(status.class()) {} (status.label()) " " b { (number(*nodes)) }
-                }
-            }
-            @if is_signed_in && !rows.is_empty() {
-                @let names = selection.names.is_some().then(|| controls::names(rows.iter().map(|(_, node)| *node)));
-                button #select-matching type="button" data-nodes=[names] { "Select " (node_count(rows.len())) }
-            }
-        }
-        @if shown.is_empty() {
-            p .empty { "No node matches." }
-        } @else {
-            table {
-                tr {
-                    @if is_signed_in {
-                        th .select { input #select-page type="checkbox" aria-label="Select this page"; }
+    let sorts_by_attribute = Order::parse(&selection.sort, is_signed_in).column.is_attribute();
+    let sort_keys = if sorts_by_attribute { columns::of_all_nodes(viewer).await? } else { Arc::default() };
+
+    // The work on all nodes must not block the API server.
+    let (nodes, selection) = (Arc::clone(nodes), selection.clone());
+    let select = move || Table::select(&nodes.overview, selection, &filter, &sort_keys, is_signed_in);
+    let table = tokio::task::spawn_blocking(select).await.ok()?;
+
+    let cells =
+        if is_signed_in { columns::of_nodes(viewer, table.shown.iter().map(|(_, node)| node)).await } else { None };
+    Some(table.render(&cells.unwrap_or_default()))
+}
+
+impl Table {
+    pub(super) fn select(
+        overview: &Overview,
+        selection: Selection,
+        filter: &Filter,
+        sort_keys: &AttributeCells,
+        is_signed_in: bool,
+    ) -> Self {
+        let all = overview.racks.iter().flat_map(|rack| rack.nodes.iter().map(move |node| Row { rack, node }));
+        let mut rows: Vec<_> = all.filter(|row| filter.matches(*row)).collect();
+        let tally = Tally::of(rows.iter().map(|row| row.node));
+        let explanation = filter.explain(rows.is_empty());
+        rows.retain(|row| selection.status.is_empty() || NodeStatus::of(row.node).class() == selection.status);
+        let order = Order::parse(&selection.sort, is_signed_in);
+        let rows = order.sort(rows, sort_keys);
+
+        let pages = rows.len().div_ceil(ROWS_PER_PAGE).max(1);
+        let page = selection.page.parse().unwrap_or(1_usize).clamp(1, pages);
+        let shown = rows.iter().skip((page - 1) * ROWS_PER_PAGE).take(ROWS_PER_PAGE);
+        let shown = shown.map(|row| (without_nodes(row.rack), row.node.clone())).collect();
+        let names = selection.names.is_some().then(|| controls::names(rows.iter().map(|row| row.node)));
+        Self { selection, is_signed_in, order, explanation, tally, total: rows.len(), names, page, shown }
+    }
+
+    pub(super) fn render(&self, cells: &AttributeCells) -> Markup {
+        html! {
+            (self.explanation)
+            (self.chips())
+            @if self.shown.is_empty() {
+                p .empty { "No node matches." }
+            } @else {
+                table {
+                    tr {
+                        @if self.is_signed_in {
+                            th .select { input #select-page type="checkbox" aria-label="Select this page"; }
+                        }
+                        @for column in Column::shown(self.is_signed_in) { (self.heading(column)) }
                     }
-                    th { "Node" } th { "Status" } th { "Power" } th .extra { "Monitors" } th .extra { "Deployment" }
-                    th .extra { "Manager" } th .extra { "Site" } th { "Location" }
+                    @for (rack, node) in &self.shown {
+                        (row(rack, node, cells.get(node.name.as_str()), self.is_signed_in))
+                    }
                 }
-                @for (rack, node) in shown { (row(rack, node, is_signed_in)) }
+                (self.pager())
             }
+        }
+    }
+
+    fn link(&self, status: &str, order: Order, page: usize) -> String {
+        let (filter, status) = (query_value(&self.selection.filter), query_value(&text::cut(status, LABEL_MAX)));
+        format!("?filter={filter}&status={status}&sort={order}&page={page}#nodes")
+    }
+
+    fn chips(&self) -> Markup {
+        let current = &self.selection.status;
+        html! {
+            nav .chips aria-label="Status" {
+                a .current[current.is_empty()] href=(self.link("", self.order, 1)) {
+                    "All " b { (number(self.tally.0.values().sum())) }
+                }
+                @for (status, nodes) in &self.tally.0 {
+                    a .current[current == status.class()] href=(self.link(status.class(), self.order, 1)) {
+                        i .node.(status.class()) {} (status.label()) " " b { (number(*nodes)) }
+                    }
+                }
+                @if self.is_signed_in && self.total > 0 {
+                    button #select-matching type="button" data-count=(self.total) data-nodes=[&self.names] {
+                        "Select " (node_count(self.total))
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the heading of a column. It links to the order by that column, or to the reverse of the present one.
+    fn heading(&self, column: Column) -> Markup {
+        let is_sorted = self.order.column == column;
+        let next = Order { column, is_descending: is_sorted && !self.order.is_descending };
+        let direction = if self.order.is_descending { "descending" } else { "ascending" };
+        html! {
+            th .extra[column.is_extra()] aria-sort=[is_sorted.then_some(direction)] {
+                a id={ "sort-" (column.key()) } href=(self.link(&self.selection.status, next, 1)) { (column.title()) }
+            }
+        }
+    }
+
+    fn pager(&self) -> Markup {
+        let skipped = (self.page - 1) * ROWS_PER_PAGE;
+        let last = skipped + self.shown.len();
+        let status = &self.selection.status;
+        html! {
             nav .pager aria-label="Pages" {
-                span { (number(skipped + 1)) "–" (number(skipped + shown.len())) " of " (node_count(rows.len())) }
-                @if page > 1 { a href={ (query(&selection.status, page - 1)) "#nodes" } { "Previous" } }
-                @if page < pages { a href={ (query(&selection.status, page + 1)) "#nodes" } { "Next" } }
+                span { (number(skipped + 1)) "–" (number(last)) " of " (node_count(self.total)) }
+                @if self.page > 1 { a href=(self.link(status, self.order, self.page - 1)) { "Previous" } }
+                @if last < self.total { a href=(self.link(status, self.order, self.page + 1)) { "Next" } }
             }
         }
     }
 }
 
-/// Returns whether a word is a part of the node's name, one of its other values, or its `MONITOR=STATE`, in any case.
-fn matches(word: &str, rack: &Rack, node: &RackedNode) -> bool {
-    if let Some((wanted_monitor, wanted_state)) = word.split_once('=') {
-        return node.states.iter().any(|(monitor, state)| {
-            monitor.eq_ignore_ascii_case(wanted_monitor) && state.eq_ignore_ascii_case(wanted_state)
-        });
-    }
-    if node.name.as_str().as_bytes().windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes())) {
-        return true;
-    }
-    let optional = [
-        node.manager.as_ref().map(|manager| manager.as_str()),
-        node.site.as_ref().map(|site| site.as_str()),
-        node.deployment.map(|phase| phase.word()),
-        node.is_reserved.then_some("reserved"),
-    ];
-    let labels = [rack.room.as_str(), &rack.row, &rack.name, NodeStatus::of(node).label()];
-    let states = node.states.iter().map(|(_, state)| state.as_str());
-    let values = optional.into_iter().flatten().chain(labels).chain(states);
-    values.flat_map(str::split_whitespace).any(|value| value.eq_ignore_ascii_case(word))
+fn without_nodes(rack: &Rack) -> Rack {
+    Rack { room: rack.room.clone(), row: rack.row.clone(), name: rack.name.clone(), nodes: Vec::new() }
 }
 
-fn row(rack: &Rack, node: &RackedNode, is_signed_in: bool) -> Markup {
+/// Returns the cells of a node, in the order of [`Column::shown`].
+fn row(rack: &Rack, node: &RackedNode, cells: Option<&Cells>, is_signed_in: bool) -> Markup {
     let status = NodeStatus::of(node);
     let is_unknown = node.condition == Condition::Unknown;
     html! {
@@ -125,6 +197,9 @@ fn row(rack: &Rack, node: &RackedNode, is_signed_in: bool) -> Markup {
             td .extra {
                 @for (monitor, state) in node.states.iter().filter(|(monitor, _)| monitor != POWER) {
                     span .whole { (monitor) ": " (last_state(state, node)) } " "
+                }
+                @if node.condition == Condition::Unmonitored && node.manager.is_some() && !node.states.is_empty() {
+                    small .whole { "health not polled" }
                 }
             }
             td .extra {
@@ -146,6 +221,12 @@ fn row(rack: &Rack, node: &RackedNode, is_signed_in: bool) -> Markup {
                     @if !part.is_empty() { small .extra { (text::cut(part, LABEL_MAX)) } " " }
                 }
                 (text::cut(&rack.name, LABEL_MAX)) @if let Some(unit) = node.unit { " U" (unit) }
+            }
+            @if is_signed_in {
+                @for column in Column::ATTRIBUTES {
+                    @let value = text::cut(cells.map_or("", |cells| cells.of(column)), VALUE_CHARS_MAX);
+                    td .extra.value title=[value.contains(',').then_some(&value)] { (value) }
+                }
             }
         }
     }

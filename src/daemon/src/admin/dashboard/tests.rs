@@ -4,6 +4,9 @@ use collective_api::{Condition, Health, MemberStatus, Phase, Rack, RackedNode, S
 use collective_types::name::NodeName;
 use serde_json::json;
 
+use super::columns::{AttributeCells, Cells};
+use super::filter::Filter;
+use super::table::Table;
 use super::*;
 
 fn member(name: &str, state: &str) -> MemberStatus {
@@ -40,6 +43,12 @@ fn render(status: Status, racks: Vec<Rack>) -> String {
     let overview = Overview { racks, ..Overview::default() };
     let nodes = Some(Arc::new(Nodes::draw(overview)));
     html::page(&Content { status, nodes, ..Content::default() })
+}
+
+/// Renders the table for a filter that is no noderange.
+fn render_table(overview: &Overview, selection: &Selection, cells: &AttributeCells, is_signed_in: bool) -> Markup {
+    let (filter, _) = Filter::of_words(overview, &selection.filter);
+    Table::select(overview, selection.clone(), &filter, cells, is_signed_in).render(cells)
 }
 
 fn seated() -> Status {
@@ -146,7 +155,6 @@ fn the_table_filters_and_pages_ten_thousand_nodes() {
     let racks =
         (0..250).map(|number| rack(&format!("R{number}"), (number * 40..number * 40 + 40).map(racked).collect()));
     let overview = Overview { racks: racks.collect(), ..Overview::default() };
-    let too_long = "n ".repeat(101);
     for (filter, status, page, first, total) in [
         ("", "", "", "n9999", "1–50 of 10,000 nodes"),
         ("", "", "2", "n49", "51–100 of 10,000 nodes"),
@@ -156,14 +164,44 @@ fn the_table_filters_and_pages_ten_thousand_nodes() {
         ("N99 r24", "", "", "n990", "1–10 of 10 nodes"),
         ("power=OFF", "", "", "n0", "1–3 of 3 nodes"),
         ("off", "critical", "", "", "No node matches"),
-        (too_long.as_str(), "", "", "", "longer than 200 characters"),
     ] {
         let selection =
             Selection { filter: filter.into(), status: status.into(), page: page.into(), ..Selection::default() };
-        let table = table::page(&overview, &selection, false).into_string();
+        let table = render_table(&overview, &selection, &AttributeCells::new(), false).into_string();
         let listed = table.split("?node=").nth(1).and_then(|rest| rest.split('"').next());
         assert_eq!(listed.unwrap_or_default(), first, "{selection:?}");
         assert!(table.contains(total) && table.len() < 25_000, "{selection:?}: {table}");
+    }
+}
+
+#[test]
+fn the_table_sorts_naturally_by_the_columns_that_the_viewer_sees() {
+    let racks = vec![
+        rack("", vec![node("n1", None, 1, Condition::Ok)]),
+        rack("R2", vec![node("n2", Some(9), 1, Condition::Ok), node("n10", Some(3), 1, Condition::Ok)]),
+        rack("R10", vec![node("n3", Some(1), 1, Condition::Critical)]),
+    ];
+    let overview = Overview { racks, ..Overview::default() };
+    let addresses = [("n2", "10.0.0.10"), ("n3", "10.0.0.9"), ("n10", "10.0.0.100")];
+    let cells = AttributeCells::from(
+        addresses.map(|(node, address)| (node.to_owned(), Cells { addresses: address.to_owned(), ..Cells::default() })),
+    );
+    for (sort, is_signed_in, expected) in [
+        ("", true, "n3 n1 n2 n10"),
+        ("-status", true, "n1 n2 n10 n3"),
+        ("node", false, "n1 n2 n3 n10"),
+        ("-node", false, "n10 n3 n2 n1"),
+        ("location", false, "n10 n2 n3 n1"),
+        ("-location", false, "n3 n2 n10 n1"),
+        ("address", true, "n3 n2 n10 n1"),
+        ("-address", true, "n10 n2 n3 n1"),
+        ("address", false, "n3 n1 n2 n10"),
+    ] {
+        let selection = Selection { sort: sort.to_owned(), ..Selection::default() };
+        let table = render_table(&overview, &selection, &cells, is_signed_in).into_string();
+        let listed: Vec<_> = table.split("?node=").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+        assert_eq!(listed.join(" "), expected, "{sort}");
+        assert_eq!(table.contains("10.0.0.9"), is_signed_in, "{table}");
     }
 }
 
@@ -174,10 +212,11 @@ fn the_node_table_escapes_html() {
     let nodes = vec![RackedNode { states, ..node("n1", None, 1, Condition::Ok) }];
     let overview = Overview { racks: vec![rack(awkward, nodes)], ..Overview::default() };
     let selection = Selection { filter: "\"><img".to_owned(), status: awkward.to_owned(), ..Selection::default() };
-    let table = Some(table::page(&overview, &Selection::default(), true));
+    let cells = AttributeCells::from([("n1".to_owned(), Cells { bmc: awkward.to_owned(), ..Cells::default() })]);
+    let table = Some(render_table(&overview, &Selection::default(), &cells, true));
     let page = html::page(&Content { table, selection: selection.clone(), ..Content::default() });
-    assert_eq!(page.matches("&lt;img").count(), 4, "{page}");
-    assert_shows(&(page + &table::page(&overview, &selection, true).into_string()), &[], &["<img"]);
+    assert_eq!(page.matches("&lt;img").count(), 5, "{page}");
+    assert_shows(&(page + &render_table(&overview, &selection, &cells, true).into_string()), &[], &["<img"]);
 }
 
 #[test]

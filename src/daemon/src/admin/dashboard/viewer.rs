@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use collective_api::{ApiToken, Overview, Request, Response};
+use collective_api::call::Call;
+use collective_api::{ApiToken, ErrorCode, Overview, Refusal, Request, Response};
 use collective_nodes::noderange;
 use maud::Markup;
 use tokio::time::Instant;
 
 use super::Nodes;
 use super::cache::{Cache, MAX_AGE};
+use super::columns::AttributeCells;
 use crate::admin::api::Api;
 use crate::admin::caller::Caller;
 
@@ -41,6 +43,7 @@ pub(super) struct Parts {
     pub(super) nodes: Cache<Nodes>,
     pub(super) activity: Cache<Markup>,
     pub(super) discovered: Cache<Markup>,
+    pub(super) attributes: Cache<AttributeCells>,
 }
 
 /// The caches of one socket, each with the time of its last use.
@@ -82,6 +85,14 @@ impl Viewer {
             Scope::Public | Scope::AllNodes => self.api.ask_as_daemon(request, within).await,
             Scope::Noderanges(_) => self.api.ask_on_behalf_of(&self.caller, request, within).await,
         }
+    }
+
+    /// Sends a call as the viewer's own request, with the rights and limits that the API applies.
+    pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Output, Refusal> {
+        let answer = self.api.ask(call.into(), &self.caller).await;
+        // A streamed answer is computed as it is collected, which must not block the API server.
+        let response = tokio::task::spawn_blocking(move || answer.whole()).await;
+        C::parse(response.map_err(|error| Refusal::new(ErrorCode::Internal, error.to_string(), ""))?)
     }
 
     /// Reads all nodes. Every token may read their states, but a tenant only the reservations of its own nodes.

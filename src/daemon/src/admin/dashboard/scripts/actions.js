@@ -2,15 +2,26 @@
 //
 // An action has a `label`, perhaps the `fields` of its form, and `plan(subject, values)`. That changes nothing, and
 // returns the `request` to send, the `preview` to show, and the `label` of the button that confirms it. Its
-// `namedAt` changes when one of the names passes to another node.
+// `namedAt` changes when one of the names passes to another node. It may also have the `nodes` that it affects, if
+// these are not all, and `isDestructive`.
 
-import { ApiError, BMC_DEADLINE_MS, send, sendChange } from "./api.js";
-import { element, note, time, warning } from "./dom.js";
+import { ApiError, BMC_DEADLINE_MS, send, sendChange, sleep } from "./api.js";
+import { element, note, warning } from "./dom.js";
 import { drawJob, drawResults, readJob } from "./jobs.js";
+import { drawNames, fold } from "./names.js";
+import { describeReservation, previewReservations, readReservations } from "./reservations.js";
 
 const HOUR_MS = 3_600_000;
 const DURATIONS = { "1 hour": 1, "4 hours": 4, "1 day": 24, "1 week": 168 };
 const POWER_COMMANDS = { "Power on": "on", "Shut down": "shutdown", "Power off": "off", Reset: "reset", "Power cycle": "cycle" };
+// The commands that interrupt whatever runs on a node, with their effects.
+const DESTRUCTIVE = {
+  "Shut down": "The operating system is asked to shut down, which ends all running work.",
+  "Power off": "The power is cut immediately, without shutting down the operating system.",
+  Reset: "The node restarts immediately, without shutting down the operating system.",
+  "Power cycle": "The power is cut immediately, without shutting down the operating system, and then restored.",
+};
+const PROGRESS_MS = 1000;
 // The time that an action gets for each node, beyond that for the first.
 const NODE_DEADLINE_MS = 300;
 const RETRY_EFFECT =
@@ -36,11 +47,11 @@ function requireNodes(subject, { nodes }) {
   if (missing.length === 0) return;
   // They have no checkbox any more.
   dispatchEvent(new CustomEvent("nodes-gone", { detail: missing }));
-  throw new ApiError({ message: `No longer a node: ${missing.join(", ")}`, hint: "Close this dialog to continue with any other selected nodes." });
+  throw new ApiError({ message: `No longer a node: ${fold(missing)}`, hint: "Close this dialog to continue with any other selected nodes." });
 }
 
 function drawDone(done) {
-  const lines = new Set([done.message, ...(done.changes ?? [])]);
+  const lines = new Set([done.message, ...(done.changes ?? [])].filter(Boolean));
   const notes = new Set([...(done.notes ?? []), ...(done.warnings ?? [])]);
   return [[...lines].map((line) => element("p", line)), [...notes].map(warning)];
 }
@@ -50,31 +61,40 @@ async function preview(question) {
 }
 
 async function reservationsOf(nodes) {
-  const { summary } = await send({ request: "machines", nodes });
-  return summary.reserved.map(({ folded, reservation: { by, until, reason } }) =>
-    warning(`${folded}: reserved by ${by}${until ? ` until ${time(until)} UTC` : ""}: ${reason}`),
-  );
+  return (await readReservations(nodes)).map(describeReservation).map(warning);
 }
 
 function skipped({ not_machines: nodes = [] }) {
-  return nodes.length > 0 && warning(`Skipped, because they only carry a service: ${nodes.join(", ")}`);
+  return nodes.length > 0 && warning(`Skipped, because they only carry a service: ${fold(nodes)}`);
 }
 
 // As on the command line, only a power cycle is a job, so that no failure leaves its node off. Other commands are not,
 // because a job repeats some steps with an unknown outcome, and cannot power off a node that another job holds.
 async function planPower(subject, { command, anyway }) {
   const found = await expand(subject);
-  const run = { action: "power", arguments: [POWER_COMMANDS[command]] };
+  const call = { action: "power", arguments: [POWER_COMMANDS[command]] };
   const target = { nodes: found.folded, anyway: Boolean(anyway) };
-  const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run } };
-  // The API previews only jobs. Their steps and warnings apply to a direct call too, but their summary does not.
-  const { message, changes, ...remarks } = await send({ request: "preview", question: asJob });
-  const steps = drawDone({ ...remarks, changes: changes.filter((line) => line !== message) });
+  const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run: call } };
+  // The API previews only jobs. Their checks and warnings apply to a direct call too, but they ignore reservations.
+  const { notes, warnings } = await send({ request: "preview", question: asJob });
+  const reservations = await previewReservations(found.folded, target.anyway);
+
+  const leftOut = new Set([...reservations.refusing, ...(found.not_machines ?? [])]);
+  const nodes = found.nodes.filter((node) => !leftOut.has(node));
+  const effect = nodes.length > 0 ? `${fold(nodes)}: power ${POWER_COMMANDS[command]}` : "No node is changed.";
   return {
-    request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...run },
+    request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...call },
     namedAt: found.named_at,
+    nodes,
     label: command,
-    preview: [steps, skipped(found), await reservationsOf(found.folded)],
+    isDestructive: command in DESTRUCTIVE,
+    preview: [
+      element("p.effect", effect),
+      nodes.length > 0 && command in DESTRUCTIVE && element("p.message.critical", DESTRUCTIVE[command]),
+      reservations.warnings,
+      skipped(found),
+      drawDone({ notes, warnings }),
+    ],
   };
 }
 
@@ -101,7 +121,7 @@ function jobAction(label, order, effect) {
   async function plan(job) {
     const request = { request: "control-job", job, order };
     await send({ request: "may", question: request });
-    return { request, preview: [drawJob(await readJob(job)), note(effect)] };
+    return { request, isDestructive: order === "cancel", preview: [drawJob(await readJob(job)), note(effect)] };
   }
   return { label, plan };
 }
@@ -113,7 +133,7 @@ function memberAction(label, drain) {
     if (!drain) return { request, preview: planned };
     const managers = await send({ request: "managers" });
     const nodes = managers.nodes.filter((node) => node.manager === member).map((node) => node.node);
-    const names = nodes.length > 0 ? [note("It manages these nodes:"), element("div.names", nodes.join(", "))] : note("It manages no nodes.");
+    const names = nodes.length > 0 ? [note("It manages these nodes:"), drawNames(nodes)] : note("It manages no nodes.");
     return { request, preview: [planned, names] };
   }
   return { label, plan };
@@ -123,7 +143,7 @@ export const ACTIONS = {
   power: {
     label: "Power",
     fields: [
-      { name: "command", type: "radio", label: "Command", choices: Object.keys(POWER_COMMANDS) },
+      { name: "command", type: "radio", label: "Command", choices: Object.keys(POWER_COMMANDS), destructive: Object.keys(DESTRUCTIVE) },
       { name: "anyway", type: "checkbox", label: "Override reservations and running actions" },
     ],
     plan: planPower,
@@ -161,8 +181,36 @@ function resultOf({ node, status, output, error, token }) {
   return { node, state: status === 0 ? "done" : "failed", message: output.join("\n") };
 }
 
+// Reports how many nodes have finished a run, until the signal is aborted.
+async function watchRun(number, signal, onProgress) {
+  let finished = 0;
+  await sleep(PROGRESS_MS);
+  while (!signal.aborted) {
+    // The run reports its own errors, and a proxy may have sent this request to another member.
+    const found = await send({ request: "run-so-far", number, after: finished }, { signal }).catch(() => null);
+    if (found && !signal.aborted) {
+      finished += found.results.length;
+      onProgress(finished, finished + found.left);
+    }
+    await sleep(PROGRESS_MS);
+  }
+}
+
+async function run(request, { key, subject }, onProgress) {
+  const deadlineMs = BMC_DEADLINE_MS + subject.split(",").length * NODE_DEADLINE_MS;
+  const number = Math.floor(Math.random() * Number.MAX_SAFE_INTEGER);
+  const watching = new AbortController();
+  watchRun(number, watching.signal, onProgress);
+  try {
+    return await sendChange({ ...request, number }, key, deadlineMs);
+  } finally {
+    watching.abort();
+  }
+}
+
 // Sends a planned request. Returns the `content` to show, and the ID of a `job` to follow.
-export async function execute(request, { key, subject }) {
+export async function execute(request, state, onProgress) {
+  const { key } = state;
   switch (request.request) {
     case "submit-job": {
       const { jobs, warnings = [] } = await sendChange({ ...request, idempotency_key: key }, key);
@@ -173,8 +221,7 @@ export async function execute(request, { key, subject }) {
       return { job: request.job, content: [...notes, ...warnings].map(warning) };
     }
     case "run": {
-      const deadlineMs = BMC_DEADLINE_MS + subject.split(",").length * NODE_DEADLINE_MS;
-      const { results, warnings = [] } = await sendChange(request, key, deadlineMs);
+      const { results, warnings = [] } = await run(request, state, onProgress);
       return { content: [warnings.map(warning), drawResults(results.map(resultOf))] };
     }
     default:

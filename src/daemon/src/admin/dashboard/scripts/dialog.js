@@ -4,8 +4,9 @@
 
 import { ACTIONS, execute } from "./actions.js";
 import { sleep } from "./api.js";
-import { button, element, fill, nodeCount, note, problem, warning } from "./dom.js";
+import { button, element, fill, nodeCount, note, problem, progress, warning } from "./dom.js";
 import { UNKNOWN, drawJob, isAtRest, listJobs, readJob } from "./jobs.js";
+import { drawNames, drawPlaces } from "./names.js";
 import { load, store } from "./session.js";
 
 const POLL_MS = 1000;
@@ -39,12 +40,12 @@ function input(properties) {
   return Object.assign(element("input"), { autocomplete: "off" }, properties);
 }
 
-function drawField({ name, type, label, choices, initial }, values) {
+function drawField({ name, type, label, choices, initial, destructive = [] }, values) {
   const value = values[name] ?? initial;
   if (type === "checkbox") return element("label.check", input({ name, type, checked: Boolean(value) }), label);
   if (type === "text") return element("label.text", label, input({ name, type, required: true, value: value ?? "" }));
   const options = choices.map((choice) =>
-    element("label", input({ name, type, required: true, value: choice, checked: choice === value }), choice),
+    element(destructive.includes(choice) ? "label.destructive" : "label", input({ name, type, required: true, value: choice, checked: choice === value }), choice),
   );
   return element("fieldset.choices", element("legend", label), options);
 }
@@ -55,7 +56,15 @@ function titleOf(label, subject) {
 }
 
 function namesOf(subject) {
-  return subject.includes(",") && element("div.names", subject.replaceAll(",", ", "));
+  return subject.includes(",") && drawNames(subject.split(","));
+}
+
+// The summary arrives later, so that it does not delay the form.
+function placesOf(subject) {
+  if (!subject.includes(",")) return null;
+  const summary = element("div.location");
+  drawPlaces(subject).then((places) => fill(summary, places));
+  return summary;
 }
 
 function unknownOutcome(cause) {
@@ -81,7 +90,7 @@ class Confirmation {
     Object.assign(this.confirmButton, { id: "confirm", className: "primary" });
     this.form.addEventListener("input", (event) => this.update(event.target.type === "text" ? TYPING_MS : 0));
     this.form.addEventListener("submit", () => this.confirmButton.focus());
-    open(title, [namesOf(state.subject), this.form, this.preview], this.confirmButton);
+    open(title, [namesOf(state.subject), placesOf(state.subject), this.form, this.preview], this.confirmButton);
     this.update(0);
   }
 
@@ -119,8 +128,11 @@ class Confirmation {
     this.terms = termsOf(plan);
     const hasPreview = plan.preview.some(Boolean);
     fill(this.preview, notice, hasPreview && element("div.preview", element("h3", "Not sent yet. If you confirm, the result will be"), plan.preview));
-    fill(this.confirmButton, titleOf(plan.label ?? this.action.label, this.state.subject));
-    this.confirmButton.disabled = false;
+    const label = plan.label ?? this.action.label;
+    const subject = plan.nodes?.join(",") ?? this.state.subject;
+    fill(this.confirmButton, subject ? titleOf(label, subject) : label);
+    this.confirmButton.classList.toggle("destructive", Boolean(plan.isDestructive));
+    this.confirmButton.disabled = !subject;
   }
 
   async confirm() {
@@ -139,11 +151,12 @@ class Confirmation {
 async function sendOnce(title, request, state) {
   const { subject } = state;
   store("dialog", { title, subject, isPending: true });
-  const region = liveRegion(note("Waiting for the result… Keep this tab open."));
+  const bar = element("div", progress());
+  const region = liveRegion(note("Waiting for the result… Keep this tab open."), bar);
   open(title, region);
   let result;
   try {
-    result = await execute(request, state);
+    result = await execute(request, state, (finished, all) => fill(bar, progress(finished, all)));
   } catch (error) {
     const isUnknown = !error.isRefusal;
     result = { content: [namesOf(subject), isUnknown ? unknownOutcome(error.message) : problem(error)], isUnknown };
@@ -165,7 +178,8 @@ async function followJob(title, id, notes) {
   while (region.isConnected) {
     try {
       const job = await readJob(id);
-      const next = liveRegion(drawJob(job), !isAtRest(job) && note("The job continues if you close this dialog."));
+      const bar = progress(job.nodes.length - job.counts.waiting - job.counts.running, job.nodes.length);
+      const next = liveRegion(!isAtRest(job) && [bar, note("The job continues if you close this dialog.")], drawJob(job));
       if (!next.isEqualNode(region)) fill(region, [...next.childNodes]);
       fill(contact);
       if (isAtRest(job)) return dashboard.refresh();

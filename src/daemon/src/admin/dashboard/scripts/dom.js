@@ -50,6 +50,13 @@ export function nodeCount(count) {
   return `${count.toLocaleString("en")} ${count === 1 ? "node" : "nodes"}`;
 }
 
+// Draws how many nodes have finished. Without numbers, it only shows that something is going on.
+export function progress(finished, all) {
+  const bar = element("progress");
+  if (all) Object.assign(bar, { max: all, value: finished });
+  return element("label.progress", bar, all && `${finished.toLocaleString("en")} of ${nodeCount(all)} finished`);
+}
+
 export function time(rfc3339) {
   return rfc3339.slice(0, 19).replace("T", " ");
 }

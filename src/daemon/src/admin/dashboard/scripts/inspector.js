@@ -22,8 +22,8 @@ let shownNode;
 let shownTab = "Sensors";
 let reading;
 
-function output(lines) {
-  const block = element("pre", lines.join("\n"));
+function output(lines, kind = "pre") {
+  const block = element(kind, element("samp", lines.join("\n")));
   block.tabIndex = 0;
   return block;
 }
@@ -81,7 +81,7 @@ async function readConsole(node, signal) {
   const age = lines.length > 0 ? `The last line is from ${time(lines.at(-1).at)} UTC.` : "No output was found.";
   return [
     incomplete(silent),
-    lines.length > 0 && output(lines.slice(-CONSOLE_LINES).map((line) => line.text)),
+    lines.length > 0 && output(lines.slice(-CONSOLE_LINES).map((line) => line.text), "pre.console"),
     note(`${age} A console is recorded while it is open, or always with console.logging=full.`),
   ];
 }

@@ -2,6 +2,7 @@
 
 import { ApiError, send } from "./api.js";
 import { button, element, nodeCount, note, table, time, warning } from "./dom.js";
+import { drawNames } from "./names.js";
 
 // The tone of each state of a node, the most urgent one first.
 const TONES = { unknown: "warning", failed: "critical", running: "busy", waiting: "waiting", done: "good" };
@@ -33,7 +34,7 @@ export function drawResults(results) {
   }
   const rows = [...groups.values()].map(({ state, message, nodes }) => [
     [element(`span.state.${TONES[state]}`, state), nodes.length > 1 && element("small", nodeCount(nodes.length))],
-    [element("div.names", nodes.join(", ")), element("small", message)],
+    [drawNames(nodes), element("small", message)],
   ]);
   return [table(["Result", "Nodes"], rows), results.some((result) => result.state === "unknown") && warning(UNKNOWN)];
 }

@@ -1,6 +1,6 @@
 // The entry point of the signed-in dashboard: it signs in, replaces the form with the page, and connects the controls.
 
-import { describeFailure, fetchPage, sleep } from "./api.js";
+import { describeFailure, fetchPage, send, sleep } from "./api.js";
 import { openAction, openJobList, startDialog } from "./dialog.js";
 import { updateInspector } from "./inspector.js";
 import { selectedNodes, startSelection } from "./selection.js";
@@ -14,6 +14,16 @@ const form = document.forms["sign-in"];
 const fields = form.querySelector("fieldset");
 const notice = document.getElementById("notice");
 
+// Asks the other members for their addresses in advance, because they are needed when this one no longer responds.
+async function findOtherMembers() {
+  const urls = new Map();
+  dashboard.urlOfMember = (member) => urls.get(member);
+  for (const member of dashboard.otherMembers()) {
+    const endpoint = await send({ request: "at", member, question: { request: "endpoint" } }).catch(() => null);
+    if (endpoint) urls.set(member, `https://${endpoint.address}/`);
+  }
+}
+
 function show(page) {
   document.title = page.title;
   document.body.replaceChildren(...page.body.childNodes);
@@ -23,6 +33,7 @@ function show(page) {
   updateInspector();
   startSelection();
   startDialog();
+  findOtherMembers();
   if (location.hash === "#nodes") document.getElementById("nodes").scrollIntoView();
 }
 

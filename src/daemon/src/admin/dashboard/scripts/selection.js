@@ -3,12 +3,13 @@
 import { describeFailure, fetchPage } from "./api.js";
 import { openMessage } from "./dialog.js";
 import { nodeCount } from "./dom.js";
+import { compareNames } from "./names.js";
 import { load, store } from "./session.js";
 
 const selected = new Set(load("selection"));
 
 export function selectedNodes() {
-  return [...selected].sort(new Intl.Collator("en", { numeric: true }).compare);
+  return [...selected].sort(compareNames);
 }
 
 function checkboxes() {
@@ -40,12 +41,15 @@ function setSelected(nodes, isSelected) {
 }
 
 // The page has only 50 rows, so the member names the others.
-async function selectMatching() {
+async function selectMatching(shownCount) {
   const url = new URL(location);
   url.searchParams.set("names", "all");
   try {
     const page = await fetchPage(url);
-    setSelected(page.getElementById("select-matching")?.dataset.nodes.split(",") ?? [], true);
+    const nodes = page.getElementById("select-matching")?.dataset.nodes.split(",") ?? [];
+    // The button may be older than the last keystroke in the filter.
+    if (nodes.length === shownCount) setSelected(nodes, true);
+    else openMessage("Nothing was selected", `The filter now matches ${nodeCount(nodes.length)}. Check the table, and select again.`);
   } catch (error) {
     openMessage("Nothing was selected", describeFailure(error));
   }
@@ -61,7 +65,7 @@ function selectRack(nodes) {
 function onClick({ target }) {
   if (target.dataset.select) setSelected([target.dataset.select], target.checked);
   else if (target.id === "select-page") setSelected(checkboxes().map((box) => box.dataset.select), target.checked);
-  else if (target.id === "select-matching") selectMatching();
+  else if (target.id === "select-matching") selectMatching(Number(target.dataset.count));
   else if (target.id === "select-rack") selectRack(target.dataset.nodes.split(","));
   else if (target.id === "clear-selection") setSelected(selectedNodes(), false);
 }

@@ -1,0 +1,146 @@
+//! The columns of the dashboard's node table, and the attributes that those of the signed-in page show.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use collective_api::{EntityAttributes, RackedNode, Target, call};
+use collective_nodes::attributes::{EVERYTHING, GROUPS};
+use collective_nodes::noderange;
+use collective_nodes::schema::CONTROLLER;
+
+use super::NODES_WITHIN;
+use super::viewer::Viewer;
+
+/// The monitor that has a column of its own.
+pub(super) const POWER: &str = "power";
+/// The attributes that hold the addresses of a node.
+const ADDRESSES: [&str; 2] = ["net.*ipv4_address", "net.*ipv6_address"];
+/// How long the attributes of all nodes are reused for sorting. Those in the cells are always current.
+const REUSE_FOR: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Column {
+    Node,
+    Status,
+    Power,
+    Monitors,
+    Deployment,
+    Manager,
+    Site,
+    Location,
+    Groups,
+    Address,
+    Bmc,
+}
+
+impl Column {
+    const PUBLIC: [Self; 8] = [
+        Self::Node,
+        Self::Status,
+        Self::Power,
+        Self::Monitors,
+        Self::Deployment,
+        Self::Manager,
+        Self::Site,
+        Self::Location,
+    ];
+    /// The columns that need a sign-in.
+    pub(super) const ATTRIBUTES: [Self; 3] = [Self::Groups, Self::Address, Self::Bmc];
+
+    /// Returns the columns of the table, from left to right.
+    pub(super) fn shown(is_signed_in: bool) -> impl Iterator<Item = Self> {
+        let attributes: &[Self] = if is_signed_in { &Self::ATTRIBUTES } else { &[] };
+        Self::PUBLIC.into_iter().chain(attributes.iter().copied())
+    }
+
+    pub(super) const fn title(self) -> &'static str {
+        match self {
+            Self::Node => "Node",
+            Self::Status => "Status",
+            Self::Power => "Power",
+            Self::Monitors => "Monitors",
+            Self::Deployment => "Deployment",
+            Self::Manager => "Manager",
+            Self::Site => "Site",
+            Self::Location => "Location",
+            Self::Groups => "Groups",
+            Self::Address => "Address",
+            Self::Bmc => "BMC",
+        }
+    }
+
+    /// Returns the value of `sort` in the query of the page.
+    pub(super) fn key(self) -> String {
+        self.title().to_ascii_lowercase()
+    }
+
+    pub(super) fn is_attribute(self) -> bool {
+        Self::ATTRIBUTES.contains(&self)
+    }
+
+    /// Returns whether a phone leaves it out.
+    pub(super) const fn is_extra(self) -> bool {
+        !matches!(self, Self::Node | Self::Status | Self::Power | Self::Location)
+    }
+}
+
+/// The cells of [`Column::ATTRIBUTES`], by the name of their node.
+pub(super) type AttributeCells = HashMap<String, Cells>;
+
+/// The groups and addresses of one node.
+#[derive(Debug, Default)]
+pub(super) struct Cells {
+    pub(super) groups: String,
+    pub(super) addresses: String,
+    pub(super) bmc: String,
+}
+
+impl Cells {
+    fn new(node: &EntityAttributes) -> Self {
+        let mut cells = Self::default();
+        let mut addresses = Vec::new();
+        for (name, found) in &node.attributes {
+            let values = found.value.iter().flat_map(|value| value.split(',')).filter(|item| !item.is_empty());
+            match name.as_str() {
+                GROUPS => cells.groups = values.filter(|group| *group != EVERYTHING).collect::<Vec<_>>().join(", "),
+                CONTROLLER => cells.bmc = found.value.clone().unwrap_or_default(),
+                _ => addresses.extend(values),
+            }
+        }
+        Self { addresses: addresses.join(", "), ..cells }
+    }
+
+    /// Returns the text in a column; it is empty in those that show no attribute.
+    pub(super) fn of(&self, column: Column) -> &str {
+        match column {
+            Column::Groups => &self.groups,
+            Column::Address => &self.addresses,
+            Column::Bmc => &self.bmc,
+            _ => "",
+        }
+    }
+}
+
+/// Reads the cells of the nodes on one page.
+pub(super) async fn of_nodes(viewer: &Viewer, nodes: impl Iterator<Item = &RackedNode>) -> Option<AttributeCells> {
+    let noderange = noderange::fold(nodes.map(|node| node.name.as_str()));
+    if noderange.is_empty() {
+        return None;
+    }
+    read(viewer.clone(), noderange).await
+}
+
+/// Returns the cells of all nodes; none if they are not ready in time.
+pub(super) async fn of_all_nodes(viewer: &Viewer) -> Option<Arc<AttributeCells>> {
+    viewer.parts.attributes.get(REUSE_FOR, NODES_WITHIN, read(viewer.clone(), format!("@{EVERYTHING}"))).await
+}
+
+/// Reads with the viewer's own rights, so that the table shows nothing that the API would refuse.
+async fn read(viewer: Viewer, noderange: String) -> Option<AttributeCells> {
+    let names = [GROUPS, CONTROLLER].into_iter().chain(ADDRESSES).map(str::to_owned).collect();
+    let request = call::Attributes { target: Target::Nodes(noderange), names, blame: false, stale: true };
+    let found = viewer.call(request).await.ok()?;
+    let convert = move || found.nodes.iter().map(|node| (node.node.clone(), Cells::new(node))).collect();
+    tokio::task::spawn_blocking(convert).await.ok()
+}
