@@ -186,8 +186,8 @@ fn messages_about_common_slips_name_the_next_step() {
     ] {
         reports(&member, line, code, hint);
     }
-    assert_eq!(reports(&member, "attrib n2 custom.Owner=bio custom.other=x", 0, ""), "");
     assert!(!reports(&member, "undo rack1", 105, "--group rack1").contains("that of the nodes"));
+    assert_eq!(reports(&member, "attrib n2 custom.Owner=bio custom.other=x", 0, ""), "");
     for (file, is_warned) in [("list", true), ("./show", false)] {
         let output = run(member.client().current_dir(member.home()).args(["backup", file]));
         assert_eq!(output.stderr.contains("no subcommands"), is_warned, "{output:?}");

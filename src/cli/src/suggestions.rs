@@ -340,6 +340,14 @@ mod tests {
     }
 
     #[test]
+    fn a_truncated_operation_is_completed_before_it_is_corrected() {
+        for (typed, meant) in [("of", Some("off")), ("shut", Some("shutdown")), ("cylce", Some("cycle")), ("re", None)]
+        {
+            assert_eq!(resembling(typed, operations_of(POWER_ACTION)), meant, "{typed}");
+        }
+    }
+
+    #[test]
     fn suggestion_tables_list_existing_commands_and_only_invalid_arguments() {
         let root = Cli::command();
         for (commands, words, _) in WORDS {

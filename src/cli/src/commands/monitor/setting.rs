@@ -163,7 +163,7 @@ impl Setting {
         }
 
         if !overridden.is_empty() {
-            let nodes = shortened(&fold_for_people(overridden.into_iter()));
+            let nodes = shortened(&fold_for_people(overridden));
             done.notes.push(format!("the setting is also stored on {nodes}, because another group would override it"));
         }
         if written.iter().any(|group| group.name.as_str() == EVERYTHING) {
