@@ -6,6 +6,7 @@
 
 pub mod address;
 pub mod bmc_password;
+mod confluent;
 mod definitions;
 mod effect;
 
@@ -14,6 +15,7 @@ use std::time::Duration;
 use collective_types::name::AttributeName;
 
 pub use self::check_value as check_assigned;
+pub use self::confluent::is_unknown_to_confluent;
 pub use self::definitions::DEFINITIONS;
 #[doc(hidden)]
 pub use self::effect::{Effect, effect};
@@ -250,38 +252,6 @@ pub fn is_family(name: &str) -> bool {
 /// Returns whether values of this attribute must be sealed before they are stored.
 pub fn is_sealed(name: &str) -> bool {
     SEALED.iter().any(|family| name.starts_with(family))
-}
-
-/// Returns whether Confluent does not have this attribute.
-pub fn is_unknown_to_confluent(name: &str) -> bool {
-    let is_new_for_interfaces =
-        name.starts_with("net.") && matches!(name.rsplit('.').next(), Some("infiniband_mode" | "routes" | "type"));
-    is_new_for_interfaces
-        || name.starts_with(DISK)
-        || matches!(
-            name,
-            "collective.failback"
-                | "collective.managerpolicy"
-                | "deployment.ignoreunits"
-                | "deployment.overlays"
-                | "deployment.timeout"
-                | "deployment.wipedisks"
-                | "dns.search"
-                | "hardwaremanagement.deviceid"
-                | "hardwaremanagement.type"
-                | "id.architecture"
-                | "pubkeys.ssh_hardwaremanager"
-                | "secret.adminpassword"
-                | bmc_password::CHANGED
-                | bmc_password::NEXT
-                | bmc_password::PENDING
-                | bmc_password::REQUESTED
-                | "secret.oldsshauthority"
-                | "secret.overlaykey"
-                | "secret.sshauthority"
-                | SERVICE_TIMEOUT
-        )
-        || named_family(name).is_some()
 }
 
 /// Returns whether a stored attribute is internal and never shown.

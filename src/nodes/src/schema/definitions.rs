@@ -65,7 +65,7 @@ attributes! {
     Management: one_of("console.logging", &["full", "memory", "interactive", "none"], "Console logging mode"),
     Management: one_of(
         "console.method",
-        &["ssh", "ipmi", "openbmc", "tsmsol", "vcenter", "proxmox"],
+        &["ssh", "ipmi", "openbmc", "megasol", "tsmsol", "vcenter", "proxmox"],
         "Console access method",
     ),
     None: any("crypted.grubpassword", "Hash of the GRUB boot menu password"),
