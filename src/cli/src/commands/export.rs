@@ -109,6 +109,10 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
             cx.note(&format!("skipped the group {name}: Ansible reserves this name"))?;
         }
     }
+    if args.format == ExportFormat::Confluent {
+        let members = cx.call(call::Members { expression: None }, EXPORT_TIMEOUT)?.members;
+        fleet.members = members.into_iter().map(|member| member.name).collect();
+    }
     let (path, written) = if let Some(folder) = args.folder() {
         (folder, write_dump(folder, &fleet, password.as_ref().map(|password| password.as_str()), args.mode()))
     } else {
@@ -137,7 +141,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
     Ok(0)
 }
 
-fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     // That error would name a temporary file.
     let is_missing = error.kind() == io::ErrorKind::NotFound;
     let why = if is_missing { "its directory does not exist".to_owned() } else { error.to_string() };

@@ -5,20 +5,23 @@
 //! one boolean given as a string. So data that Confluent would not understand goes into a separate section. Confluent
 //! ignores that section, and an import into Collective reads it last.
 
+mod values;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_inventory::{DumpKey, OUR_SECTION};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
 use collective_nodes::expression::Expression;
 use collective_nodes::noderange::{self, fold};
-use collective_nodes::schema::{self, Values};
+use collective_nodes::schema::{self, CONTROLLER, INDEX, MANAGER, Values};
 use collective_nodes::secrets::passwords::GRUB;
+use collective_types::name::MemberName;
 use serde_json::{Value as Json, json};
 
-use super::formats::{Fleet, Group, pretty};
+use super::formats::{Fleet, Group, Node, pretty};
+use crate::format::fold_for_people;
+use crate::render::shortened;
 
-/// The attribute in which Confluent numbers its nodes.
-const INDEX: &str = "id.index";
 /// The maximum number of names in one note.
 const NAMES_MAX: usize = 5;
 
@@ -41,6 +44,8 @@ type Section = BTreeMap<String, BTreeMap<String, Json>>;
 struct Writer<'k> {
     /// The key that seals the secrets. If none, they are in plain text.
     key: Option<&'k DumpKey>,
+    /// The members, whose names replace a pattern among the candidates.
+    members: BTreeSet<MemberName>,
     /// The number of secrets that were sealed.
     sealed: u64,
     /// Attributes that Confluent does not have.
@@ -55,7 +60,7 @@ struct Writer<'k> {
 
 /// Creates an export for Confluent. Secrets are in plain text, unless there is a new key to seal them.
 pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
-    let mut writer = Writer { key, ..Writer::default() };
+    let mut writer = Writer { key, members: fleet.members.clone(), ..Writer::default() };
     let [mut groups, mut our_groups, mut nodes, mut our_nodes] = [(); 4].map(|()| Section::new());
     // This group has every node, and `restore` refuses nodes in groups that do not exist.
     groups.entry(EVERYTHING.to_owned()).or_default().insert("nodes".to_owned(), json!([]));
@@ -104,7 +109,37 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     // An import trusts the names in a dump that has this section, even if it is empty.
     let ours = json!({"nodegroups": our_groups, "nodes": our_nodes});
     let main = json!({"nodegroups": groups, "nodes": nodes, "usergroups": {}, "users": {}, OUR_SECTION: ours});
-    Dump { main, globals: pretty(&json!({"max_node_index": next_index})), notes: writer.notes() }
+    let notes = [writer.notes(), notes_on_nodes(fleet)].concat();
+    Dump { main, globals: pretty(&json!({"max_node_index": next_index})), notes }
+}
+
+/// Returns a note for each reason why Confluent could not control some nodes after the restore.
+fn notes_on_nodes(fleet: &Fleet) -> Vec<String> {
+    fn value<'a>(node: &'a Node, attribute: &str) -> &'a str {
+        node.attributes.get(attribute).and_then(|held| held.value.as_deref()).unwrap_or_default()
+    }
+    let mut nodes_by_note: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in &fleet.nodes {
+        let address = value(node, CONTROLLER);
+        let causes = [
+            (
+                fleet.members.len() > 1 && value(node, MANAGER).is_empty(),
+                "in collective mode, Confluent needs collective.manager; set it for",
+            ),
+            (
+                values::is_redfish_url(address) && value(node, "hardwaremanagement.method").is_empty(),
+                "Confluent takes no BMC URL; set hardwaremanagement.method=redfish for",
+            ),
+            (
+                values::bmc_host(address).is_none() || values::is_unusual_port(value(node, "hardwaremanagement.port")),
+                "Confluent cannot use the port or the system ID of the BMC of",
+            ),
+        ];
+        for (_, note) in causes.into_iter().filter(|(applies, _)| *applies) {
+            nodes_by_note.entry(note).or_default().push(&node.name);
+        }
+    }
+    nodes_by_note.into_iter().map(|(note, nodes)| format!("{note} {}", shortened(&fold_for_people(nodes)))).collect()
 }
 
 /// An attribute in the form for Confluent.
@@ -124,6 +159,21 @@ impl Writer<'_> {
         if schema::is_sealed(attribute) {
             return Some(Known { json: self.own(attribute, typed), is_other: false });
         }
+        let Some(translated) = values::translate(attribute, typed, &self.members) else {
+            return self.with_expression(owner, attribute, typed, value);
+        };
+        // Nothing is inherited here that an empty value would have to mask.
+        if translated.is_empty() && owner == EVERYTHING {
+            return None;
+        }
+        let value =
+            value.map(|value| values::translate(attribute, value, &self.members).unwrap_or_else(|| value.into()));
+        let known = self.with_expression(owner, attribute, &translated, value.as_deref())?;
+        Some(Known { is_other: true, ..known })
+    }
+
+    /// Converts a value that may be an expression, as [`Self::attribute`] does.
+    fn with_expression(&mut self, owner: &str, attribute: &str, typed: &str, value: Option<&str>) -> Option<Known> {
         let is_boolean = schema::definition(attribute).is_some_and(|found| found.values == Values::Boolean);
         let expression = Expression::parse(typed).ok().flatten();
         let text = match &expression {
@@ -226,7 +276,10 @@ fn plain(attribute: &str, is_boolean: bool, text: &str) -> Json {
 
 #[cfg(test)]
 mod tests {
-    use super::super::formats::{Node, NodeValue};
+    use collective_nodes::schema::CANDIDATES;
+
+    use super::super::formats::NodeValue;
+    use super::super::formats::testing::read_back;
     use super::*;
 
     fn texts(texts: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -274,6 +327,7 @@ mod tests {
                     ("secret.adminpassword", "hush", "hush"),
                 ],
             )],
+            ..Fleet::default()
         };
         let (main, dump) = written(&fleet);
         let rack = json!({"location.rack": {"expression": "{node}"}, "nodes": ["n1"]});
@@ -321,6 +375,7 @@ mod tests {
                 ("none".to_owned(), follows("n9", &[])),
             ]),
             nodes: ["n1", "n2", "n3"].map(|name| node(name, &[], &[])).into(),
+            ..Fleet::default()
         };
         let (main, dump) = written(&fleet);
         let follows = |name: &str| main["nodegroups"][name][NODERANGE]["value"].as_str();
@@ -334,13 +389,53 @@ mod tests {
     }
 
     #[test]
+    fn translated_values_are_imported_as_their_originals() {
+        let pin = "5A:".repeat(31) + "5A";
+        let own = [
+            (CANDIDATES, "everything", "everything"),
+            ("deployment.secureboot", "true", "true"),
+            (CONTROLLER, "https://{node}-bmc", "https://n1-bmc"),
+            ("pubkeys.tls_hardwaremanager", &pin, &pin),
+        ];
+        let group = |candidates: &str| Group { attributes: texts(&[(CANDIDATES, candidates)]), nodes: Vec::new() };
+        let fleet = Fleet {
+            groups: [(EVERYTHING.to_owned(), group("everything")), ("rack1".to_owned(), group("everything,-mgt1"))]
+                .into(),
+            nodes: vec![node("n1", &[], &own)],
+            members: ["mgt1", "mgt2", "mgt3"].map(|name| name.parse().expect("a name")).into(),
+        };
+        let (main, dump) = written(&fleet);
+
+        let rack = json!({CANDIDATES: {"value": "mgt2,mgt3"}, "nodes": []});
+        assert_eq!(main["nodegroups"], json!({"everything": {"nodes": []}, "rack1": rack}));
+        let node = json!({
+            "groups": ["everything"],
+            CANDIDATES: {"value": ""},
+            CONTROLLER: {"expression": "{node}-bmc"},
+            "pubkeys.tls_hardwaremanager": {"value": format!("sha256${}", "5a".repeat(32))},
+        });
+        assert_eq!(main["nodes"]["n1"], node);
+        assert_eq!(dump.notes.iter().filter(|note| note.ends_with(" for n1")).count(), 2, "{:?}", dump.notes);
+
+        let mut originals = vec![
+            format!("group everything {CANDIDATES}=everything"),
+            format!("group rack1 {CANDIDATES}=everything,-mgt1"),
+        ];
+        originals.extend(own.map(|(name, typed, _)| format!("node n1 {name}={typed}")));
+        assert_eq!(read_back(&main.to_string(), "main.json"), originals);
+    }
+
+    #[test]
     fn a_new_node_cannot_get_the_index_of_another() {
         let nodes = vec![
             node("n1", &[], &[(INDEX, "500", "500")]),
             node("n2", &[], &[]),
             node("n3", &[], &[(INDEX, "x", "x")]),
         ];
-        let (_, dump) = written(&Fleet { nodes, ..Fleet::default() });
+        let everything = Group { attributes: texts(&[(INDEX, "auto")]), nodes: Vec::new() };
+        let (main, dump) =
+            written(&Fleet { nodes, groups: [(EVERYTHING.to_owned(), everything)].into(), ..Fleet::default() });
+        assert_eq!(main["nodegroups"][EVERYTHING].get(INDEX), None);
         assert_eq!(serde_json::from_str::<Json>(&dump.globals).expect("JSON"), json!({"max_node_index": 501}));
     }
 

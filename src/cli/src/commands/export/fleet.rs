@@ -45,7 +45,7 @@ pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<
             groups.insert(name, Group { attributes, nodes });
         }
     }
-    Ok(Fleet { groups, nodes })
+    Ok(Fleet { groups, nodes, ..Fleet::default() })
 }
 
 /// Returns the values of a group. Its secrets, if they are exported, take a request that the audit log records.

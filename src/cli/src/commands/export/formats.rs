@@ -7,6 +7,7 @@ use collective_nodes::attributes::GROUPS;
 use collective_nodes::attributes::derived::may_be_derived;
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
+use collective_types::name::MemberName;
 use serde_json::{Value as Json, json};
 
 /// The nodes and groups of an export.
@@ -15,6 +16,8 @@ pub(crate) struct Fleet {
     pub(crate) groups: BTreeMap<String, Group>,
     /// In natural order.
     pub(crate) nodes: Vec<Node>,
+    /// The members, if the format needs them.
+    pub(crate) members: BTreeSet<MemberName>,
 }
 
 /// A group.
@@ -172,6 +175,7 @@ pub(super) mod testing {
                 ),
                 node("n3", &[], vec![("collective.managerpolicy", own("ordered", "ordered"))]),
             ],
+            ..Fleet::default()
         }
     }
 
