@@ -4,14 +4,19 @@
 //! attribute is `{"value": ...}` or `{"expression": ...}`, and both are imported unchanged. A group may be dynamic,
 //! defined by a noderange.
 
+mod defaults;
+
+use std::borrow::Cow;
+
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::{noderange, schema};
 use collective_types::name::GroupName;
 
+use self::defaults::UnreadSecrets;
 use super::builder::{InventoryBuilder, Severity};
 use super::tree::{Place, Tree, Value};
-use super::{InventoryError, OUR_SECTION, Reading, UserRole, refuse};
+use super::{Inventory, InventoryError, OUR_SECTION, Reading, UserRole, refuse};
 
 /// Returns whether a document has the top-level names of a Confluent dump.
 pub(super) fn is_dump(tree: &Tree<'_>) -> bool {
@@ -38,6 +43,8 @@ pub(super) fn refuse_other_files(tree: &Tree<'_>) -> Result<(), InventoryError> 
 const REDACTED: &str = "*REDACTED*";
 /// The fields of an attribute that only secrets have.
 const SECRET_PARTS: [&str; 3] = ["cryptvalue", "hashvalue", "grubhashvalue"];
+/// The maximum number of attributes of `everything` that are compared for each node, which bounds the work.
+const COMPARED_MAX: usize = 100;
 
 /// Reads a dump.
 ///
@@ -47,42 +54,38 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     builder.taken_for("a Confluent dump", false);
     let ours = tree.get(OUR_SECTION);
     (builder.has_own_all, builder.is_export) = (true, ours.is_some());
-    let take_groups = |tree: &Tree<'_>, builder: &mut InventoryBuilder| {
-        each(tree, "nodegroups", |name, tree, place| {
-            if let Some(group) = builder.group(name, place) {
-                take_attributes(&Owner::Group(group), tree, place, builder);
-            }
-            Ok(())
-        })
-    };
-    take_groups(tree, builder)?;
+    let mut unread = UnreadSecrets::new();
+    take_groups(tree, builder, &mut unread)?;
     each(tree, "nodes", |name, tree, place| {
         let Some(node) = builder.node(name, place)? else { return Ok(()) };
         // They are in order of precedence.
         let names: Vec<_> = tree.get(GROUPS).iter().flat_map(Tree::items).filter_map(|item| item.text()).collect();
-        if names.iter().position(|group| group == EVERYTHING).is_some_and(|at| at + 1 < names.len()) {
-            let message =
-                format!("the group {EVERYTHING} is listed before other groups; in Collective it always comes last");
-            builder.report(Severity::Note, place, message);
-        }
-        for group in names {
-            if let Some(known) = GroupName::new(&group).ok().filter(|known| builder.plan.groups.contains(known)) {
+        for group in &names {
+            if let Some(known) = GroupName::new(group).ok().filter(|known| builder.plan.groups.contains(known)) {
                 builder.join(&node, &known);
             } else if group != EVERYTHING {
                 builder.report(Severity::Misfit, place, format!("not added to {group}: the dump has no such group"));
             }
         }
-        take_attributes(&Owner::Node(node), tree, place, builder);
+        let owner = Owner::Node(node);
+        take_attributes(&owner, tree, place, builder, &mut unread);
+        if let Some(note) = note_on_group_order(&builder.plan, &owner, &names) {
+            builder.report(Severity::Note, place, note);
+        }
         Ok(())
     })?;
     if let Some(ours) = ours {
-        take_groups(&ours, builder)?;
+        take_groups(&ours, builder, &mut unread)?;
         each(&ours, "nodes", |name, tree, place| {
             if let Some(node) = builder.node(name, place)? {
-                take_attributes(&Owner::Node(node), tree, place, builder);
+                take_attributes(&Owner::Node(node), tree, place, builder, &mut unread);
             }
             Ok(())
         })?;
+    } else {
+        for note in defaults::notes(&builder.plan, &unread) {
+            builder.report(Severity::LostDefault, "", note);
+        }
     }
     for (section, is_group) in [("usergroups", true), ("users", false)] {
         each(tree, section, |name, tree, _| {
@@ -93,6 +96,39 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         })?;
     }
     Ok(())
+}
+
+/// Reads the groups of a dump, or of its section for Collective.
+fn take_groups(
+    tree: &Tree<'_>,
+    builder: &mut InventoryBuilder,
+    unread: &mut UnreadSecrets,
+) -> Result<(), InventoryError> {
+    each(tree, "nodegroups", |name, tree, place| {
+        if let Some(group) = builder.group(name, place) {
+            take_attributes(&Owner::Group(group), tree, place, builder, unread);
+        }
+        Ok(())
+    })
+}
+
+/// Returns a note if `everything` is not the last of a node's groups. It names the attributes that get another value.
+fn note_on_group_order(plan: &Inventory, node: &Owner, groups: &[Cow<'_, str>]) -> Option<String> {
+    let position = groups.iter().position(|group| group == EVERYTHING).filter(|at| at + 1 < groups.len())?;
+    let owner = |name: &str| GroupName::new(name).ok().map(Owner::Group);
+    let earlier: Vec<_> = groups[..position].iter().filter_map(|name| owner(name)).chain([node.clone()]).collect();
+    let later: Vec<_> = groups[position + 1..].iter().filter_map(|name| owner(name)).collect();
+
+    let mut changed = Vec::new();
+    for (attribute, value) in plan.assignments.get(&owner(EVERYTHING)?).into_iter().flatten().take(COMPARED_MAX) {
+        let first_in = |owners: &[Owner]| owners.iter().find_map(|owner| plan.value_of(owner, attribute.as_str()));
+        if first_in(&later).is_some_and(|new| new != value) && first_in(&earlier).is_none() {
+            changed.push(attribute.as_str());
+        }
+    }
+
+    let note = format!("the group {EVERYTHING} is listed before other groups; in Collective it always comes last");
+    Some(if changed.is_empty() { note } else { format!("{note}, which changes {}", changed.join(", ")) })
 }
 
 /// Calls `take` for each entry of a section, with its place.
@@ -107,7 +143,13 @@ fn each(
 }
 
 /// Reads the attributes of a node or group.
-fn take_attributes(owner: &Owner, tree: &Tree<'_>, place: &Place<'_>, builder: &mut InventoryBuilder) {
+fn take_attributes(
+    owner: &Owner,
+    tree: &Tree<'_>,
+    place: &Place<'_>,
+    builder: &mut InventoryBuilder,
+    unread: &mut UnreadSecrets,
+) {
     for (name, tree) in
         tree.entries().iter().filter(|(name, _)| !matches!(&**name, GROUPS | "nodes" | "_expressionkeys"))
     {
@@ -120,7 +162,10 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, place: &Place<'_>, builder: &
                 // An empty value hides those of the groups. There is nothing to seal.
                 Ok(value) if value.is_empty() => builder.set(owner, name, Some(name), "", place),
                 Ok(value) => builder.keep_secret(owner, name, Some(name), &value, &place),
-                Err(why) => builder.leave_secret(name, why, place),
+                Err(why) => {
+                    unread.entry(owner.clone()).or_default().push(name.to_owned());
+                    builder.leave_secret(name, why, place);
+                }
             }
             continue;
         }
@@ -254,6 +299,16 @@ mod tests {
     }
 
     #[test]
+    fn the_note_on_the_order_of_groups_names_only_the_values_that_change() {
+        let dump = r#"{"nodegroups": {
+                "everything": {"net.ipv4_gateway": "192.0.2.1", "dns.domain": "a", "info.note": "a", "location.u": "1"},
+                "compute": {"net.ipv4_gateway": "192.0.2.2", "dns.domain": "a", "info.note": "b"}},
+            "nodes": {"n1": {"groups": ["everything", "compute"], "info.note": "own"}}}"#;
+        let note = &warnings_of(dump)[0];
+        assert!(note.ends_with("it always comes last, which changes net.ipv4_gateway"), "{note}");
+    }
+
+    #[test]
     fn a_value_that_looks_like_a_secret_has_one_name_and_is_hidden_as_before() {
         let dump = r#"{"nodegroups": {"everything": {"custom.wifi_password": {"value": "p{p"}, "custom.api_key": {"expression": "{node}-k"}}},
             "nodes": {"n1": {"groups": [], "custom.url": {"expression": "x/{custom.wifi_password}"}},
@@ -266,9 +321,8 @@ mod tests {
                 "node n2: custom.nodesecret.wifi_password="
             ]
         );
-        assert!(
-            warnings_of(dump)[1].starts_with("custom.url: refers to custom.wifi_password, which is stored as a secret")
-        );
+        let expected = "custom.url: refers to custom.wifi_password, which is stored as a secret";
+        assert!(warnings_of(dump).iter().any(|warning| warning.starts_with(expected)));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Collects the diagnostics of an import. Identical messages are merged, and list the locations to which they apply.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use collective_types::name::AttributeName;
@@ -15,6 +15,8 @@ const FINDINGS_MAX: usize = 1_000;
 pub(super) enum Severity {
     /// Information for the user, such as why a secret is left out.
     Note,
+    /// A behavior of the other system that ends with the import, unless the user acts.
+    LostDefault,
     /// The name under which a secret is stored.
     SecretName(AttributeName),
     /// Something that is not valid. A strict import is then refused.
@@ -27,6 +29,8 @@ pub(super) enum Severity {
 pub struct WarningKinds {
     /// Whether an entry is invalid, so that a strict import would be refused.
     pub has_invalid_entries: bool,
+    /// The warnings about defaults of the other system, which must not be cut from a list.
+    pub lost_defaults: BTreeSet<String>,
     /// The warnings that only say under which name a secret is stored, each with that name.
     pub secret_names: BTreeMap<String, AttributeName>,
 }
@@ -84,6 +88,7 @@ impl Findings {
         for finding in &self.found {
             match &finding.weight {
                 Severity::Note => {}
+                Severity::LostDefault => drop(kinds.lost_defaults.insert(finding.to_string())),
                 Severity::SecretName(name) => drop(kinds.secret_names.insert(finding.to_string(), name.clone())),
                 Severity::Misfit => kinds.has_invalid_entries = true,
             }

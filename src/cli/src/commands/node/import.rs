@@ -285,9 +285,9 @@ fn show(
     }
     // The column mapping shows where secrets go.
     let mut lines = inventory.warnings.clone();
-    lines.retain(|line| !kinds.secret_names.contains_key(line));
+    lines.retain(|line| !kinds.secret_names.contains_key(line) && !kinds.lost_defaults.contains(line));
     cut(cx, &mut lines, WARNINGS_MAX);
-    lines.iter().try_for_each(|line| cx.note(line))?;
+    lines.iter().chain(&kinds.lost_defaults).try_for_each(|line| cx.note(line))?;
     shown_notes.extend_from_slice(&inventory.warnings);
     Ok(shown_notes)
 }
