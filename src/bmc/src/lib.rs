@@ -16,7 +16,7 @@
 //! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
 //! | `BMC_CONSOLE` | the console protocol, `ipmi` (SOL) or `ssh`; the default is the one that the BMC offers |
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
-//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item, firmware image and BIOS setting |
+//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, health verdict, inventory item, firmware image and BIOS setting |
 //! | | `assignments` prints the BIOS settings that other machines may share as `NAME=VALUE` |
 //! | `BMC_DESIRED` | the desired BIOS settings or firmware versions, as a JSON object of texts |
 //! | `BMC_IMAGE`, `BMC_IMAGE_NAME` | the path and the name of the file that `update` uploads |

@@ -5,7 +5,7 @@ use collective_types::power::PowerCommand;
 
 use super::desired::Desired;
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power, PowerState};
-use super::model::Line;
+use super::model::{Line, SensorReport};
 use super::power::{PowerControl, Reopen};
 use super::selection::Selection;
 use super::{Access, Answer, CommandError, lines, usage};
@@ -157,9 +157,9 @@ impl Task {
             Self::Identify(light) => controller.identify(light).and_then(|()| done(word_for(light))),
             Self::Sensors(choice) => {
                 let (found, is_complete) = choice.sensors(&controller.sensors()?);
-                Ok(listed(&found, is_complete, access))
+                Ok(listed(&with_protocol(found, access), is_complete, access))
             }
-            Self::Health => Ok(controller.health()?.health()),
+            Self::Health => Ok(health(&controller.health()?, access)),
             Self::Events => Ok((lines(controller.events()?.lines()), 0)),
             Self::ClearEvents => {
                 Ok((lines(std::iter::once("cleared".to_owned()).chain(controller.clear_events()?)), 0))
@@ -172,7 +172,7 @@ impl Task {
             Self::Firmware => {
                 let mut report = controller.firmware()?;
                 report.images.extend(controller.scheduled_updates());
-                Ok(listed(&report.lines(), true, access))
+                Ok(listed(&with_protocol(report.lines(), access), true, access))
             }
             Self::FirmwareDrift => controller.firmware()?.drift(&Desired::of(access)?),
             Self::Inventory(choice) => Ok(listed(&choice.facts(&controller.inventory()?), true, access)),
@@ -197,6 +197,19 @@ pub(super) fn listed(found: &[Line], is_complete: bool, access: &Access) -> Answ
         line.print(&mut output, access.prints_values);
     }
     (output, u8::from(is_nothing || !is_complete))
+}
+
+fn with_protocol(lines: Vec<Line>, access: &Access) -> Vec<Line> {
+    lines.into_iter().map(|line| line.read_with(access.method)).collect()
+}
+
+/// Returns the verdict of `health`, followed by its typed value on request.
+fn health(report: &SensorReport, access: &Access) -> Answer {
+    let (text, code) = report.health();
+    let verdict = Line::Item { text: text.trim_end_matches('\n').to_owned(), value: report.health_value() };
+    let mut output = String::new();
+    verdict.read_with(access.method).print(&mut output, access.prints_values);
+    (output, code)
 }
 
 fn image_url(url: &str) -> Result<String, CommandError> {

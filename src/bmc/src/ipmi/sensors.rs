@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::message::{FORBIDDEN, NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, TIMED_OUT, TOO_LATE, reason};
 use super::sdr::{self, Sensor};
-use super::states::THRESHOLD;
+use super::states::{THRESHOLD, crossed_thresholds};
 use crate::CommandError;
 use crate::model::{Part, SensorReport, Severity, State, Unread};
 
@@ -113,6 +113,7 @@ pub(super) fn part(sensor: &Sensor, reading: &Reply) -> Part {
             if sensor.class.reading == THRESHOLD && part.reading.is_some() {
                 // The reading makes the description redundant.
                 part.words.clear();
+                part.crossed = states.first().copied().map(crossed_thresholds).unwrap_or_default();
             } else if sensor.class.reading == THRESHOLD && sensor.scale.is_some() {
                 // The sensor should have a reading, and "ok" would hide that it has none.
                 part.state =

@@ -24,6 +24,21 @@ pub(super) const FIRMWARE: u8 = 0x0f;
 const BOARD: u8 = 0x15;
 const CHASSIS: u8 = 0x18;
 
+/// The thresholds, in the order of their bits in a reading (IPMI 2.0, section 35.14).
+const THRESHOLDS: [&str; 6] = [
+    "lower non-critical",
+    "lower critical",
+    "lower non-recoverable",
+    "upper non-critical",
+    "upper critical",
+    "upper non-recoverable",
+];
+
+/// Returns the thresholds that the state bits of a threshold sensor report as crossed.
+pub(super) fn crossed_thresholds(bits: u8) -> Vec<&'static str> {
+    THRESHOLDS.into_iter().enumerate().filter(|(bit, _)| bits >> bit & 1 == 1).map(|(_, name)| name).collect()
+}
+
 /// The type of a sensor, and the type of its readings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Class {

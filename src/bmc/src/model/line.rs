@@ -1,4 +1,4 @@
-//! The output lines of `sensors`, `inventory` and `firmware`, and their typed values.
+//! The output lines of `sensors`, `health`, `inventory` and `firmware`, and their typed values.
 //!
 //! On request, a line is followed by the record separator of RFC 7464 and its value in JSON. The BMC's texts are
 //! printed without control characters, so none of them can pass for a value.
@@ -7,12 +7,12 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::printable;
+use crate::{Method, printable};
 
 /// One line of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Line {
-    /// A sensor, an inventory item or a firmware image.
+    /// A sensor, a verdict, an inventory item or a firmware image.
     Item { text: String, value: Value },
     /// Names what could not be read.
     Unread(String),
@@ -25,6 +25,14 @@ impl Line {
         match self {
             Self::Item { text, .. } | Self::Unread(text) | Self::Note(text) => text,
         }
+    }
+
+    /// Adds the protocol with which an item was read to its value.
+    pub(crate) fn read_with(mut self, method: Method) -> Self {
+        if let Self::Item { value, .. } = &mut self {
+            value["protocol"] = if method == Method::Ipmi { "ipmi" } else { "redfish" }.into();
+        }
+        self
     }
 
     /// Appends the line to the output, and its value if `with_value` is set.

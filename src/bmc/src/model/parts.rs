@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::line::number;
 use super::{Fact, Line, Severity, Unread, not_read, one_line, rounded};
@@ -92,6 +92,8 @@ pub(crate) struct Part {
     pub(crate) state: State,
     /// Its state in words, such as `present` and `input lost`. Beside a reading they are shown only if it is unhealthy.
     pub(crate) words: Vec<String>,
+    /// The thresholds that the BMC reports as crossed, by their names in IPMI, such as `upper critical`.
+    pub(crate) crossed: Vec<&'static str>,
     /// The severity that the BMC reports for an absent or unused component. It may be stale, so it is only a hint.
     pub(crate) mark: Option<Severity>,
     /// Its serial number, which identifies a part that the BMC lists in several places.
@@ -111,6 +113,7 @@ impl Part {
             limits,
             state,
             words,
+            crossed: Vec::new(),
             mark: None,
             serial: None,
         }
@@ -156,6 +159,10 @@ impl Part {
 
     /// Returns the line with its typed value.
     pub(crate) fn item(&self) -> Line {
+        Line::Item { text: self.line(), value: self.typed_value() }
+    }
+
+    fn typed_value(&self) -> Value {
         let reading = self.value();
         let detail = self.detail();
         let state = match (self.severity(), self.state) {
@@ -176,7 +183,7 @@ impl Part {
             (None, Some(summary)) => format!("{summary}{mark}"),
             (None, None) => state.unwrap_or_default().to_owned(),
         };
-        let value = json!({
+        let mut value = json!({
             "name": printable(&self.name),
             "value": reading.map(number),
             "unit": has_unit.then(|| printable(&one_line(&self.unit))),
@@ -184,7 +191,10 @@ impl Part {
             "detail": detail.as_deref().map(printable),
             "cell": printable(&cell),
         });
-        Line::Item { text: self.line(), value }
+        if !self.crossed.is_empty() {
+            value["crossed"] = json!(self.crossed);
+        }
+        value
     }
 
     /// Returns the words that are shown. Beside a reading, they matter only if the part is unhealthy.
@@ -260,12 +270,24 @@ impl SensorReport {
         self.shown().iter().map(Part::item).chain(not_read(&self.unread).map(Line::Unread)).collect()
     }
 
+    /// Returns the typed value of the health: the parts with a fault, in the BMC's order, and what could not be read.
+    pub(crate) fn health_value(&self) -> Value {
+        let parts = self.shown();
+        let faulty = parts.iter().filter(|part| part.severity() > Some(Severity::Good));
+        let faults: Vec<_> = faulty.map(Part::typed_value).collect();
+        json!({ "faults": faults, "gaps": not_read(&self.gaps(&parts)).as_deref().map(printable) })
+    }
+
+    /// Returns the resources and those of the `parts` that could not be read.
+    fn gaps(&self, parts: &[Part]) -> Vec<Unread> {
+        let unreadable = parts.iter().filter(|part| part.state == State::Unreadable);
+        self.unread.iter().cloned().chain(unreadable.map(|part| Unread::missing(&part.name))).collect()
+    }
+
     /// Returns the worst state, with the parts that cause it, the worst first, and what could not be read.
     pub(crate) fn health(&self) -> Answer {
         let mut parts = self.shown();
-        let unreadable = parts.iter().filter(|part| part.state == State::Unreadable);
-        let unread: Vec<_> =
-            self.unread.iter().cloned().chain(unreadable.map(|part| Unread::missing(&part.name))).collect();
+        let unread = self.gaps(&parts);
         let gaps = not_read(&unread);
         let has_failed = unread.iter().any(|unread| unread.failure.is_some());
         let worst = parts.iter().filter_map(Part::severity).max();
