@@ -333,8 +333,12 @@ fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
     assert!(calls.ends_with("n1 bootdev network\nn1 power boot\nn2 bootdev network\nn2 power boot\n"), "{calls}");
     assert!(ok(&member, "deploy").contains("waiting  2      n[1-2]  tiny"));
     assert!(refuses(&member, "os remove tiny", 107).contains("being deployed"));
-    nodedeploy("-c n2").good();
-    assert_eq!(nodedeploy("n[1-2]").good(), "n1: pending: tiny\nn2: No profile pending or applied\n");
+    assert_eq!(nodedeploy("-c n2").good(), "n2: No profile pending or applied\n");
+    assert!(nodedeploy("-r -n n[1-2]").refused(105).contains("no profile to repeat on n2"));
+    assert_eq!(nodedeploy("-r n1").good(), "");
+    let states = "n1: pending: tiny (node authentication armed)\nn2: No profile pending or applied\n";
+    assert_eq!(nodedeploy("n[1-2]").good(), states);
+    assert_eq!(fs::read_to_string(bin.join("calls")).expect("it exists"), calls, "without -n, no node reboots");
     nodedeploy("n2 -n tiny").good();
     assert_eq!(state(&member, "n2"), "waiting ");
     let page =

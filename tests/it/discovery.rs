@@ -150,12 +150,13 @@ fn nodediscover_lists_and_assigns() {
     assert_eq!(nodediscover(&format!("assign -e {} -n n2", mac(1))).code, 108);
     assert_eq!(
         nodediscover("list -t pxe-client -f node,mac -o mac -c").good(),
-        format!("Node,Mac Address\nn1,{}\n,{}\n", mac(1), mac(2))
+        format!("Node,Mac\nn1,{}\n,{}\n", mac(1), mac(2))
     );
     assert_eq!(
         nodediscover("list -d unidentified -f mac").good(),
-        format!("      Mac Address\n-----------------\n{}\n", mac(2))
+        format!("               Mac\n------------------\n {}\n", mac(2))
     );
+    assert_eq!(nodediscover("clear").good(), format!("Cleared info for {}\nCleared info for {}\n", mac(1), mac(2)));
 }
 
 #[test]

@@ -160,6 +160,10 @@ fn the_commands_of_confluent_reach_the_bmc() {
         ("nodesetboot n1 net -u", "n1: net\n", "n1 bootdev net uefi"),
         ("nodesetboot --persist n1 usb", "n1: usb\n", "n1 bootdev usb persistent"),
         ("nodeboot n1 http", "n1: http\nn1: boot\n", "n1 power boot"),
+        ("nodeboot n1", "n1: default\nn1: boot\n", "n1 power boot"),
+        ("collective setboot --now n1", "n1: boot\n", "n1 power boot"),
+        ("nodebmcreset n1", "n1: BMC Reset Successful\n", "n1 restart"),
+        ("nodepower -p n1", "n1: off->off\n", "n1 power status"),
         ("nodepower -p n1 on", "n1: off->on\n", "n1 power on"),
         ("nodepower n1 cycle", "n1: cycle\n", "n1 power cycle"),
         ("nodeidentify n1 blink", "n1: blink\n", "n1 identify blink"),
@@ -167,14 +171,12 @@ fn the_commands_of_confluent_reach_the_bmc() {
         ("nodeinventory n1 model", "n1: model\n", "n1 inventory model"),
         ("nodemedia n1 attach http://images/os.iso", "n1: attach\n", "n1 media attach http://images/os.iso"),
         ("nodemedia n1 detachall", "n1: detach\n", "n1 media detach"),
-        ("nodebmcpassword n1 admin hush-new", "n1: password changed\n", "n1 password set admin"),
+        ("nodebmcpassword n1 admin hush-new", "n1: Password Change Successful\n", "n1 password set admin"),
     ] {
         assert_eq!(confluent(&member, line).good(), printed, "{line}");
         assert_eq!(calls(&member, "").last().map(String::as_str), Some(call));
     }
-    assert!(confluent(&member, "nodesensors -i 5 n1").refused(64).contains("watch"));
-
-    assert!(confluent(&member, "nodeboot n2 -u").refused(64).contains("device"));
+    assert_eq!(calls(&member, "default"), ["n1 bootdev default"], "only nodeboot clears an override");
 
     member.ok(&["attrib", "n2", "bmc=silent"]);
     assert_eq!(confluent(&member, "nodeboot n2 hd").code, 1);
@@ -194,12 +196,24 @@ fn the_output_options_of_confluent_select_the_format() {
     assert_eq!(
         confluent(&member, "nodesensors -c n1,n2").good().lines().collect::<Vec<_>>(),
         [
+            r#"node,"=""=cmd|x""",Fan (%),Fan (RPM),Inlet (°C),PSU"#,
+            r#"n1,"A ""b"",C",40.0,N/A,-3.5,N/A"#,
+            "n2,N/A,N/A,900.0,Unavailable,critical",
+        ]
+    );
+    assert_eq!(
+        member.ok(&["sensors", "-c", "n1,n2"]).lines().collect::<Vec<_>>(),
+        [
             r#"node,"=""=cmd|x""",Fan (%),Fan (RPM),Inlet (degrees C),PSU"#,
             r#"n1,"a ""b"", c",40,N/A,-3.5,N/A"#,
             "n2,N/A,N/A,900,no reading,critical",
         ]
     );
-    assert_eq!(confluent(&member, "nodesensors -s n2").good(), "n2: Fan: 900 RPM\n");
+    assert_eq!(confluent(&member, "nodesensors -s n2").good(), "n2: Fan: 900.0 RPM\n");
+    let repeated = confluent(&member, "nodesensors -sc -n 2 -i 0.01 n2").good();
+    let rows: Vec<_> = repeated.lines().filter_map(|row| Some(row.split_once(',')?.1)).collect();
+    assert!(repeated.starts_with("time,") && rows == ["node,Fan (RPM)", "n2,900.0", "n2,900.0"], "{repeated}");
+    member.refuses(&["sensors", "-n", "2", "n2"], 64);
 
     says(&member, "n1.events", &["2001-01-01T00:00:00Z a", "no-time b", "2999-01-01T00:00:00Z c", "not read: d"]);
     let last = "n1: 2999-01-01T00:00:00Z c\nn1: not read: d\n";

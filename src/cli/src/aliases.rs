@@ -2,12 +2,13 @@
 //! translates the command line.
 
 pub(super) mod answers;
+pub(super) mod formats;
 pub(super) mod options;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-/// The supported names, for `collective gen links`.
+/// The names that are translated to a command of `collective`.
 pub(super) const NAMES: [&str; 29] = [
     "nodeattrib",
     "nodegroupattrib",
@@ -40,10 +41,18 @@ pub(super) const NAMES: [&str; 29] = [
     "nodediscover",
 ];
 
+/// The names of the programs that have no counterpart among the commands of `collective`.
+pub(super) const PROGRAMS: [&str; 5] = ["noderun", "nodersync", "collate", "confluent2hosts", "confluent2ansible"];
+
+/// Returns which of these names a command line calls this program by, if any.
+pub(super) fn name_among(names: &[&str], args: &[OsString]) -> Option<String> {
+    let name = args.first().and_then(|program| Path::new(program).file_name()).and_then(OsStr::to_str);
+    name.filter(|name| names.contains(name)).map(str::to_owned)
+}
+
 /// Returns the Confluent name that a command line calls this program by, if any.
 pub(super) fn confluent_name(args: &[OsString]) -> Option<String> {
-    let name = args.first().and_then(|program| Path::new(program).file_name()).and_then(OsStr::to_str);
-    name.filter(|name| NAMES.contains(name)).map(str::to_owned)
+    name_among(&NAMES, args)
 }
 
 /// The usage of Confluent's command for the attributes of groups.

@@ -8,6 +8,7 @@ pub mod backup;
 pub(crate) mod check;
 pub(crate) mod claim;
 pub(crate) mod config;
+pub(crate) mod confluent;
 pub(crate) mod console;
 pub(crate) mod delete;
 pub(crate) mod deploy;

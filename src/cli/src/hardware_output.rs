@@ -11,8 +11,8 @@ pub(crate) mod sensors;
 use std::borrow::Cow;
 
 use collective_api::ActionResult;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
 use self::firmware::Firmware;
@@ -27,6 +27,14 @@ pub(crate) const TYPED: &str = "typed";
 /// The prefix of a line that contains a typed value.
 const VALUE_MARK: char = '\u{1e}';
 
+/// The protocol with which a value was read.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Protocol {
+    Ipmi,
+    Redfish,
+}
+
 /// A line of standard output, with the JSON that follows it.
 #[derive(Clone, Copy)]
 pub(crate) struct Entry<'a> {
@@ -36,7 +44,7 @@ pub(crate) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     /// Returns the value; none if there is none, or if the masking of a secret has broken it.
-    fn value<T: DeserializeOwned>(self) -> Option<T> {
+    pub(crate) fn value<T: DeserializeOwned>(self) -> Option<T> {
         serde_json::from_str(self.json?).ok()
     }
 

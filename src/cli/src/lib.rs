@@ -60,9 +60,9 @@ use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::member::{MemberAction, MemberCommand};
 use self::commands::{
-    action, attrib, check, claim, config, console, deploy, discover, r#gen, group, hardware, help, hooks, jobs, log,
-    managers, may_deploy, member, members, monitor, r#move, node, os, proxy, range, rebalance, release, reserve,
-    rights, run, show, site, status, token, wait, what_if,
+    action, attrib, check, claim, config, confluent, console, deploy, discover, r#gen, group, hardware, help, hooks,
+    jobs, log, managers, may_deploy, member, members, monitor, r#move, node, os, proxy, range, rebalance, release,
+    reserve, rights, run, show, site, status, token, wait, what_if,
 };
 use self::context::{ANSWER_TIMEOUT, Context, refuse};
 use self::misplaced::Named;
@@ -90,6 +90,10 @@ pub fn run(
             Err(error) => report(&Refusal::new(ErrorCode::Usage, error.to_string(), ""), false, io),
         };
     }
+    if let Some(name) = aliases::name_among(&aliases::PROGRAMS, &args) {
+        let done = confluent::run_program(name, &args, environment, io, offline, Cli::command);
+        return exit_code(done, false, false, io);
+    }
     if aliases::lacks_group(&args) {
         return print_group_usage(args.iter().any(|word| word == "-h" || word == "--help"), io);
     }
@@ -108,6 +112,7 @@ pub fn run(
         Ok(args) => with_action_arguments_apart(with_options_first(&commands, aliases::translate(args))),
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
+    let commands = confluent::with_own_options(commands, confluents.as_deref().unwrap_or_default());
     // Confluent's commands also accept abbreviated long options.
     let parser = commands.infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
@@ -140,7 +145,8 @@ pub fn run(
             );
             return Err(refuse(ErrorCode::Usage, message, "run it on that member, or select this one with --socket"));
         }
-        command(&mut cx, cli.command).map_err(|failure| match failure {
+        let done = confluent::run_extended(&mut cx, &words).unwrap_or_else(|| command(&mut cx, cli.command));
+        done.map_err(|failure| match failure {
             Failure::Refused(refusal) => {
                 let command = TypedCommand::find(&args);
                 let refusal = misplaced::explain(refusal, &command, &mut |kind, name| is_named(&mut cx, kind, name));
@@ -149,6 +155,11 @@ pub fn run(
             other @ Failure::Output(_) => other,
         })
     });
+    exit_code(done, json, quiet, io)
+}
+
+/// Reports the failure of a command, if it has failed, and returns its exit code.
+fn exit_code(done: Result<u8, Failure>, json: bool, quiet: bool, io: &mut Io<'_>) -> u8 {
     match done.and_then(|code| io.stdout.flush().map(|()| code).map_err(Failure::Output)) {
         Ok(code) => code,
         Err(Failure::Refused(refusal)) if quiet => {
@@ -286,7 +297,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Setboot(args) => hardware::set_boot(cx, args),
         Command::Identify(args) => hardware::act(cx, "identify", args),
         Command::Sensors(args) => hardware::sensors(cx, args),
-        Command::Health(args) => hardware::act(cx, "health", args),
+        Command::Health(args) => hardware::health(cx, args),
         Command::Eventlog(args) => hardware::eventlog(cx, args),
         Command::Inventory(args) => hardware::inventory(cx, args),
         Command::Firmware(args) => hardware::firmware(cx, args),
@@ -296,7 +307,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Ssh(args) => os::ssh(cx, &args),
         Command::Bmcpassword(args) => hardware::bmcpassword(cx, args),
         Command::Media(args) => hardware::media(cx, args),
-        Command::Bmcreset(args) => hardware::act(cx, "bmcreset", args),
+        Command::Bmcreset(args) => hardware::bmcreset(cx, args),
         Command::Console(args) => console::console(cx, args),
         Command::Deploy(args) => deploy::run(cx, args),
         Command::Os { action } => os::run(cx, action),

@@ -81,11 +81,11 @@ fn the_client_does_not_roll_back_by_itself_without_the_files_or_after_a_refusal(
 
 #[test]
 fn nodedeploy_shows_a_diskless_profile_as_pending_until_the_node_has_booted() {
-    for (state, diskless, word) in [
-        ("waiting", true, "pending"),
-        ("done", true, "completed"),
-        ("cancelled", true, "completed"),
-        ("failed", false, "completed"),
+    for (state, diskless, line) in [
+        ("waiting", true, "pending: compute (node authentication armed)"),
+        ("done", true, "completed: compute"),
+        ("cancelled", true, "completed: compute"),
+        ("failed", false, "completed: compute"),
     ] {
         let member = ScriptedMember::start(move |request| match request {
             Request::Deployments { .. } => Some(deployment(state, state, diskless)),
@@ -93,7 +93,7 @@ fn nodedeploy_shows_a_diskless_profile_as_pending_until_the_node_has_booted() {
         });
         let alias = member.daemon.home().join("nodedeploy");
         symlink(COLLECTIVE, &alias).expect("our directory");
-        assert_eq!(member.run_program(&alias.to_string_lossy(), "n1").good(), format!("n1: {word}: compute\n"));
+        assert_eq!(member.run_program(&alias.to_string_lossy(), "n1").good(), format!("n1: {line}\n"));
     }
 }
 

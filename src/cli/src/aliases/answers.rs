@@ -49,7 +49,7 @@ impl Changed {
                 let read = assignments.iter().filter(|text| parse_assignment(text).is_ok());
                 Self::Values(nodes.clone(), read.map(|text| assigned_name(text).to_owned()).collect())
             }
-            Request::SetAttributes { dry_run: false, .. } => Self::Silent,
+            Request::SetAttributes { dry_run: false, .. } | Request::CancelDeployment { .. } => Self::Silent,
             _ => return Ok(None),
         }))
     }

@@ -20,8 +20,6 @@ enum Translation {
     Refused(&'static str),
 }
 
-const REPEAT: &str = "sensors are read once; repeat the command with watch, or scrape the BMCs with Prometheus: \
-     collective node export --help";
 const SSH: &str = "set Port or HostName in ~/.ssh/config of the daemon's user on each member";
 const PICTURES: &str = "only the serial console is supported; use the BMC's web interface for the graphical console";
 
@@ -47,7 +45,6 @@ const OPTIONS: &[(&str, char, &str, Translation)] = &[
     ("nodeconfig", 'a', "advanced", Translation::Dropped),
     ("nodeconfig", 'e', "extra", Translation::Dropped),
     ("nodedeploy", 'b', "bootmethod", Translation::Refused("run nodedeploy -p, then: nodeboot NODES METHOD")),
-    ("nodedeploy", 'r', "redeploy", Translation::Refused("name the profile: nodedeploy NODES -n PROFILE")),
     ("nodefirmware", 'b', "backup", Translation::Refused(FIRMWARE)),
     ("nodefirmware", 'p', "parameterfile", Translation::Refused(FIRMWARE)),
     ("nodediscover", NO_LETTER, "discoverystate", Translation::Becomes("--state")),
@@ -61,17 +58,10 @@ const OPTIONS: &[(&str, char, &str, Translation)] = &[
     ),
     ("nodeinventory", 's', "store", Translation::Becomes("--store")),
     ("nodesensors", 's', "skipnumberless", Translation::Becomes("--skipnumberless")),
-    ("nodesensors", 'i', "interval", Translation::Refused(REPEAT)),
-    ("nodesensors", 'n', "numreadings", Translation::Refused(REPEAT)),
     ("nodeeventlog", 's', "source", Translation::Refused("the system event log (SEL) is always used")),
     ("nodeping", 'f', "count", Translation::Becomes("--count")),
-    ("nodeping", 'o', "origname", Translation::Dropped),
-    (
-        "nodeping",
-        's',
-        "substitutename",
-        Translation::Refused("to ping another name, define a custom action named alive"),
-    ),
+    ("nodeping", 'o', "origname", Translation::Becomes("--origname")),
+    ("nodeping", 's', "substitutename", Translation::Becomes("--substitutename")),
     ("nodeshell", 'f', "count", Translation::Becomes("--count")),
     ("nodeshell", 'p', "port", Translation::Refused(SSH)),
     ("nodeshell", 's', "substitutename", Translation::Refused(SSH)),
@@ -106,6 +96,11 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
             translated.extend_from_slice(&args[at..]);
             break;
         }
+        // A suffix such as `-smm` is not an option.
+        if translated.last().is_some_and(|last| last == "--substitutename") {
+            translated.push(arg.clone());
+            continue;
+        }
         let next = args.get(at + 1).and_then(|next| next.to_str()).unwrap_or_default();
         let found = options().find_map(|&(_, letter, name, fate)| {
             let (before, after) = split(word, letter, name)?;
@@ -124,7 +119,8 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
             Some((before, after, name, fate)) => {
                 translated.extend((!before.is_empty()).then(|| format!("-{before}").into()));
                 translated.extend(if let Translation::Becomes(ours) = fate { Some(ours.into()) } else { None });
-                let is_value = word.starts_with("--") || matches!(name, "count" | "serial" | "order");
+                let is_value =
+                    word.starts_with("--") || matches!(name, "count" | "serial" | "order" | "substitutename");
                 let dash = if is_value { "" } else { "-" };
                 translated.extend((!after.is_empty()).then(|| format!("{dash}{after}").into()));
             }
@@ -191,7 +187,9 @@ mod tests {
             ("nodeshell --timeout=5 n1 ls", "-t 5 n1 ls"),
             ("nodeshell --timeout 5s n1 ls", "--timeout 5s n1 ls"),
             ("nodediscover list --discoverystate=identified", "list --state identified"),
-            ("nodeping -o n1", "n1"),
+            ("nodeping -o n1", "--origname n1"),
+            ("nodeping -s -smm -o n1", "--substitutename -smm --origname n1"),
+            ("nodeping -s-opa n1", "--substitutename -opa n1"),
             ("nodeping -o json n1", "-o json n1"),
             ("collective inventory -s path n1", "inventory -s path n1"),
         ] {
@@ -210,11 +208,10 @@ mod tests {
 
     #[test]
     fn an_unsupported_option_is_rejected_with_an_alternative() {
-        let lines = ["nodesensors n1 -i 5", "nodeshell -p 2222 n1 ls", "nodeeventlog --source=list n1"];
+        let lines = ["nodeshell -p 2222 n1 ls", "nodeeventlog --source=list n1"];
         assert_data_eq!(
             lines.map(|line| translated(line).expect_err(line).hint).join("\n"),
             str![[r#"
-sensors are read once; repeat the command with watch, or scrape the BMCs with Prometheus: collective node export --help
 set Port or HostName in ~/.ssh/config of the daemon's user on each member
 the system event log (SEL) is always used
 "#]]

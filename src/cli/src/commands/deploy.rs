@@ -23,8 +23,10 @@ use collective_types::name::NodeName;
 use collective_types::time::millis;
 use serde_json::json;
 
+use super::confluent::nodedeploy;
 use super::os::progress::ProgressLine;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
+use crate::aliases::formats::ConfluentFormat;
 use crate::capabilities::has_preflight;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
@@ -57,7 +59,7 @@ Each node is armed when its turn comes. With a rollout option, or with --wait an
 lasts until it has reported, and the first failure pauses the job.")]
 pub(crate) struct DeployArgs {
     #[command(flatten)]
-    run_options: RunOptions,
+    pub(crate) run_options: RunOptions,
     /// Erase the disk in deployment.storage and write the image to it, instead of running it from memory
     #[arg(long, requires = "profile")]
     disk: bool,
@@ -76,7 +78,7 @@ pub(crate) struct DeployArgs {
     revisions: bool,
     /// Only arm the deployment; do not set the boot device or reboot
     #[arg(short, long, alias = "prepareonly", requires = "profile")]
-    prepare: bool,
+    pub(crate) prepare: bool,
     /// Cancel the deployments of these nodes; an installer that runs already is not stopped
     #[arg(
         short,
@@ -85,7 +87,7 @@ pub(crate) struct DeployArgs {
         requires = "noderange",
         conflicts_with_all = ["prepare", "dry_run", "wait", "profile", "maxnodes", "at_once", "every"]
     )]
-    cancel: bool,
+    pub(crate) cancel: bool,
     /// Show the progress until all deployments have ended; the exit code is 1 unless all are done
     #[arg(short, long, conflicts_with_all = ["dry_run", "detach"])]
     wait: bool,
@@ -108,11 +110,11 @@ pub(crate) struct DeployArgs {
     https: bool,
     /// Confluent's option for a network boot, which is the default
     #[arg(short, long, hide = true)]
-    network: bool,
+    pub(crate) network: bool,
     /// Which nodes; all if the progress is only shown
-    noderange: Option<String>,
+    pub(crate) noderange: Option<String>,
     /// The OS profile
-    profile: Option<String>,
+    pub(crate) profile: Option<String>,
     #[command(flatten)]
     rollout: RolloutOptions,
 }
@@ -155,7 +157,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
                 "list the profiles: collective os list",
             ));
         }
-        (Some(noderange), None) if cx.is_confluent && !wait => return show_as_confluent(cx, noderange),
+        (Some(noderange), None) if cx.is_confluent && !wait => return nodedeploy::print_states(cx, &noderange),
         (nodes, _) => return if wait { follow(cx, nodes.as_deref(), 0) } else { show(cx, nodes) },
     };
     // A script that relies on Confluent's refusal must not wipe disks.
@@ -222,6 +224,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     };
     let agreed = run.nodes(cx, &noderange)?;
     run.hold_back();
+    run.set_confluent_format(cx, ConfluentFormat::Deployment(if boot == BootMethod::Pxe { "network" } else { "cd" }));
     erases.iter().try_for_each(|line| cx.note(line))?;
     let verb = if is_installer { "install" } else { "run" };
     let what = if mode == DeployMode::Wipe { "erase disks".to_owned() } else { format!("{verb} {profile}") };
@@ -262,7 +265,11 @@ fn arm(
     if matches!(cx.format, Format::Table | Format::Wide) {
         done.notes.retain(|note| !notes.contains(note));
     }
-    cx.print_change(&Response::Done(done))?;
+    if cx.is_confluent {
+        done.notes.iter().try_for_each(|note| cx.note(note))?;
+    } else {
+        cx.print_change(&Response::Done(done))?;
+    }
     Ok(agreed)
 }
 
@@ -426,36 +433,5 @@ fn print_logs(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> {
         }
     }
     cx.print_document(&json!({ "schema": "collective.deployment-logs/1", "nodes": logs }), &text.finish())?;
-    Ok(0)
-}
-
-/// Prints the pending or deployed profile of each node, as Confluent's `nodedeploy` does.
-fn show_as_confluent(cx: &mut Context<'_, '_>, noderange: String) -> Result<u8, Failure> {
-    // A diskless profile is in the attributes from the moment of its deployment.
-    let deployments = cx.call(call::Deployments { nodes: Some(noderange.clone()) }, MANY_TIMEOUT)?.nodes;
-    let unfinished =
-        deployments.iter().filter(|it| !matches!(it.state, DeploymentState::Done | DeploymentState::Cancelled));
-    let unbooted: BTreeMap<_, _> =
-        unfinished.filter(|it| it.diskless).map(|it| (it.node.as_str(), it.profile.as_str())).collect();
-    let names = ["deployment.pendingprofile", "deployment.profile"];
-    let request = call::Attributes {
-        target: Target::Nodes(noderange),
-        names: names.map(str::to_owned).into(),
-        blame: false,
-        stale: false,
-    };
-    let mut text = Text::default();
-    for node in cx.call(request, MANY_TIMEOUT)?.nodes {
-        let values = names.map(|name| node.attributes.iter().find(|(it, _)| it.as_str() == name)?.1.value.as_deref());
-        text.line(match values.map(Option::unwrap_or_default) {
-            ["", ""] => format!("{}: No profile pending or applied", node.node),
-            ["", profile] if unbooted.get(node.node.as_str()) == Some(&profile) => {
-                format!("{}: pending: {profile}", node.node)
-            }
-            ["", profile] => format!("{}: completed: {profile}", node.node),
-            [pending, _] => format!("{}: pending: {pending}", node.node),
-        });
-    }
-    cx.print_text(&text.finish())?;
     Ok(0)
 }

@@ -62,18 +62,27 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
             std::fs::write(dir.join("noderange.7"), pages::noderange(help::NODERANGE)).map_err(failed)?;
         }
         GenAction::Openapi => writeln!(cx.io.stdout, "{:#}", collective_api::openapi())?,
-        GenAction::Links { dir } => {
-            let program = std::env::current_exe().map_err(|error| cannot_write(&dir, &error))?;
-            for name in aliases::NAMES {
-                let link = dir.join(name);
-                if std::fs::read_link(&link).is_ok_and(|target| target == program) {
-                    continue;
-                }
-                std::os::unix::fs::symlink(&program, &link).map_err(|error| cannot_write(&link, &error))?;
-            }
-        }
+        GenAction::Links { dir } => create_links(cx, &dir)?,
     }
     Ok(0)
+}
+
+fn create_links(cx: &mut Context<'_, '_>, dir: &Path) -> Result<(), Failure> {
+    let program = std::env::current_exe().map_err(|error| cannot_write(dir, &error))?;
+    for name in aliases::NAMES.into_iter().chain(aliases::PROGRAMS) {
+        let link = dir.join(name);
+        if std::fs::read_link(&link).is_ok_and(|target| target == program) {
+            continue;
+        }
+        match std::os::unix::fs::symlink(&program, &link) {
+            // Sites have their own programs with these names, and Confluent's `collate` works on our output too.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && aliases::PROGRAMS.contains(&name) => {
+                cx.note(&format!("skipped {}: it exists; to replace it, remove it first", link.display()))?;
+            }
+            created => created.map_err(|error| cannot_write(&link, &error))?,
+        }
+    }
+    Ok(())
 }
 
 fn write_subcommand_pages(parent: &clap::Command, dir: &Path) -> io::Result<()> {

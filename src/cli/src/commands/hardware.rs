@@ -28,11 +28,12 @@ pub(crate) use self::firmware::{FirmwareArgs, firmware};
 pub(crate) use self::inventory::{InventoryArgs, inventory};
 pub(crate) use self::media::{MediaArgs, media};
 pub(crate) use self::power::{PowerArgs, power};
-pub(crate) use self::sensors::{SensorsArgs, sensors};
+pub(crate) use self::sensors::{SensorQuery, SensorsArgs, sensors};
 pub(crate) use self::setboot::{SetbootArgs, set_boot};
 pub(crate) use self::shell::{ShellArgs, shell};
 pub(crate) use self::store::{Identities, read_macs, store_identities};
 use super::run::{ActionCall, Run, RunOptions};
+use crate::aliases::formats::ConfluentFormat;
 use crate::context::{Context, Failure};
 use crate::hardware_output::{NOT_READ, TYPED, entries, keep_lines};
 use crate::options::Format;
@@ -59,10 +60,29 @@ A custom action with the same name overrides the built-in one.";
 
 /// Runs a shipped action.
 pub(crate) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
-    let MachineArgs { mut run_options, noderange, word } = args;
-    run_options.is_verdict = collective_api::gives_verdict(action);
+    let MachineArgs { run_options, noderange, word } = args;
     let order = ActionCall::new(&noderange, action, word);
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
+    let ran = run.ask(cx, &order)?;
+    run.finish(cx, &ran)
+}
+
+/// Shows the hardware health of nodes.
+pub(crate) fn health(cx: &mut Context<'_, '_>, args: MachineArgs) -> Result<u8, Failure> {
+    let MachineArgs { mut run_options, noderange, word } = args;
+    run_options.is_verdict = true;
+    let order = ActionCall::new(&noderange, "health", word);
+    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
+    run.set_confluent_format(cx, ConfluentFormat::Health);
+    let ran = if cx.is_confluent { run_typed(cx, &mut run, &order)? } else { run.ask(cx, &order)? };
+    run.finish(cx, &ran)
+}
+
+/// Restarts the BMCs of nodes.
+pub(crate) fn bmcreset(cx: &mut Context<'_, '_>, args: MachineArgs) -> Result<u8, Failure> {
+    let order = ActionCall::new(&args.noderange, "bmcreset", args.word);
+    let Some(mut run) = Run::allow(cx, args.run_options, &order)? else { return Ok(0) };
+    run.set_confluent_format(cx, ConfluentFormat::Success("BMC Reset Successful"));
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
 }

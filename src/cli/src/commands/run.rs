@@ -12,6 +12,7 @@ mod progress;
 mod rollout;
 mod trailing;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,6 +33,7 @@ use self::progress::Progress;
 use self::rollout::AtOnce;
 pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
+use crate::aliases::formats::ConfluentFormat;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::noderanges::{expand_machines, is_node};
 use crate::options::{Format, Global, duration};
@@ -239,6 +241,8 @@ pub(crate) struct Run {
     /// The node whose action runs this command.
     part_of: Option<NodeName>,
     so_far: Option<Progress>,
+    /// The format to which the results are converted when they are printed.
+    confluent_format: Option<ConfluentFormat>,
     /// The command that was probably meant, if the action refuses its arguments.
     meant: Option<String>,
     interrupt: Arc<Interrupt>,
@@ -290,6 +294,7 @@ impl Run {
             deadline,
             part_of,
             so_far,
+            confluent_format: None,
             meant: None,
             interrupt,
             is_detached: false,
@@ -340,6 +345,17 @@ impl Run {
         if let Some(so_far) = &mut self.so_far {
             so_far.only_count();
         }
+    }
+
+    /// Selects the format of the results, if the program was called by one of Confluent's names.
+    pub(crate) fn set_confluent_format(&mut self, cx: &Context<'_, '_>, format: ConfluentFormat) {
+        if !cx.is_confluent {
+            return;
+        }
+        if let Some(so_far) = &mut self.so_far {
+            so_far.confluent_format = Some(format.clone());
+        }
+        self.confluent_format = Some(format);
     }
 
     /// Executes a call with the user's pacing options, and returns a result for each node.
@@ -404,10 +420,14 @@ impl Run {
         if self.is_detached {
             return Ok(0);
         }
+        let mut ran = Cow::Borrowed(ran);
+        if let Some(format) = &self.confluent_format {
+            ran.to_mut().results.iter_mut().for_each(|result| format.apply(result));
+        }
         let is_printed = |node| self.so_far.as_ref().is_some_and(|so_far| so_far.has_printed(node));
         let rest: Vec<_> = ran.results.iter().filter(|result| !is_printed(&result.node)).collect();
         print::results(cx, &self.order.action, &rest, self.run_options.fold)?;
-        self.report_failures(cx, ran)
+        self.report_failures(cx, &ran)
     }
 
     /// Prints what went wrong, and returns the exit code.

@@ -84,7 +84,7 @@ impl Clock {
         on(day(word)?, time)
     }
 
-    fn format(&self, at_ms: u64, pattern: &str) -> String {
+    pub(crate) fn format(&self, at_ms: u64, pattern: &str) -> String {
         let time = i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let time = time.unwrap_or(Timestamp::UNIX_EPOCH);
         let info = self.zone.to_offset_info(time);

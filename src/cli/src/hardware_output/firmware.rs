@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, NOT_READ, split_mark};
+use super::{Entry, NOT_READ, Protocol, split_mark};
 
 /// Not `firmware`, because administrators use that name for their own updates.
 pub(crate) const ACTION: &str = "firmware-versions";
@@ -11,9 +11,12 @@ pub(crate) const ACTION: &str = "firmware-versions";
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Firmware {
     pub(crate) component: String,
-    version: String,
+    pub(crate) version: String,
     /// `active`, `backup` or `pending`.
     state: String,
+    /// `None` from a custom action, or a manager of 0.8.
+    #[serde(skip_serializing)]
+    pub(crate) protocol: Option<Protocol>,
 }
 
 impl Firmware {
@@ -29,6 +32,6 @@ impl Firmware {
         let (bare, mark) = split_mark(line, &["backup", "pending"]);
         let (component, version) = bare.rsplit_once(": ")?;
         let state = mark.unwrap_or("active").to_owned();
-        Some(Self { component: component.to_owned(), version: version.trim().to_owned(), state })
+        Some(Self { component: component.to_owned(), version: version.trim().to_owned(), state, protocol: None })
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
-use super::{Entry, NOT_READ, number, split_mark};
+use super::{Entry, NOT_READ, Protocol, number, split_mark};
 
 pub(crate) const ACTION: &str = "sensors";
 
@@ -14,8 +14,14 @@ pub(crate) struct Sensor {
     pub(crate) value: Option<Number>,
     pub(crate) unit: Option<String>,
     /// `None` if the sensor has only a description that does not indicate its health.
-    state: Option<State>,
-    detail: Option<String>,
+    pub(crate) state: Option<State>,
+    pub(crate) detail: Option<String>,
+    /// The thresholds that the BMC reports as crossed, such as `upper critical`.
+    #[serde(default, skip_serializing)]
+    pub(crate) crossed: Vec<String>,
+    /// `None` from a custom action, or a manager of 0.8.
+    #[serde(skip_serializing)]
+    pub(crate) protocol: Option<Protocol>,
     /// Its cell in a table: the number, or else the state in words.
     #[serde(skip_serializing)]
     pub(crate) cell: String,
@@ -23,7 +29,7 @@ pub(crate) struct Sensor {
 
 #[derive(Clone, Copy, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum State {
+pub(crate) enum State {
     Ok,
     Warning,
     Critical,
@@ -77,7 +83,16 @@ impl Sensor {
 
     fn without_reading(name: &str, state: Option<State>, detail: &str, cell: &str) -> Self {
         let name = name.trim().to_owned();
-        Self { name, value: None, unit: None, state, detail: unless_empty(detail), cell: cell.to_owned() }
+        Self {
+            name,
+            value: None,
+            unit: None,
+            state,
+            detail: unless_empty(detail),
+            crossed: Vec::new(),
+            protocol: None,
+            cell: cell.to_owned(),
+        }
     }
 }
 

@@ -30,6 +30,11 @@ const OPTIONS: &[(&str, &str)] = &[
     ("nodeping % n1", "-f,-c,--count=2 -o,--origname -s,--substitutename=x"),
     ("nodesensors % n1", "-i,--interval=2 -n,--numreadings=2 -c,--csv -s,--skipnumberless"),
     ("nodeshell % n1 ls", "-f,-c,--count=2 -l,--loginname=x -n,--nonodeprefix -p,--port=22 -s,--substitutename=x"),
+    ("noderun % n1 ls -l", "-f,-c,--count=2 -n,--nonodeprefix -m,--maxnodes=2"),
+    ("nodersync % f n1:/", "-f,-c,--count=2 -l,--loginname=x -s,--substitutename=-ib -m,--maxnodes=2"),
+    ("confluent2hosts % n1", "-a,--attrib -i,--ip=x"),
+    ("confluent2hosts -i x % n1", "-n,--name=x -f,--fqdn-first"),
+    ("confluent2ansible -a % n1", "-o,--output=f"),
     ("nodeshell % n1 ls", "-t,--timeout=5 -x,--noexpression -m,--maxnodes=2"),
 ];
 

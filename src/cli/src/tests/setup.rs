@@ -166,6 +166,16 @@ fn the_files_for_packages_are_generated() {
 }
 
 #[test]
+fn a_program_of_the_site_is_kept_when_links_are_created() {
+    let dir = tempfile::tempdir().expect("writable");
+    std::fs::write(dir.path().join("collate"), "own").expect("writable");
+    let answer = Call::new("collective gen links").with(&dir.path().to_string_lossy()).run();
+    assert!(answer.code == 0 && answer.err.contains("collate: it exists"), "{answer:?}");
+    assert_eq!(std::fs::read_to_string(dir.path().join("collate")).expect("it is kept"), "own");
+    assert!(dir.path().join("confluent2hosts").is_symlink());
+}
+
+#[test]
 fn demo_and_init_work_without_a_running_daemon() {
     assert_eq!(Call::new("collective demo").run().code, 0);
     assert_eq!(Call::new("collective demo --stay").run().code, 7);

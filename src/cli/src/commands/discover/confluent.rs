@@ -3,11 +3,35 @@
 use clap::{Args, ValueEnum};
 use collective_api::{DiscoveredMachine, ErrorCode, SightingKind, call, scan_range};
 use collective_inventory::hardware_address;
+use collective_types::name::natural_cmp;
 
 use crate::context::{Context, Failure, one_node, refuse, refuse_unused};
+use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 
-const FIELDS: [&str; 7] = ["Node", "Model", "Serial", "UUID", "Mac Address", "Type", "Current IP Addresses"];
+/// The title of a field, and its value for a machine.
+type Field = (&'static str, fn(&DiscoveredMachine) -> String);
+
+const FIELDS: [Field; 15] = [
+    ("Node", node_of),
+    ("Model", |machine| machine.sighting.description.clone()),
+    ("Serial", |machine| machine.sighting.serial.clone()),
+    ("UUID", |machine| machine.sighting.uuid.clone()),
+    ("Mac Address", |machine| machine.sighting.hwaddr.clone()),
+    ("Type", type_of),
+    ("Current IP Addresses", address_of),
+    ("Model Name", |machine| machine.sighting.description.clone()),
+    ("IP", address_of),
+    ("Mac", |machine| machine.sighting.hwaddr.clone()),
+    ("Switch", |machine| machine.sighting.switch.clone()),
+    ("Port", |machine| machine.sighting.switchport.clone()),
+    // Only Lenovo's own discovery protocol reports these.
+    ("Bay", |_| String::new()),
+    ("Advertised IP", |_| String::new()),
+    ("Other IP", |_| String::new()),
+];
+/// The number of leading fields that are printed unless `-f` selects others.
+const DEFAULT_FIELDS: usize = 7;
 
 #[derive(Debug, Args)]
 #[command(override_usage = "nodediscover [OPTIONS] <OPERATION> [NETWORK]")]
@@ -65,10 +89,13 @@ enum Operation {
     Clear,
 }
 
-/// Parses the name of a field, or a word of it.
+/// Parses the title of a field, in which blanks are optional, or else one of its words.
 fn field(name: &str) -> Result<usize, String> {
-    let is_named = |field: &&str| field.split(' ').chain([*field]).any(|word| word.eq_ignore_ascii_case(name.trim()));
-    FIELDS.iter().position(is_named).ok_or_else(|| format!("the fields are {}", FIELDS.join(", ")))
+    let titles = FIELDS.map(|(title, _)| title);
+    let is_title = |title: &&str| title.replace(' ', "").eq_ignore_ascii_case(&name.replace(' ', ""));
+    let has_word = |title: &&str| title.split(' ').any(|word| word.eq_ignore_ascii_case(name.trim()));
+    let found = titles.iter().position(is_title).or_else(|| titles.iter().position(has_word));
+    found.ok_or_else(|| format!("the fields are {}", titles.join(", ")))
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<u8, Failure> {
@@ -76,11 +103,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<u8, 
     match args.operation {
         Operation::List => list(cx, args)?,
         Operation::Assign | Operation::Reassign => assign(cx, args)?,
-        Operation::Rescan | Operation::Register => {
-            super::scan::scan(cx, args.network.as_deref().map(scan_range).transpose()?)?;
-            cx.print_text("Rescan complete\n")?;
-        }
-        Operation::Clear => drop(super::clear(cx)?),
+        Operation::Rescan | Operation::Register => scan(cx, args)?,
+        Operation::Clear => clear(cx)?,
     }
     Ok(0)
 }
@@ -111,17 +135,22 @@ fn check_options(args: &ConfluentArgs) -> Result<(), Failure> {
     refuse_unused(&filters, "with clear, rescan or register, which concern all machines")
 }
 
-fn row(machine: &DiscoveredMachine) -> [String; FIELDS.len()] {
-    let seen = machine.sighting.clone();
-    let kind = match seen.kind {
+fn node_of(machine: &DiscoveredMachine) -> String {
+    machine.node.as_ref().map(ToString::to_string).unwrap_or_default()
+}
+
+fn address_of(machine: &DiscoveredMachine) -> String {
+    machine.sighting.endpoint().unwrap_or_default()
+}
+
+fn type_of(machine: &DiscoveredMachine) -> String {
+    let kind = match machine.sighting.kind {
         SightingKind::Dhcp => "dhcp-client",
         SightingKind::Pxe => "pxe-client",
         SightingKind::Ipmi => "generic-ipmi",
         SightingKind::Redfish => "generic-redfish",
     };
-    let node = machine.node.as_ref().map(ToString::to_string).unwrap_or_default();
-    let address = seen.endpoint().unwrap_or_default();
-    [node, seen.description, seen.serial, seen.uuid, seen.hwaddr, kind.to_owned(), address]
+    kind.to_owned()
 }
 
 /// Returns the machines that the options select, except for `-n`.
@@ -129,44 +158,70 @@ fn selected(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<Vec<Discov
     let mac = args.ethaddr.as_ref().map(|text| hardware_address(text).unwrap_or_else(|| text.clone()));
     let mut machines = super::discovered(cx)?.machines;
     machines.retain(|machine| {
-        let [_, model, serial, uuid, hwaddr, kind, _] = row(machine);
+        let seen = &machine.sighting;
+        let kind = type_of(machine);
         let state = match machine.node {
             None => "unidentified",
             Some(_) if machine.adopted => "discovered",
             Some(_) => "identified",
         };
         let filters = [&args.model, &args.serial, &args.uuid, &mac, &args.kind, &args.state];
-        let mut pairs = filters.into_iter().zip([model, serial, uuid, hwaddr, kind, state.to_owned()]);
-        pairs.all(|(wanted, value)| wanted.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(&value)))
+        let mut pairs =
+            filters.into_iter().zip([&seen.description, &seen.serial, &seen.uuid, &seen.hwaddr, &kind, state]);
+        pairs.all(|(wanted, value)| wanted.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(value)))
     });
     Ok(machines)
 }
 
 fn list(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<(), Failure> {
-    let mut rows: Vec<_> = selected(cx, args)?.iter().map(row).collect();
-    rows.retain(|row| args.node.as_ref().is_none_or(|node| row[0] == *node));
-    if let Some(field) = args.order {
-        rows.sort_by(|left, right| left[field].cmp(&right[field]));
+    let mut machines = selected(cx, args)?;
+    machines.retain(|machine| args.node.as_ref().is_none_or(|node| node_of(machine) == *node));
+    if let Some((_, value)) = args.order.map(|field| FIELDS[field]) {
+        machines.sort_by(|left, right| natural_cmp(&value(left), &value(right)));
     }
-    rows.insert(0, FIELDS.map(str::to_owned));
-    let fields = if args.fields.is_empty() { (0..FIELDS.len()).collect() } else { args.fields.clone() };
+
+    let fields = if args.fields.is_empty() { (0..DEFAULT_FIELDS).collect() } else { args.fields.clone() };
+    let fields: Vec<_> = fields.into_iter().map(|field| FIELDS[field]).collect();
+    let mut rows: Vec<Vec<String>> = vec![fields.iter().map(|(title, _)| (*title).to_owned()).collect()];
+    rows.extend(machines.iter().map(|machine| fields.iter().map(|(_, value)| value(machine)).collect()));
+
     if args.csv {
         let mut writer = csv::Writer::from_writer(&mut *cx.io.stdout);
         for row in &rows {
             // A device must not be able to put a formula into a spreadsheet.
-            let cells = fields.iter().map(|field| row[*field].trim_start_matches(['=', '+', '-', '@']));
+            let cells = row.iter().map(|cell| cell.trim_start_matches(['=', '+', '-', '@']));
             writer.write_record(cells).map_err(std::io::Error::from)?;
         }
         return Ok(writer.flush()?);
     }
-    let widths: [usize; FIELDS.len()] =
-        std::array::from_fn(|field| rows.iter().map(|row| row[field].len()).max().unwrap_or(0));
-    rows.insert(1, widths.map(|width| "-".repeat(width)));
+
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0) + 1;
+    let widths: Vec<_> = (0..fields.len()).map(width).collect();
+    rows.insert(1, widths.iter().map(|width| "-".repeat(*width)).collect());
     for row in rows {
-        let cells: Vec<_> = fields.iter().map(|field| format!("{:>1$}", row[*field], widths[*field])).collect();
+        let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:>width$}")).collect();
         writeln!(cx.io.stdout, "{}", cells.join("|"))?;
     }
     Ok(())
+}
+
+fn scan(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<(), Failure> {
+    let network = args.network.as_deref().map(scan_range).transpose()?;
+    super::scan::scan(cx, network)?;
+    let (Operation::Register, Some(network)) = (args.operation, network) else {
+        return cx.print_text("Rescan complete\n");
+    };
+    let machines = super::discovered(cx)?.machines;
+    let bmcs = machines.iter().filter(|it| matches!(it.sighting.kind, SightingKind::Ipmi | SightingKind::Redfish));
+    let addresses = bmcs.filter_map(|bmc| bmc.sighting.address).filter(|address| network.contains(*address));
+    cx.print_text(&Text::of_lines(addresses.map(|address| format!("Registered: {address}"))))
+}
+
+fn clear(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    let machines = super::discovered(cx)?.machines;
+    super::clear(cx)?;
+    let macs = machines.iter().map(|machine| &machine.sighting.hwaddr).filter(|mac| !mac.is_empty());
+    cx.print_text(&Text::of_lines(macs.map(|mac| format!("Cleared info for {mac}"))))
 }
 
 fn assign(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<(), Failure> {

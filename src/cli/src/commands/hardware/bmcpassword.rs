@@ -8,6 +8,7 @@ use collective_nodes::noderange;
 use collective_nodes::schema::bmc_password::{ACTION, REQUESTED, SHARED_ACCOUNT};
 use collective_types::name::NodeName;
 
+use crate::aliases::formats::ConfluentFormat;
 use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
@@ -49,6 +50,7 @@ pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Re
     let order = ActionCall::new(&noderange, ACTION, user.into_iter().flat_map(|user| ["set".to_owned(), user]));
     let Some(mut run) = Run::allow(cx, options.with_rollout(rollout), &order)? else { return Ok(0) };
     run.hold_back();
+    run.set_confluent_format(cx, ConfluentFormat::Success("Password Change Successful"));
     let mut ran = match password {
         Some(password) => run_with_password(cx, &mut run, &order, &password)?,
         None => run.ask(cx, &order)?,

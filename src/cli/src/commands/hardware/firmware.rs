@@ -9,7 +9,8 @@ use collective_nodes::schema::address::hardware_address;
 use collective_types::bmc::ExitStatus;
 
 use super::power::RebootArgs;
-use super::run_listing;
+use super::{run_listing, run_typed};
+use crate::aliases::formats::ConfluentFormat;
 use crate::commands::os::FirmwareFile;
 use crate::commands::run::{ActionCall, RUN_TIMEOUT, RolloutOptions, Run, RunOptions};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
@@ -138,7 +139,9 @@ fn list(cx: &mut Context<'_, '_>, options: RunOptions, noderange: &str) -> Resul
     let is_folded = options.fold && matches!(cx.format, Format::Table | Format::Wide);
     let order = ActionCall::new(noderange, ACTION, None::<String>);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
-    let ran = run_listing(cx, &mut run, &order)?;
+    run.set_confluent_format(cx, ConfluentFormat::Firmware);
+    let needs_values = cx.is_confluent && !is_folded;
+    let ran = if needs_values { run_typed(cx, &mut run, &order)? } else { run_listing(cx, &mut run, &order)? };
     if !is_folded {
         return run.finish(cx, &ran);
     }

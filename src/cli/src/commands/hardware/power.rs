@@ -9,6 +9,7 @@ use collective_api::{ErrorCode, REBOOT, Ran, call};
 use collective_types::power::PowerCommand;
 
 use super::{MachineArgs, run_with_synonyms};
+use crate::aliases::formats::ConfluentFormat;
 use crate::commands::run::{ActionCall, RolloutOptions, Run, trouble};
 use crate::context::{Context, Failure, refuse};
 use crate::options::duration;
@@ -79,7 +80,8 @@ impl RebootArgs {
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
     let PowerArgs { machines: MachineArgs { mut run_options, noderange, word }, showprevious, reboot, rollout } = args;
-    let changes_power = word.as_deref().is_some_and(|word| PowerCommand::parse(word) != PowerCommand::Status);
+    let operation = word.as_deref().map_or(PowerCommand::Status, PowerCommand::parse);
+    let changes_power = operation != PowerCommand::Status;
     let options = reboot.words();
     if !options.is_empty() && word.as_deref() != Some(REBOOT) {
         let message = "--force, --shutdown-timeout and --boot-timeout apply only to reboot; nothing was done";
@@ -92,9 +94,14 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     }
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &action)? else { return Ok(0) };
     let mut before = Ran::default();
-    if showprevious && changes_power {
+    // Confluent prints `on->on` for a query.
+    if showprevious && (changes_power || cx.is_confluent) {
         run.hold_back();
         before = run.ask_at_once(cx, &ActionCall::new(&noderange, "power", ["status"]))?;
+    } else if operation == PowerCommand::Reset {
+        run.set_confluent_format(cx, ConfluentFormat::NewPowerState);
+    } else if operation == PowerCommand::Boot {
+        run.set_confluent_format(cx, ConfluentFormat::PowerTransition);
     }
     let mut ran = run_with_synonyms(cx, &mut run, &action)?;
     let states = before.results.iter().filter(|result| trouble(result).is_none());

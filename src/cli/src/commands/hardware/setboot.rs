@@ -7,6 +7,7 @@ use collective_api::{ErrorCode, JobSpec};
 
 use super::power::warn_of_armed_nodes;
 use super::{MachineArgs, act, run_with_synonyms};
+use crate::aliases::formats::ConfluentFormat;
 use crate::commands::run::{ActionCall, Run, trouble};
 use crate::context::{Context, Failure, refuse};
 
@@ -32,6 +33,8 @@ pub(crate) struct SetbootArgs {
 /// Sets or shows the next boot device of nodes.
 pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
     let SetbootArgs { machines: MachineArgs { run_options, noderange, word }, persistent, bios, uefi, now } = args;
+    // Without a device, `nodeboot` boots in the normal order, whereas `setboot --now` keeps an override.
+    let word = word.or_else(|| (cx.command == "nodeboot").then(|| "default".to_owned()));
     let boot = ActionCall::new(&noderange, "power", ["boot"]);
     if now {
         warn_of_armed_nodes(cx, &noderange)?;
@@ -50,6 +53,7 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     let Some(mut run) = Run::allow(cx, run_options, if now { &boot } else { &order })? else { return Ok(0) };
     if now {
         run.hold_back();
+        run.set_confluent_format(cx, ConfluentFormat::NewPowerState);
     }
     // In batches, each node gets its boot device only when its turn has come.
     if now

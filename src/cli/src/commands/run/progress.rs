@@ -9,6 +9,7 @@ use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
 use collective_client::Client;
 use collective_types::name::NodeName;
 
+use crate::aliases::formats::ConfluentFormat;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, Io, unique_number};
 use crate::format::{bar, fold_for_people, paint};
 use crate::options::Format;
@@ -22,6 +23,8 @@ pub(super) struct Progress {
     number: u64,
     /// Whether results are printed as they arrive. Folded output has to wait until all have arrived.
     prints_results: bool,
+    /// The format to which they are converted.
+    pub(super) confluent_format: Option<ConfluentFormat>,
     /// Whether a user is watching, so that a progress counter is shown.
     is_watched: bool,
     colored: bool,
@@ -42,6 +45,7 @@ impl Progress {
         ((is_watched || is_text) && !cx.quiet).then_some(Self {
             number,
             prints_results,
+            confluent_format: None,
             is_watched,
             colored,
             has_counter: false,
@@ -80,7 +84,7 @@ impl Progress {
     }
 
     /// Prints new results, and how many there are.
-    pub(super) fn show(&mut self, found: RunSoFar, io: &mut Io<'_>) {
+    pub(super) fn show(&mut self, mut found: RunSoFar, io: &mut Io<'_>) {
         self.erase();
         self.after += found.results.len();
         report_lost_manager(&found, io);
@@ -88,6 +92,9 @@ impl Progress {
             // A node that had no manager yet printed nothing, and gets another result.
             let with_output = found.results.iter().filter(|result| !result.output.is_empty());
             self.printed.extend(with_output.map(|result| result.node.clone()));
+            if let Some(format) = &self.confluent_format {
+                found.results.iter_mut().for_each(|result| format.apply(result));
+            }
             let ran = Response::Ran(Ran { schema: Default::default(), results: found.results });
             let text = render::text(&ran, Style { wide: false, header: false, form: Form::Plain });
             let text = if self.colored { paint(&text) } else { text };

@@ -1,0 +1,321 @@
+//! `collate`: reads lines of the form `NODE: TEXT`, and prints each distinct output once, with the nodes that have it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use collective_api::ErrorCode;
+use collective_nodes::attributes::{EVERYTHING, GROUPS};
+use collective_nodes::noderange::fold;
+use collective_types::name::natural_cmp;
+use similar::{Algorithm, ChangeTag};
+
+use super::template::{groups_of, read_nodes};
+use crate::context::{Context, Failure, refuse};
+
+const RULE: &str = "====================================";
+/// The name for lines that have none.
+const UNKNOWN: &str = "UNKNOWN";
+const CLEAR_SCREEN: &str = "\x1b[2J\x1b[H";
+/// The maximum size of the input that is held in memory.
+const INPUT_BYTES_MAX: usize = 512 << 20;
+/// The number of unchanged lines that are shown around a difference.
+const CONTEXT_LINES: usize = 3;
+/// After this time, a comparison of two outputs accepts a result that is not minimal.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+pub(super) struct CollateArgs {
+    /// Abbreviate the lists of nodes with groups and ranges
+    #[arg(short, long)]
+    abbreviate: bool,
+    /// With -d: compare with the output of this node instead of the most common one
+    #[arg(short, long, value_name = "NODE")]
+    base: Option<String>,
+    /// Show how each output differs from the most common one
+    #[arg(short, long)]
+    diff: bool,
+    /// On a terminal, show the result so far while the input arrives
+    #[arg(short, long)]
+    watch: bool,
+    /// Print only the number of distinct outputs
+    #[arg(short, long)]
+    groupcount: bool,
+    /// Omit the most common output
+    #[arg(short, long)]
+    skipcommon: bool,
+    /// Also print the number of nodes that have each output
+    #[arg(short, long)]
+    count: bool,
+    /// Print the most common output last
+    #[arg(short, long)]
+    reverse: bool,
+    /// Instead of printing, append each node's lines to this file, in whose name {node} stands for the node
+    #[arg(short, long, value_name = "FILE")]
+    log: Option<String>,
+}
+
+/// The input that has been read.
+#[derive(Default)]
+struct Outputs {
+    by_node: BTreeMap<String, String>,
+    /// The smallest number of blanks after a colon. That many are removed from each line.
+    padding: Option<usize>,
+}
+
+/// One distinct output.
+struct Block<'a> {
+    nodes: Vec<&'a str>,
+    heading: String,
+    lines: Vec<&'a str>,
+}
+
+/// The nodes of each group, the largest group first.
+type Groups = Vec<(String, BTreeSet<String>)>;
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Failure> {
+    if cx.io.stdin_is_terminal {
+        return Err(refuse(
+            ErrorCode::Usage,
+            "collate reads the output of another command",
+            "nodepower NODES | collate",
+        ));
+    }
+    let groups = if args.abbreviate { Some(read_groups(cx)?) } else { None };
+    let redraws = args.watch && cx.io.stdout_is_terminal;
+
+    let mut outputs = Outputs::default();
+    let mut held_bytes = 0;
+    let mut unfinished = Vec::new();
+    loop {
+        let (text, is_last) = read_whole_lines(cx, &mut unfinished)?;
+        if let Some(pattern) = &args.log {
+            append_to_logs(pattern, &text)?;
+        } else {
+            held_bytes += text.len();
+            outputs.add(&text);
+        }
+        if held_bytes + unfinished.len() > INPUT_BYTES_MAX {
+            let message = format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20);
+            return Err(refuse(ErrorCode::BadData, message, "write it to one file per node: collate -l '{node}.log'"));
+        }
+        if redraws || is_last {
+            let report = outputs.report(args, groups.as_ref());
+            write!(cx.io.stdout, "{}{report}", if redraws { CLEAR_SCREEN } else { "" })?;
+        }
+        if is_last {
+            return Ok(0);
+        }
+    }
+}
+
+/// Reads what has arrived, up to its last line end. Also returns whether the input has ended.
+fn read_whole_lines(cx: &mut Context<'_, '_>, unfinished: &mut Vec<u8>) -> Result<(String, bool), Failure> {
+    let mut buffer = vec![0; 64 << 10];
+    let failed = |error| refuse(ErrorCode::Failure, format!("cannot read stdin: {error}"), "");
+    let length = cx.io.stdin.read(&mut buffer).map_err(failed)?;
+    let whole = match buffer[..length].iter().rposition(|byte| *byte == b'\n') {
+        Some(end) => unfinished.len() + end + 1,
+        None if length == 0 => unfinished.len(),
+        None => 0,
+    };
+    unfinished.extend_from_slice(&buffer[..length]);
+    let text = String::from_utf8_lossy(&unfinished[..whole]).into_owned();
+    unfinished.drain(..whole);
+    Ok((text, length == 0))
+}
+
+/// Returns the node of each line, and the text after its colon.
+fn named_lines(text: &str) -> impl Iterator<Item = (&str, String)> {
+    text.lines().filter(|line| !line.is_empty()).map(|line| match line.split_once(':') {
+        Some((node, rest)) => (node, rest.to_owned()),
+        None => (UNKNOWN, format!(" {line}")),
+    })
+}
+
+fn append_to_logs(pattern: &str, text: &str) -> Result<(), Failure> {
+    let mut logs: BTreeMap<String, String> = BTreeMap::new();
+    for (node, line) in named_lines(text) {
+        // The input must not choose the directory.
+        let node = if node.contains(['/', '\0']) || node.starts_with('.') || node.is_empty() { UNKNOWN } else { node };
+        let path = pattern.replace("{nodename}", "{node}").replace("{node}", node);
+        logs.entry(path).or_default().extend([line.strip_prefix(' ').unwrap_or(&line), "\n"]);
+    }
+    for (path, lines) in logs {
+        let failed = |error: io::Error| refuse(ErrorCode::Failure, format!("cannot write {path}: {error}"), "");
+        let mut file = File::options().append(true).create(true).open(&path).map_err(failed)?;
+        file.write_all(lines.as_bytes()).map_err(failed)?;
+    }
+    Ok(())
+}
+
+fn read_groups(cx: &mut Context<'_, '_>) -> Result<Groups, Failure> {
+    let mut groups: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for node in read_nodes(cx, EVERYTHING, [GROUPS])? {
+        for group in groups_of(&node) {
+            groups.entry(group.to_owned()).or_default().insert(node.node.clone());
+        }
+    }
+    let mut groups: Groups = groups.into_iter().collect();
+    groups.sort_by_key(|(_, nodes)| Reverse(nodes.len()));
+    Ok(groups)
+}
+
+impl Outputs {
+    fn add(&mut self, text: &str) {
+        for (node, line) in named_lines(text) {
+            let blanks = line.len() - line.trim_ascii_start().len();
+            self.padding = Some(self.padding.map_or(blanks, |padding| padding.min(blanks)));
+            self.by_node.entry(node.to_owned()).or_default().extend([&line, "\n"]);
+        }
+    }
+
+    /// Returns the distinct outputs, the most common one first.
+    fn blocks(&self, groups: Option<&Groups>) -> Vec<Block<'_>> {
+        let mut nodes_by_output: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (node, output) in &self.by_node {
+            nodes_by_output.entry(output).or_default().push(node);
+        }
+
+        let mut blocks = Vec::new();
+        for (output, mut nodes) in nodes_by_output {
+            nodes.sort_by(|left, right| natural_cmp(left, right));
+            let heading = groups.map_or_else(|| nodes.join(","), |groups| abbreviated(&nodes, groups));
+            let lines = output.split_terminator('\n').map(|line| &line[self.padding.unwrap_or_default()..]).collect();
+            blocks.push(Block { nodes, heading, lines });
+        }
+        blocks.sort_by(|left, right| natural_cmp(&left.heading, &right.heading));
+        blocks.sort_by_key(|block| Reverse(block.nodes.len()));
+        blocks
+    }
+
+    fn report(&self, args: &CollateArgs, groups: Option<&Groups>) -> String {
+        let mut blocks = self.blocks(groups);
+        if args.groupcount && !args.diff {
+            return format!("{}\n", blocks.len());
+        }
+
+        let mut base = None;
+        if args.diff {
+            blocks.sort_by_key(|block| !args.base.as_deref().is_some_and(|base| block.nodes.contains(&base)));
+            base = blocks.first().map(|block| block.lines.clone());
+        } else if args.reverse {
+            // Outputs that are equally common stay in the order of their nodes.
+            blocks.reverse();
+            blocks.sort_by_key(|block| Reverse(block.nodes.len()));
+        }
+
+        let shown = blocks.iter().skip(usize::from(args.skipcommon));
+        let mut texts: Vec<_> = shown.map(|block| block.text(base.as_deref(), args.count)).collect();
+        if args.reverse {
+            texts.reverse();
+        }
+        texts.concat()
+    }
+}
+
+impl Block<'_> {
+    /// Returns the heading, and the output or its differences from `base`.
+    fn text(&self, base: Option<&[&str]>, has_count: bool) -> String {
+        let count = if has_count { format!("Count: {}\n{RULE}\n", self.nodes.len()) } else { String::new() };
+        let body = match base {
+            Some(base) if base != self.lines => differences(base, &self.lines),
+            _ => self.lines.join("\n") + "\n",
+        };
+        format!("{RULE}\n{}\n{RULE}\n{count}{body}\n", self.heading)
+    }
+}
+
+/// Returns the lines that differ, with those around them. Each run of them begins with `@@`.
+fn differences(base: &[&str], other: &[&str]) -> String {
+    // Confluent also compares the empty text after the last line end.
+    let [base, other] = [base, other].map(|lines| [lines, &[""]].concat());
+    let deadline = Some(Instant::now() + COMPARISON_TIMEOUT);
+    let operations = similar::capture_diff_slices_deadline(Algorithm::Myers, &base, &other, deadline);
+
+    let mut text = String::new();
+    for hunk in similar::group_diff_ops(operations, CONTEXT_LINES) {
+        text.push_str("@@\n");
+        for change in hunk.iter().flat_map(|operation| operation.iter_changes(&base, &other)) {
+            let sign = match change.tag() {
+                ChangeTag::Equal => "  ",
+                ChangeTag::Delete => "- ",
+                ChangeTag::Insert => "+ ",
+            };
+            text.extend([sign, change.value(), "\n"]);
+        }
+    }
+    text
+}
+
+/// Returns a noderange of the largest groups that are wholly among the nodes, and of ranges for the rest.
+fn abbreviated(nodes: &[&str], groups: &Groups) -> String {
+    let mut rest: BTreeSet<&str> = nodes.iter().copied().collect();
+    let mut whole_groups = Vec::new();
+    for (group, members) in groups {
+        if members.iter().all(|node| rest.contains(node.as_str())) {
+            rest.retain(|node| !members.contains(*node));
+            whole_groups.push(group.as_str());
+        }
+    }
+    let parts = [fold(whole_groups), fold(rest)];
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::super::Program;
+    use super::*;
+
+    /// Returns the report for an input, with `=` for each rule and `|` for each line end.
+    fn report(options: &str, input: &str) -> String {
+        let Program::Collate(args) = Program::parse_from(format!("collate {options}").split_whitespace()) else {
+            panic!("another program");
+        };
+        let mut outputs = Outputs::default();
+        outputs.add(input);
+        outputs.report(&args, None).replace(RULE, "=").replace('\n', "|")
+    }
+
+    #[test]
+    fn the_options_select_and_order_the_outputs() {
+        let input = "n10: on\nn3: off\nn2: on\r\n\nn1: busy";
+        for (options, expected) in [
+            ("", "=|n2,n10|=|on||=|n1|=|busy||=|n3|=|off||"),
+            ("-r", "=|n1|=|busy||=|n3|=|off||=|n2,n10|=|on||"),
+            ("-s -c", "=|n1|=|Count: 1|=|busy||=|n3|=|Count: 1|=|off||"),
+            ("-g", "3|"),
+            ("-d", "=|n2,n10|=|on||=|n1|=|@@|- on|+ busy|  ||=|n3|=|@@|- on|+ off|  ||"),
+            ("-d -s -b n3", "=|n2,n10|=|@@|- off|+ on|  ||=|n1|=|@@|- off|+ busy|  ||"),
+        ] {
+            assert_eq!(report(options, input), expected, "{options}");
+        }
+    }
+
+    #[test]
+    fn indentation_and_lines_without_a_node_are_kept() {
+        assert_eq!(report("", "n1: a\nn1:   b: c\nstray\n"), "=|UNKNOWN|=|stray||=|n1|=|a|  b: c||");
+        assert_eq!(report("", ""), "");
+    }
+
+    #[test]
+    fn only_whole_groups_abbreviate_a_list() {
+        let group = |name: &str, nodes: &[&str]| (name.to_owned(), nodes.iter().map(|&node| node.to_owned()).collect());
+        let groups = vec![group("big", &["n1", "n2", "n9"]), group("gpu", &["n1", "n2"]), group("one", &["n1"])];
+        assert_eq!(abbreviated(&["n1", "n2", "n3", "n4", "n5"], &groups), "gpu,n[3:5]");
+    }
+
+    #[test]
+    fn a_log_stays_in_its_directory() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let pattern = format!("{}/{{node}}.log", directory.path().display());
+        append_to_logs(&pattern, "n1: a\n../n2: b\nn1: c\n").expect("writable");
+        let read = |name: &str| std::fs::read_to_string(directory.path().join(name)).expect(name);
+        assert_eq!([read("n1.log"), read("UNKNOWN.log")], ["a\nc\n", "b\n"]);
+    }
+}

@@ -1,0 +1,141 @@
+//! `nodersync`: copies files from this host to nodes, with one `rsync` for each node.
+
+use std::num::NonZeroUsize;
+use std::path::Path;
+
+use clap::Args;
+use collective_api::{EntityAttributes, ErrorCode, Refusal};
+
+use super::local::{self, AT_ONCE, Event, LocalCommand};
+use super::template::{Template, read_nodes};
+use crate::context::{Context, Failure, refuse};
+use crate::prompts::confirm_node_limit;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+rsync runs on this host, with your own SSH keys. Paths may contain expressions such as {node}.
+Options after the first path are passed to rsync.")]
+pub(super) struct NodersyncArgs {
+    /// Copy to at most N nodes at a time
+    #[arg(short, short_alias = 'f', long, value_name = "N", default_value_t = AT_ONCE)]
+    count: NonZeroUsize,
+    /// Log in as this user
+    #[arg(short, long, value_name = "NAME")]
+    loginname: Option<String>,
+    /// Connect to this expression, or to the node name with this suffix
+    #[arg(short, long, value_name = "NAME", allow_hyphen_values = true, default_value = "{node}")]
+    substitutename: String,
+    /// Ask for confirmation if there are more than N nodes
+    #[arg(short, long, value_name = "N")]
+    maxnodes: Option<usize>,
+    /// The files and directories, and where to copy them
+    #[arg(required = true, num_args = 2.., trailing_var_arg = true, value_names = ["PATH", "NODERANGE:DESTINATION"])]
+    words: Vec<String>,
+}
+
+/// The arguments of `rsync`, with their expressions.
+struct Transfer<'a> {
+    sources: Vec<Template>,
+    login: Option<&'a str>,
+    host: Template,
+    destination: Template,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &NodersyncArgs) -> Result<u8, Failure> {
+    let (sources, target) = args.words.split_at(args.words.len() - 1);
+    let Some((noderange, destination)) = split_target(&target[0]) else {
+        return Err(refuse(ErrorCode::Usage, "the last argument must be NODERANGE:DESTINATION", "nodersync --help"));
+    };
+    let transfer = Transfer {
+        sources: source_templates(sources)?,
+        login: args.loginname.as_deref(),
+        host: Template::substitute_name(&args.substitutename)?,
+        destination: Template::parse(destination)?,
+    };
+
+    // The exclusions of a noderange are checked only if it was typed as a word.
+    cx.typed.push(noderange.to_owned());
+    cx.guard_change(noderange)?;
+    confirm_node_limit(cx, args.maxnodes, noderange)?;
+    let templates = transfer.sources.iter().chain([&transfer.host, &transfer.destination]);
+    let nodes = read_nodes(cx, noderange, templates.flat_map(Template::attributes))?;
+    let commands: Vec<_> =
+        nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: transfer.command(node) }).collect();
+
+    local::run_all(&commands, args.count, |node, event| match event {
+        Event::Output(_) => Ok(()),
+        Event::Error(line) | Event::NotStarted(line) => writeln!(cx.io.stderr, "{node}: {line}"),
+        Event::Exit(0) => writeln!(cx.io.stdout, "{node}: complete"),
+        Event::Exit(_) => writeln!(cx.io.stdout, "{node}: error!"),
+    })
+}
+
+/// Splits `NODERANGE:DESTINATION` at the first colon that is not within brackets, as in `n[1:4]`.
+fn split_target(target: &str) -> Option<(&str, &str)> {
+    let is_outside = |at: &usize| target[..*at].matches('[').count() == target[..*at].matches(']').count();
+    let at = target.match_indices(':').map(|(at, _)| at).find(is_outside)?;
+    Some((&target[..at], &target[at + 1..]))
+}
+
+/// Parses the sources. As in Confluent, an argument may hold several, unless a file has exactly that name.
+fn source_templates(arguments: &[String]) -> Result<Vec<Template>, Refusal> {
+    let mut templates = Vec::new();
+    for argument in arguments {
+        if Path::new(argument).exists() {
+            templates.push(Template::literal(argument));
+        } else {
+            templates.extend(Template::parse(argument)?.split()?);
+        }
+    }
+    Ok(templates)
+}
+
+impl Transfer<'_> {
+    fn command(&self, node: &EntityAttributes) -> Result<Vec<String>, Refusal> {
+        let mut words = vec!["rsync".to_owned(), "-a".to_owned()];
+        for source in &self.sources {
+            let source = source.fill(node)?;
+            words.push(if source.resembles_option { format!("./{}", source.text) } else { source.text });
+        }
+
+        let host = self.host.fill(node)?;
+        let destination = self.destination.fill(node)?;
+        let login = self.login.map(|login| format!("{login}@")).unwrap_or_default();
+        let target = format!("{login}{}:{}", host.text, destination.text);
+        // Older versions of rsync pass the destination through the remote shell.
+        if host.has_special_value || host.resembles_option || destination.has_special_value {
+            let message = format!("not copied: {target:?} has a value with special characters");
+            return Err(Refusal::new(ErrorCode::BadData, message, ""));
+        }
+        words.push(target);
+        Ok(words)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::template::tests::node;
+    use super::*;
+
+    #[test]
+    fn a_range_in_brackets_is_not_the_end_of_the_noderange() {
+        assert_eq!(split_target("n[1:4]:/a:b"), Some(("n[1:4]", "/a:b")));
+        assert_eq!(split_target("n[1:4]"), None);
+    }
+
+    #[test]
+    fn a_value_is_never_an_option_or_a_remote_command() {
+        let command = |source: &str, destination: &str, note: &str| {
+            let transfer = Transfer {
+                sources: source_templates(&[source.to_owned()])?,
+                login: Some("ann"),
+                host: Template::substitute_name("-ib")?,
+                destination: Template::parse(destination)?,
+            };
+            transfer.command(&node("n1", &[("info.note", note)])).map(|words| words[2..].join("|"))
+        };
+        assert_eq!(command("a {info.note}", "/{node}", "-e b").as_deref(), Ok("a|./-e b|ann@n1-ib:/n1"));
+        assert_eq!(command("a", "/{info.note}", "b").as_deref(), Ok("a|ann@n1-ib:/b"));
+        assert!(command("a", "/{info.note}", "b;c").is_err());
+    }
+}

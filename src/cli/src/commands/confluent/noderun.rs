@@ -1,0 +1,118 @@
+//! `noderun`: runs a command on this host once for each node, with the node's values in its arguments.
+
+use std::num::NonZeroUsize;
+
+use clap::Args;
+use collective_api::{EntityAttributes, ErrorCode, Refusal};
+
+use super::local::{self, AT_ONCE, Event, LocalCommand};
+use super::template::{Template, read_nodes};
+use crate::context::{Context, Failure};
+use crate::prompts::confirm_node_limit;
+use crate::text::shown;
+
+/// Programs that join their arguments, and pass them to a shell or split them again.
+const REPARSING: [&str; 8] = ["ssh", "su", "watch", "nodeshell", "noderun", "clush", "pdsh", "xdsh"];
+/// Programs that run the argument of `-c` or `-e` as code.
+const INTERPRETERS: [&str; 10] = ["sh", "bash", "dash", "ksh", "zsh", "csh", "tcsh", "perl", "python", "python3"];
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The command is split into words as a shell would do it, and runs without a shell. Then expressions
+such as {node} and {bmc} are replaced, so a value is always part of one argument. Write {{ and }}
+for literal braces. Put options before NODERANGE.")]
+pub(super) struct NoderunArgs {
+    /// Run at most N commands at a time
+    #[arg(short, short_alias = 'f', long, value_name = "N", default_value_t = AT_ONCE)]
+    count: NonZeroUsize,
+    /// Do not prefix output lines with the node name
+    #[arg(short, long)]
+    nonodeprefix: bool,
+    /// Ask for confirmation if there are more than N nodes
+    #[arg(short, long, value_name = "N")]
+    maxnodes: Option<usize>,
+    /// The nodes, and the command with its arguments
+    #[arg(required = true, num_args = 2.., trailing_var_arg = true, value_names = ["NODERANGE", "COMMAND"])]
+    words: Vec<String>,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &NoderunArgs) -> Result<u8, Failure> {
+    let (noderange, command) = (&args.words[0], args.words[1..].join(" "));
+    let templates = Template::parse(&command)?.split()?;
+    cx.guard_change(noderange)?;
+    confirm_node_limit(cx, args.maxnodes, noderange)?;
+
+    let nodes = read_nodes(cx, noderange, templates.iter().flat_map(Template::attributes))?;
+    let commands: Vec<_> =
+        nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: fill(&templates, node) }).collect();
+
+    local::run_all(&commands, args.count, |node, event| match event {
+        Event::Output(line) if args.nonodeprefix => writeln!(cx.io.stdout, "{}", shown(line)),
+        Event::Output(line) => writeln!(cx.io.stdout, "{node}: {}", shown(line)),
+        Event::Error(line) if args.nonodeprefix => writeln!(cx.io.stderr, "{line}"),
+        Event::Error(line) | Event::NotStarted(line) => writeln!(cx.io.stderr, "{node}: {line}"),
+        Event::Exit(_) => Ok(()),
+    })
+}
+
+/// Returns the command for a node, unless one of its values would be more than text to the program.
+fn fill(templates: &[Template], node: &EntityAttributes) -> Result<Vec<String>, Refusal> {
+    let mut words = Vec::new();
+    for template in templates {
+        let word = template.fill(node)?;
+        let unfit = |why: String| Refusal::new(ErrorCode::BadData, format!("not run: {:?} {why}", word.text), "");
+        if word.resembles_option && takes_options(&words) {
+            return Err(unfit("would be read as an option; write -- before it".to_owned()));
+        }
+        if word.has_special_value
+            && let Some(program) = interpreter_after(&words)
+        {
+            return Err(unfit(format!("has a value with special characters, which {program} might run as code")));
+        }
+        words.push(word.text);
+    }
+    Ok(words)
+}
+
+/// Returns whether the word after these may be an option that has an effect.
+fn takes_options(words: &[String]) -> bool {
+    let only_prints = words.first().is_some_and(|program| matches!(file_name(program), "echo" | "printf"));
+    !only_prints && !words.iter().any(|word| word == "--")
+}
+
+/// Returns the program that would run the word after these as code.
+fn interpreter_after(words: &[String]) -> Option<&str> {
+    let follows_code_option = words.last().is_some_and(|last| last.starts_with('-') && last.ends_with(['c', 'e']));
+    let mut programs = words.iter().map(|word| file_name(word));
+    programs.find(|program| REPARSING.contains(program) || follows_code_option && INTERPRETERS.contains(program))
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::template::tests::node;
+    use super::*;
+
+    #[test]
+    fn a_value_is_refused_only_where_it_would_be_code_or_an_option() {
+        for (command, note, is_accepted) in [
+            ("./tool {info.note}", "a; b", true),
+            ("sh script {info.note}", "a; b", true),
+            ("sh -c 'echo \"$1\"' sh {info.note}", "a; b", true),
+            ("sh -c 'echo {info.note}'", "rack-1.a", true),
+            ("ssh {node} echo {info.note}", "rack-1.a", true),
+            ("sudo /bin/bash -ec 'echo {info.note}'", "a; b", false),
+            ("ssh {node} echo {info.note}", "a; b", false),
+            ("rm {info.note}", "-rf", false),
+            ("rm -- {info.note}", "-rf", true),
+            ("rm ./{info.note}", "-rf", true),
+            ("echo {info.note}", "-5", true),
+        ] {
+            let templates = Template::parse(command).and_then(Template::split).expect(command);
+            assert_eq!(fill(&templates, &node("n1", &[("info.note", note)])).is_ok(), is_accepted, "{command}");
+        }
+    }
+}

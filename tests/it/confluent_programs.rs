@@ -1,0 +1,81 @@
+//! Tests of Confluent's programs that run on the client's host, such as `noderun` and `confluent2hosts`.
+
+use std::fs;
+
+use crate::actions::script;
+use crate::test_member::{COLLECTIVE, Output, Plan, TestMember, clean, run};
+
+fn start() -> TestMember {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&["group", "define", "rack1", "dns.domain=lan", "net.ipv4_address=10.0.0.{n1}/24", "bmc=10.0.1.{n1}"]);
+    member.ok(&["node", "define", "n[1-3]", "groups=rack1"]);
+    member.ok(&["gen", "links", &member.home().to_string_lossy()]);
+    member
+}
+
+/// Runs a shell command in the member's directory, whose programs come first.
+fn shell(member: &TestMember, line: &str) -> Output {
+    let path = format!("{}:{}", member.home().display(), std::env::var("PATH").unwrap_or_default());
+    let mut shell = clean("sh");
+    run(shell.args(["-c", line]).current_dir(member.home()).env("PATH", path).env("COLLECTIVE_SOCKET", member.socket()))
+}
+
+#[test]
+fn local_commands_get_the_values_of_each_node_as_text() {
+    let member = start();
+    member.ok(&["attrib", "n1,n2", "info.note=it's $(touch x); a  b"]);
+    let output = shell(&member, "noderun -c 1 rack1 printf '[%s]' {n1} {info.note}");
+    assert_eq!(output.stdout, "n1: [1][it's $(touch x); a  b]\nn2: [2][it's $(touch x); a  b]\n");
+    assert!(output.code == 105 && output.stderr.contains("n3: info.note is not set"), "{output:?}");
+    assert!(shell(&member, "noderun n1 \"sh -c 'echo {info.note}'\"").refused(65).contains("sh might run"));
+    assert!(shell(&member, "noderun -m 2 rack1 touch x").refused(107).contains("limit of 2"));
+    assert!(!member.home().join("x").exists());
+    assert_eq!(shell(&member, "noderun n[1-2] \"sh -c 'exit {n1}'\"").code, 3);
+    assert!(shell(&member, "noderun n1 no-such-program").refused(127).contains("n1: cannot run"));
+
+    // A second command at the same time would find the directory.
+    shell(&member, "noderun -f 1 rack1 \"sh -c 'mkdir alone && sleep 0.05 && rmdir alone'\"").good();
+
+    let rule = "=".repeat(36);
+    let collated = shell(&member, "noderun rack1 echo -n {dns.domain} | collate -a").good();
+    assert_eq!(collated, format!("{rule}\neverything\n{rule}\nlan\n\n"));
+
+    script(&member.home().join("ping"), r#"for last; do :; done; [ "$last" != 10.0.1.2 ]"#);
+    let pinged = shell(&member, "nodeping -c 1 -s {bmc} n[1-2]");
+    assert_eq!((pinged.code, pinged.stdout.as_str()), (1, "10.0.1.1: ping\n10.0.1.2: no_ping\n"));
+    assert_eq!(shell(&member, "nodeping -o -s -smm n1").good(), "n1: ping\n");
+
+    script(&member.home().join("rsync"), "echo \"$@\" >>calls; [ \"$4\" = ann@n1:/n1 ]");
+    let copied = shell(&member, "nodersync -c 1 -l ann motd --delete n[1:2]:/{node}");
+    assert_eq!((copied.code, copied.stdout.as_str()), (1, "n1: complete\nn2: error!\n"));
+    assert_eq!(shell(&member, "cat calls").good(), "-a motd --delete ann@n1:/n1\n-a motd --delete ann@n2:/n2\n");
+}
+
+#[test]
+fn hosts_files_and_inventories_are_written_from_the_attributes() {
+    let member = start();
+    let old = "127.0.0.1 localhost\n10.0.0.100 mgt1\n10.0.0.99 n1\n10.0.1.1 n1-bmc\n";
+    fs::write(member.home().join("hosts"), old).expect("our own directory");
+    member.ok(&["attrib", "n1", "net.ib.ipv6_address=fd00::1", "net.ib.hostname={node}-ib,mgt1"]);
+    let new = "127.0.0.1 localhost\n10.0.0.100 mgt1\n10.0.0.1 n1 n1.lan\n10.0.1.1 n1-bmc\nfd00::1 n1-ib n1-ib.lan\n";
+    for _ in 0..2 {
+        let output = shell(&member, "confluent2hosts --file hosts -a n1 && tr -s ' ' <hosts");
+        assert!(output.stdout == new && output.stderr.contains("skipped the name mgt1"), "{output:?}");
+        assert_eq!(shell(&member, "cat hosts.confluentbkup").good(), old);
+    }
+
+    let refused = shell(&member, "confluent2hosts --file hosts rack1 -i 10.0.0.{n1+253}").refused(65);
+    assert!(refused.contains("n3: \"10.0.0.256\" is not an IP address"), "{refused}");
+    let added = shell(&member, "confluent2hosts --file hosts n2 -i {bmc} -n {node}-bmc && tr -s ' ' <hosts").good();
+    assert_eq!(added, format!("{new}10.0.1.2 n2-bmc\n"));
+
+    let inventory = shell(&member, "confluent2ansible n2 -o ini && confluent2ansible -a n1 -o ini && cat ini").good();
+    assert_eq!(inventory, "[everything]\nn1\nn2\n\n[rack1]\nn1\nn2\n\n");
+
+    if !shell(&member, "unshare --mount true").stderr.is_empty() {
+        return test_support::skip("a bind mount needs root");
+    }
+    let mounted = "mount --bind hosts target && confluent2hosts --file target -a n3";
+    shell(&member, &format!("touch target && unshare --mount sh -c '{mounted}'")).good();
+    assert!(shell(&member, "cat hosts").good().ends_with(" n3 n3.lan\n"));
+}
