@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::actions::script;
-use crate::test_member::{COLLECTIVE, Output, Plan, TestMember, clean, run};
+use crate::test_member::{Output, Plan, TestMember, clean, run};
 
 fn start() -> TestMember {
     let member = Plan::new("mgt1").wan().start();
@@ -27,11 +27,13 @@ fn local_commands_get_the_values_of_each_node_as_text() {
     let output = shell(&member, "noderun -c 1 rack1 printf '[%s]' {n1} {info.note}");
     assert_eq!(output.stdout, "n1: [1][it's $(touch x); a  b]\nn2: [2][it's $(touch x); a  b]\n");
     assert!(output.code == 105 && output.stderr.contains("n3: info.note is not set"), "{output:?}");
-    assert!(shell(&member, "noderun n1 \"sh -c 'echo {info.note}'\"").refused(65).contains("sh might run"));
+    let unsafe_value = shell(&member, "noderun n1 \"sh -c 'echo {info.note}'\"");
+    assert!(unsafe_value.code == 65 && unsafe_value.stderr.contains("sh might run"), "{unsafe_value:?}");
     assert!(shell(&member, "noderun -m 2 rack1 touch x").refused(107).contains("limit of 2"));
     assert!(!member.home().join("x").exists());
     assert_eq!(shell(&member, "noderun n[1-2] \"sh -c 'exit {n1}'\"").code, 3);
-    assert!(shell(&member, "noderun n1 no-such-program").refused(127).contains("n1: cannot run"));
+    let missing = shell(&member, "noderun n1 no-such-program");
+    assert!(missing.code == 127 && missing.stderr.starts_with("n1: cannot run"), "{missing:?}");
 
     // A second command at the same time would find the directory.
     shell(&member, "noderun -f 1 rack1 \"sh -c 'mkdir alone && sleep 0.05 && rmdir alone'\"").good();

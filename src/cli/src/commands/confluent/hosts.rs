@@ -95,7 +95,7 @@ fn entries_from_attributes(cx: &mut Context<'_, '_>, args: &HostsArgs) -> Result
     let mut entries = Vec::new();
     for node in read_nodes(cx, &args.noderange, ["net.*", DOMAIN])? {
         for suffix in ["ipv4_address", "ipv6_address"] {
-            let networks = node.attributes.iter().filter_map(|(name, _)| name.as_str().strip_suffix(suffix));
+            let networks = node.attributes.keys().filter_map(|name| name.as_str().strip_suffix(suffix));
             // The unnamed network sorts first, so the node's name resolves to its main address.
             for network in networks.collect::<BTreeSet<_>>() {
                 let Some(address) = value_of(&node, &format!("{network}{suffix}")) else { continue };
