@@ -162,6 +162,39 @@ mod tests {
         assert_eq!(calls, expected);
     }
 
+    /// Runs a command after the functions that classify disks, on a node whose disks are LVM members.
+    fn classify(command: &str) -> String {
+        const NODE: &str = r#"lsblk() {
+            case $* in
+                *NAME,TYPE*) printf '%s disk\n' /dev/sda /dev/mtdblock0 /dev/zram0 ;;
+                *SIZE*) echo 1000 ;;
+                *NAME*) echo /dev/test; [ -z "${fails:-}" ] ;;
+            esac
+        }
+        blkid() { echo TYPE=LVM2_member; }"#;
+        let script = format!("{SCRIPT}\n{NODE}\n{command}");
+        let output = std::process::Command::new("sh").args(["-euc", &script]).output().expect("a shell");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    #[test]
+    fn firmware_flash_is_no_disk() {
+        assert_eq!(classify("list_disks"), "/dev/sda\n");
+    }
+
+    #[test]
+    fn an_lvm_member_is_local_only_if_it_was_read_and_is_not_shared() {
+        for (setup, expected) in [
+            (r"head() { printf 'a\0b'; }", "local: "),
+            (r#"head() { echo 'lock_type = "dlm"'; }"#, "protected: it holds"),
+            ("head() { return 1; }", "protected: it cannot be checked"),
+            ("head() { :; }; fails=yes", "protected: it cannot be checked"),
+        ] {
+            let found = classify(&format!("{setup}; classify_disk /dev/test; echo \"$class: $reason\""));
+            assert!(found.starts_with(expected), "{setup}: {found}");
+        }
+    }
+
     #[test]
     fn a_mount_must_hide_no_files() {
         for (mount, is_refused) in [("/var/log/", true), ("/var", true), ("/var/tmp", false), ("/scratch", false)] {

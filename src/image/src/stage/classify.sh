@@ -114,9 +114,10 @@ other_paths() { # DISK
     grep -slxF "$wwid" /sys/block/*/device/wwid | cut -d/ -f4 | sed "/^${1##*/}\$/d; s,^,/dev/,"
 }
 
-# Prints the name of the first cluster file system on a disk or its partitions.
+# Prints the name of the first cluster file system on a disk or its partitions. Fails if it cannot tell.
 cluster_file_system() { # DISK
-    for device in $(lsblk -lnpo NAME "$1"); do
+    devices=$(lsblk -lnpo NAME "$1") || return 1
+    for device in $devices; do
         # blkid prints nothing for a device with conflicting signatures, and wipefs no partition types.
         found=$({ blkid -p -o export "$device" || wipefs -n -i -O TYPE "$device" | sed 's/^/TYPE=/'; } 2>/dev/null)
         case $found in
@@ -127,8 +128,12 @@ cluster_file_system() { # DISK
             *TYPE=$gpfs_partition*) echo GPFS ;;
             *LABEL=*[-:]OST[0-9a-f][0-9a-f]* | *LABEL=*[-:]MDT[0-9a-f][0-9a-f]* | *LABEL=MGS[[:space:]]*) echo Lustre ;;
             *TYPE=LVM2_member*)
-                head -c 1M "$device" | grep -qaE 'lock_type = "(dlm|sanlock|idm)"|"CLUSTERED"' || continue
-                echo shared LVM
+                signs='lock_type = "(dlm|sanlock|idm)"|"CLUSTERED"|^all was read$'
+                case $({ head -c 1M "$device" && printf '\nall was read\n'; } | grep -aoE "$signs") in
+                    '') return 1 ;;
+                    'all was read') continue ;;
+                    *) echo shared LVM ;;
+                esac
                 ;;
             *) continue ;;
         esac
@@ -160,7 +165,9 @@ classify_attached_disk() { # DISK
         class=unusable reason="it reports no capacity"
     elif [ "$(property "$1" RO)" = 1 ]; then
         class=unusable reason="it is read-only"
-    elif content=$(cluster_file_system "$1") && [ -n "$content" ]; then
+    elif ! content=$(cluster_file_system "$1"); then
+        class=protected reason="it cannot be checked for a cluster file system"
+    elif [ -n "$content" ]; then
         class=protected reason="it holds a cluster file system ($content)"
     elif [ -n "$(other_paths "$1")" ]; then
         class=protected reason="it has several paths, or the ID of another disk"
