@@ -114,6 +114,7 @@ use_replacement() {
     if [ ! -e "$record+file" ]; then
         forget original unknown
         read_present_file
+        require_intact
         if exists "$draft" && $is_recorded; then
             cp -a "$draft" "$record+original"
         elif exists "$draft" && [ "$path" != "$trusted_hosts" ]; then
@@ -189,13 +190,16 @@ update_file() {
 keep_system_mounts() {
     [ ! -L "$draft" ] || return 0
     remove_system_mounts "$draft"
-    grep -sE "$system_mounts" /etc/fstab >"$work/mounts" || return 0
+    [ -f /etc/fstab ] || return 0
+    filter -E "$system_mounts" /etc/fstab >"$work/mounts"
+    [ -s "$work/mounts" ] || return 0
     : >>"$draft"
     edit_draft cat "$work/mounts" -
 }
 
 # Installs the draft with its record. All that needs space comes first, so that a full disk leaves both as they were.
 commit_draft() {
+    require_intact
     for suffix in $line_records; do
         if exists "$wanted+$suffix"; then cp -aT --remove-destination "$wanted+$suffix" "$record+$suffix$new"; fi
     done
@@ -302,6 +306,7 @@ withdraw_unwanted() {
 }
 
 apply() {
+    require_intact
     follow_links
     check_conflicts
     # The other files may belong to accounts that these define.

@@ -19,8 +19,23 @@ trap finish EXIT
 
 fail() { printf '%s\n' "$*" >&2; exit 1; }
 
+# dash has no pipefail, so `set -e` misses a failure on the left of a pipe, in a condition or in an argument. The tools
+# that process text therefore empty this file when they fail, which needs neither space nor another process.
+intact=$work/intact
+echo >"$intact"
+
+# `command eval` keeps the shell alive if it cannot fork.
+run_tool() { # HIGHEST-GOOD-STATUS TOOL ARGUMENT...
+    command eval '(shift; exec "$@")' || [ $? -le "$1" ] || { : >"$intact" && return 2; }
+}
+
+for tool in base64 cat cut head sed sha256sum sort tail tr uniq wc; do eval "$tool() { run_tool 0 $tool \"\$@\"; }"; done
+
 # Like grep, but finding nothing is no error.
-filter() { grep -a "$@" || [ $? = 1 ]; }
+filter() { run_tool 1 grep -a "$@"; }
+
+# This precedes each change that depends on the output of such tools.
+require_intact() { [ -s "$intact" ] || fail "a command has failed on the node, so its files were not changed any further"; }
 
 # Succeeds if stdin has the content of a file.
 equals() { [ "$(sha256sum)" = "$(sha256sum <"$1")" ]; }
@@ -87,6 +102,7 @@ may_write() { # PATH
 
 # Replaces a file in one step with a copy of another one.
 replace_file() { # PATH SOURCE
+    require_intact
     [ -d "${1%/*}/" ] || mkdir -p "${1%/*}"
     cp -aT --no-preserve=context --remove-destination "$2" "$1$new" || { rm -f "$1$new" && exit 1; }
     mv -fT "$1$new" "$1"

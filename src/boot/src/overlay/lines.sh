@@ -106,7 +106,8 @@ remove_block() {
     filter -xFf "$work/candidates" "$draft" | sort | uniq -u >"$work/unique"
     start=$(filter -m1 -nxFf "$work/unique" "$draft" | cut -d: -f1)
     edit_draft filter -vxFf "$work/unique"
-    filter -vxFf "$work/unique" "$record+lines" | filter -xFf "$draft" >"$work/ambiguous"
+    filter -vxFf "$work/unique" "$record+lines" >"$work/remaining"
+    filter -xFf "$draft" "$work/remaining" >"$work/ambiguous"
     while IFS= read -r line; do
         [ "$(surplus_of "$line")" -gt 0 ] || continue
         # The block's copy is the first one from where the block began, or else the last one.
@@ -155,10 +156,13 @@ copy_link_target() {
 # PAM rejects an account that has no row in /etc/shadow. A password that was set on the node stays with its account.
 add_shadow_rows() {
     filter -h '' "$draft" "$wanted+lines" >"$work/known"
-    rows_in "$work/known" -v <"$added_accounts" | sed 's/:.*/:*:::::::/' >"$wanted+locked"
+    rows_in "$work/known" -v <"$added_accounts" >"$work/without-row"
+    sed 's/:.*/:*:::::::/' "$work/without-row" >"$wanted+locked"
     cat "$wanted+locked" >>"$wanted+lines"
     [ -e "$record+locked" ] || return 0
-    rows_in "$record+locked" <"$path" | rows_in "$wanted+locked" | filter -vxFf "$wanted+locked" >>"$wanted+lines"
+    rows_in "$record+locked" <"$path" >"$work/once-locked"
+    rows_in "$wanted+locked" <"$work/once-locked" >"$work/still-wanted"
+    filter -vxFf "$wanted+locked" "$work/still-wanted" >>"$wanted+lines"
 }
 
 # Starts a file that the node lacks, with the mode and owner of the lines of `part`.

@@ -24,6 +24,7 @@ record_root_password() ( # HASH
     mkdir -p "$records"
     if [ ! -s "$records/root-original" ]; then
         hash=$(original_root_hash) && [ "$hash" != "$1" ] || hash='*'
+        require_intact
         printf '%s\n' "$hash" >"$records/root-original"
     fi
     grep -qsxF "$(digest_of "$1")" "$records/root-delivered" || digest_of "$1" >>"$records/root-delivered"

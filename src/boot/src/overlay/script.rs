@@ -72,7 +72,8 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
     let mut commands = vec![
         format!("authority={}", quoted(authority)),
         // The overlay may replace the files of SSH, and a later failure must not lock the members out.
-        r#"trap 'set +e; (trust_authority "$authority"; configure_services) 2>/dev/null; finish' EXIT"#.to_owned(),
+        r#"restore_access() ( set -e; echo >"$intact"; trust_authority "$authority"; configure_services )"#.to_owned(),
+        "trap 'set +e; restore_access 2>/dev/null; finish' EXIT".to_owned(),
     ];
     let private_paths = delivery.private.as_ref().map(quoted_paths).unwrap_or_default();
     commands.extend(deliver(delivery));
@@ -139,7 +140,7 @@ fn unless_empty(files: Files) -> Option<Files> {
 
 /// The braces make the shell read all of the script before it runs any, so a truncated one changes nothing.
 fn script(commands: &[String]) -> String {
-    format!("{{\n{FUNCTIONS}\n{}\n}} </dev/null\n", commands.join("\n"))
+    format!("{{\n{FUNCTIONS}\n{}\nrequire_intact\n}} </dev/null\n", commands.join("\n"))
 }
 
 fn deliver(delivery: Delivery) -> Vec<String> {

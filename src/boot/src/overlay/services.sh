@@ -115,7 +115,7 @@ install_certificate() { # CERTIFICATE
         systemctl --quiet try-reload-or-restart sshd.service
     # sshd refuses logins while it reloads.
     for _ in 1 2 3 4 5; do
-        ! ssh-keyscan -c -t ed25519 127.0.0.1 2>/dev/null | grep -qF "$(cut -d' ' -f2 $certificate)" || break
+        ! ssh-keyscan -c -t ed25519 127.0.0.1 2>/dev/null | grep -qF "$(command cut -d' ' -f2 $certificate)" || break
         sleep 1
     done
 }

@@ -485,6 +485,28 @@ fn appended_lines_do_not_hide_the_file_in_usr_etc() {
     assert_eq!(node.text("etc/login.defs"), "absent");
 }
 
+#[test]
+fn a_tool_that_fails_within_a_pipe_fails_the_sync_and_damages_no_file() {
+    if !can_run() {
+        return;
+    }
+    let mut node = Node::boot(&files(&[("/etc/passwd.append", "ann:x:900:9::/:/bin/sh"), ("/etc/motd.append", "old")]));
+    let wanted = files(&[("/etc/passwd.append", "bob:x:901:9::/:/bin/sh"), ("/etc/motd.append", "new")]);
+    let before = node.run(LIST);
+    for mounts in [
+        "mount --bind /usr/bin/false usr/bin/base64",
+        "mount --bind /usr/bin/false usr/bin/tr",
+        "mount --bind /usr/bin/false usr/bin/sort",
+    ] {
+        node.mounts = mounts;
+        assert!(node.refusal(&wanted, false).contains("a command has failed"), "{mounts}");
+        node.mounts = "";
+        assert_eq!(node.run(LIST), before, "{mounts}");
+    }
+    node.sync(&wanted);
+    assert!(node.text("etc/passwd").ends_with("sshd:x:74:74::/:/bin/false\nbob:x:901:9::/:/bin/sh\n"));
+}
+
 /// Shows the units of a boot, and logs the orders that it gets. `tests/boot/images directory` uses the real systemd.
 const SYSTEMCTL: &str = r#"ssh_keyscan() { echo certificate; }
 systemctl() {

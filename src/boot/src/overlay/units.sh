@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2154
+# shellcheck shell=sh disable=SC2034,SC2154
 # Gives the units of a boot a second start once the private files are there. They cannot simply wait for those files,
 # because sshd, which receives them, may wait for the units. The lists of units are files in $work.
 
@@ -110,6 +110,7 @@ select_followers() {
 retry_units() ( # PRIVATE-PATH...
     [ -d /run/systemd/system ] || return 0
     set +e
+    intact=/dev/null
     # No service needs a restart for these, though many unit files mention them.
     printf '%s\n' "$@" | filter -vxE '/etc/(passwd|group|g?shadow|fstab|hosts|hostname)|' >"$work/private-paths"
     case $* in */systemd/* | */etc/fstab*) systemctl daemon-reload ;; esac
@@ -134,6 +135,7 @@ has_started() { # UNIT
 await_retried_units() (
     [ -e "$work/followers" ] || return 0
     set +e
+    intact=/dev/null
     cut -d' ' -f1 "$work/followers" | cat "$work/failed" - >"$work/awaited"
     for _ in $(seq $retry_seconds); do
         has_jobs -f "$work/awaited" || break
