@@ -39,7 +39,8 @@ fn says(member: &TestMember, file: &str, lines: &[&str]) {
 
 fn calls(member: &TestMember, part: &str) -> Vec<String> {
     let calls = std::fs::read_to_string(member.home().join("calls")).unwrap_or_default();
-    calls.lines().filter(|call| call.contains(part)).map(str::to_owned).collect()
+    // A member pings BMCs in the background after one has been silent.
+    calls.lines().filter(|call| call.contains(part) && !call.ends_with(" ping")).map(str::to_owned).collect()
 }
 
 /// Runs one of Confluent's commands.
