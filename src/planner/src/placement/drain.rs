@@ -10,7 +10,7 @@ use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 
-use crate::lookups::{fold, unserved};
+use crate::lookups::{fold, some_of, unserved};
 use crate::placement::candidates::DRAIN_NOW;
 use crate::placement::election::Expressions;
 use crate::placement::forecast::obstacles;
@@ -40,12 +40,17 @@ impl Planner {
         let mut expressions_after = Expressions::default();
         let mut by_site = BTreeMap::<_, usize>::new();
         let mut by_obstacle = BTreeMap::<_, Vec<_>>::new();
+        let mut by_unfit = BTreeMap::<_, Vec<_>>::new();
         for node in self.values.nodes() {
             if before.elect(&self.values, node, || None, &mut expressions_before).desired.as_ref() != Some(name) {
                 continue;
             }
             let verdict = after.elect(&self.values, node, || Some(member), &mut expressions_after);
-            if verdict.desired.as_ref().is_some_and(|next| next != name) {
+            if let Some(next) = verdict.desired.as_ref().filter(|next| *next != name) {
+                // Such a member is elected as a last resort, but cannot do the work.
+                if after.candidates.fitness(next).is_disabled() {
+                    by_unfit.entry(next.clone()).or_default().push(node.clone());
+                }
                 continue;
             }
             match self.site_of(node) {
@@ -57,6 +62,12 @@ impl Planner {
         let mut notes: Vec<_> = by_site.into_iter().map(|(site, nodes)| last_of_site_note(site, nodes, name)).collect();
         for ((allowed, draining), nodes) in by_obstacle {
             notes.push(stranded_note(&StrandedNodes { folded: fold(&nodes), nodes, allowed, draining, site: None }));
+        }
+        for (next, nodes) in by_unfit {
+            let nodes = some_of(&nodes);
+            notes.push(format!(
+                "no working manager is left for {nodes}, because {next} is unfit; see: collective status"
+            ));
         }
         Ok(notes)
     }
