@@ -113,8 +113,8 @@ const fn report_of(fault: Fault) -> Report {
         Fault::StateDeleted => Report {
             check: Check::StateDeleted,
             symptom: "will lose its data when it stops, because its database was deleted, moved or replaced",
-            remedy: "save the data first: collective backup --secrets FILE; then restart collectived, and join again \
-                 or restore the backup",
+            remedy: "save the data first: collective backup --secrets FILE; if there are other members, run `collective \
+                 leave`, restart collectived and join again; otherwise restart it and restore the backup",
         },
         Fault::BmcProgramBroken => Report {
             check: Check::BmcProgram,
