@@ -10,13 +10,14 @@ use collective_protocols::lease::LeaseRelease;
 use collective_protocols::message::Message;
 use collective_types::safeguards::RESYNC_FIRST;
 
-use crate::context::About;
 use crate::context::fitness::Circumstances;
+use crate::context::{About, Context};
 use crate::core::Core;
 use crate::data::writes::OnConfirmed;
 use crate::event::Effect;
 use crate::ownership::actions::ActionInputs;
 use crate::ownership::candidates::ends_actions;
+use crate::peers::Peers;
 
 /// How long a clean stop may take to hand over nodes.
 const STOP_WITHIN: Duration = Duration::from_millis(400);
@@ -118,7 +119,7 @@ impl Core {
             lease: cx.roster.timing.lease(),
             is_dispensable,
             has_evidence: self.sync_evidence.update(cx, &self.peers),
-            lacks_bmcs: self.actions.lacks_bmcs(),
+            lacks_bmcs: self.actions.lacks_bmcs() || lacks_bmc_program(cx, &self.peers),
         };
         cx.fitness.update(cx.now.boot, circumstances);
 
@@ -327,4 +328,11 @@ impl Core {
             self.cx.out.push(Effect::Halt);
         }
     }
+}
+
+/// Returns whether this member reaches no BMC because its `bmc` program is broken, while that of another manager works.
+fn lacks_bmc_program(cx: &Context, peers: &Peers) -> bool {
+    let is_broken = |id| peers.condition(cx, id).has(Fault::BmcProgramBroken);
+    is_broken(cx.me)
+        && cx.roster.members().any(|other| other.role.manages() && peers.is_up(cx, other.id) && !is_broken(other.id))
 }

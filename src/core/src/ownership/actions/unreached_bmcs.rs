@@ -42,15 +42,18 @@ struct Sampled {
     ping: BmcPing,
     /// The member that has reached the BMC.
     witness: MemberId,
+    /// Whether it still does. If not, the BMC stays in the sample only while this member reaches none at all.
+    is_witnessed: bool,
     /// Whether `collective.manager` keeps the node on this member.
     is_pinned: bool,
 }
 
 impl UnreachedBmcs {
     pub(super) fn add(&mut self, cx: &Context, ping: BmcPing, witness: MemberId, is_pinned: bool) {
+        self.sample.retain(|_, sampled| sampled.is_witnessed);
         // Pinned nodes have their own share of the sample, because they stay uncontrollable and must be named.
         if self.sample.values().filter(|sampled| sampled.is_pinned == is_pinned).count() < SAMPLE_MAX {
-            self.sample.insert(ping.node.clone(), Sampled { ping, witness, is_pinned });
+            self.sample.insert(ping.node.clone(), Sampled { ping, witness, is_witnessed: true, is_pinned });
             self.due.get_or_insert(cx.now.boot + PROBE_INTERVAL);
         }
     }
@@ -65,10 +68,24 @@ impl UnreachedBmcs {
     /// Handles a response, if it is the result of a witness's ping.
     pub(super) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(Arrived::Last(node, results)) = self.calls.on_response(cx, from, response)
-            && results.iter().any(|result| result.status == Some(NO_ANSWER))
+            && let Some(sampled) = self.sample.get_mut(&node)
         {
-            self.sample.remove(&node);
+            match results.first().and_then(|result| result.status) {
+                Some(0) => sampled.is_witnessed = true,
+                Some(NO_ANSWER) => sampled.is_witnessed = false,
+                // The witness could not try.
+                _ => {}
+            }
         }
+    }
+
+    /// Returns the BMCs that another member reaches now, by node.
+    fn witnessed(&self) -> impl Iterator<Item = (&NodeName, &Sampled)> {
+        self.sample.iter().filter(|(_, sampled)| sampled.is_witnessed)
+    }
+
+    fn has_witness(&self) -> bool {
+        self.witnessed().next().is_some()
     }
 
     pub(super) const fn next_due(&self) -> Option<Instant> {
@@ -80,7 +97,8 @@ impl Actions {
     /// Names the nodes of the sample; none if it is empty.
     pub(crate) fn unreached_bmcs(&self) -> Option<String> {
         let sample = &self.unreached.sample;
-        let (pinned, others): (Vec<_>, Vec<_>) = sample.keys().cloned().partition(|node| sample[node].is_pinned);
+        let nodes = self.unreached.witnessed().map(|(node, _)| node.clone());
+        let (pinned, others): (Vec<_>, Vec<_>) = nodes.partition(|node| sample[node].is_pinned);
         let named = if !pinned.is_empty() {
             format!("{} cannot be controlled while collective.manager names it", some_of(&pinned))
         } else if !others.is_empty() {
@@ -94,13 +112,13 @@ impl Actions {
 
     /// Returns whether this member reaches none of the BMCs that it has tried, although another member reaches one.
     pub(crate) fn lacks_bmcs(&self) -> bool {
-        !self.unreached.sample.is_empty() && ALL_BMCS_MISSED.requires(!self.survey.silent().is_empty())
+        self.unreached.has_witness() && ALL_BMCS_MISSED.requires(!self.survey.silent().is_empty())
     }
 
     /// Names the BMCs that this member has tried, if there are several and no member is known to reach any of them.
     pub(crate) fn silent_bmcs(&self) -> Option<String> {
         let silent = self.survey.silent();
-        (silent.len() > 1 && self.unreached.sample.is_empty()).then(|| format!("it has tried {}", some_of(silent)))
+        (silent.len() > 1 && !self.unreached.has_witness()).then(|| format!("it has tried {}", some_of(silent)))
     }
 
     /// Continues the survey of the BMCs, while it can have a consequence.
@@ -134,15 +152,21 @@ impl Actions {
         }
         self.unreached.calls.give_up(|_| true);
         let electorate = ownership.electorate(cx, data);
-        for (node, Sampled { ping, witness, is_pinned }) in std::mem::take(&mut self.unreached.sample) {
+        for (node, sampled) in std::mem::take(&mut self.unreached.sample) {
+            // A member without its BMC network must be found out again when the BMCs return for the others.
+            if !sampled.is_witnessed && self.survey.silent().is_empty() {
+                continue;
+            }
             let election = ownership.verdict(cx, leases, data, &node, &electorate, &mut Expressions::default());
             // A member need not reach the BMC of a node for which it is no candidate.
             if let Some(own) = own_rank(cx, election)
                 && data.documents.node_exists(&node)
             {
-                self.unreached.calls.begin(cx, witness, encoding::ping_bmc(ping.clone(), PING_WITHIN), node.clone());
-                self.ping(cx, data, ping.clone(), Duty::Probe(node));
-                self.unreached.add(cx, ping, witness, is_pinned && own.pinned);
+                let question = encoding::ping_bmc(sampled.ping.clone(), PING_WITHIN);
+                self.unreached.calls.begin(cx, sampled.witness, question, node.clone());
+                self.ping(cx, data, sampled.ping.clone(), Duty::Probe(node.clone()));
+                self.unreached.sample.insert(node, Sampled { is_pinned: sampled.is_pinned && own.pinned, ..sampled });
+                self.unreached.due = Some(cx.now.boot + PROBE_INTERVAL);
             }
         }
     }

@@ -142,3 +142,39 @@ fn the_bmcs_of_nodes_for_which_a_member_is_no_candidate_are_not_sampled() {
     mesh.fail_login_from_m3();
     mesh.until(|mesh| mesh.fitness(3) == Fitness::LacksBmcs);
 }
+
+#[test]
+fn a_member_without_its_bmc_network_is_demoted_again_after_an_outage_of_all_bmcs() {
+    let mut mesh = Mesh::with_silent_bmcs(60);
+    mesh.member(2).ping_status = 69;
+    mesh.until(|mesh| mesh.fitness(3) == Fitness::Fit && mesh.alert(1, "bmcs-silent").is_some());
+    mesh.pass(LEASE * 6);
+
+    mesh.member(2).ping_status = 0;
+    mesh.until(|mesh| mesh.fitness(3) == Fitness::LacksBmcs && mesh.alert(1, "bmcs-silent").is_none());
+}
+
+#[test]
+fn a_broken_bmc_program_demotes_a_member_only_while_that_of_another_one_works() {
+    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+    mesh.report(3, &[Fault::BmcProgramBroken]);
+    mesh.report(2, &[Fault::BmcProgramBroken]);
+    mesh.assert_n1_stays(LEASE * 3);
+    assert_eq!(mesh.fitness(3), Fitness::LacksBmcs);
+
+    mesh.report(1, &[Fault::BmcProgramBroken]);
+    assert_eq!(mesh.fitness(3), Fitness::Fit);
+}
+
+#[test]
+fn a_drain_warns_only_if_the_next_manager_is_unfit() {
+    for is_hung in [false, true] {
+        let mut mesh = Mesh::with_n1_on_m3(&["collective.managercandidates=m3,m2", M3_FIRST[1]]);
+        if is_hung {
+            mesh.hang_disk(2);
+            mesh.until(|mesh| mesh.fitness(2) == Fitness::Unfit);
+        }
+        let notes = mesh.execute(Request::Drain { member: name(3), drain: true, now: false }).notes;
+        assert_eq!(notes.concat().contains("n1, because m2 is unfit"), is_hung, "{notes:?}");
+    }
+}
