@@ -257,6 +257,8 @@ fn a_deleted_state_directory_is_reported_while_a_backup_can_still_save_the_data(
     let backup = member.home().join("backup.tar").display().to_string();
     member.ok(&["backup", "--secrets", &backup]);
     member.stop();
+    // The daemon may have created the directory again, for its history or its audit log.
+    let _ = std::fs::rename(member.state_dir(), member.home().join("remains"));
     member.start();
     member.ok(&["restore", &backup]);
     assert_eq!(member.attribute("n1", "custom.owner").as_deref(), Some("ops"));

@@ -114,7 +114,8 @@ const fn report_of(fault: Fault) -> Report {
             check: Check::StateDeleted,
             symptom: "will lose its data when it stops, because its database was deleted, moved or replaced",
             remedy: "save the data first: collective backup --secrets FILE; if there are other members, run `collective \
-                 leave`, restart collectived and join again; otherwise restart it and restore the backup",
+                 leave`; then stop collectived, move away what is left of the state directory, start it, and join again \
+                 or restore the backup",
         },
         Fault::BmcProgramBroken => Report {
             check: Check::BmcProgram,
