@@ -251,7 +251,8 @@ fn a_voter_that_lost_a_write_makes_no_majority_without_it() {
 fn a_deleted_state_directory_is_reported_while_a_backup_can_still_save_the_data() {
     let mut member = Plan::new("mgt1").wan().start();
     member.ok(&["node", "define", "n1", "custom.owner=ops"]);
-    std::fs::remove_dir_all(member.state_dir()).expect("our own directory");
+    // The daemon may add a file to the directory while it is being deleted.
+    wait_until("the directory is deleted", PATIENCE, || std::fs::remove_dir_all(member.state_dir()).is_ok());
     wait_until("the deletion is reported", PATIENCE, || has_finding(&member, "state-deleted"));
 
     let backup = member.home().join("backup.tar").display().to_string();
