@@ -270,13 +270,13 @@ fn a_right_does_not_grow_when_what_it_excludes_is_renamed() {
 fn rights_count_on_their_own_socket_only_and_show_no_scripts() {
     let member = Limited::with(&["switch"]);
     let file = member.0.home().join("fans.toml");
-    std::fs::write(&file, "command = [\"echo\", \"the token\"]\nchanges = false\n").expect("our own directory");
+    std::fs::write(&file, "command = [\"echo\", \"fan-token-41\"]\nchanges = false\n").expect("our own directory");
     member.0.ok(&["action", "add", &file.to_string_lossy()]);
     wait_until("the action is there", PATIENCE, || {
-        member.0.run(&words("action show fans")).stdout.contains("the token")
+        member.0.run(&words("action show fans")).stdout.contains("fan-token-41")
     });
     member.run("action show fans").refused(77);
-    assert!(!member.run("action list -o json").good().contains("the token"));
+    assert!(!member.run("action list -o json").good().contains("fan-token-41"));
     member.tries(&[("run n1 fans", "the right `run:fans`")]);
     // People forward the status socket to their browsers.
     run(clean(COLLECTIVE).arg("-s").arg(member.0.status_socket()).args(words("power n1 off"))).refused(77);
