@@ -4,7 +4,7 @@
 //! - I26: a disk is erased only under a consent that is still valid.
 //! - I27: a machine that the newest order has powered off stays off.
 //! - I28: after a rollback, every machine boots a revision that has been good. The rollback of a staged version may
-//!   also leave a machine on the released one, or on an older one that a rollout holds.
+//!   also leave a machine on the released one, or on one that is older than its target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +58,20 @@ impl Build {
     }
 }
 
+/// What the rollback of a staged build leaves in place.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Spared {
+    pub(super) released: Build,
+    pub(super) target: Build,
+}
+
+impl Spared {
+    /// The target itself must have been good, unless it is the released build.
+    fn includes(self, build: Build) -> bool {
+        build.is_no_newer_than(self.released) || (build != self.target && build.is_no_newer_than(self.target))
+    }
+}
+
 /// How far a staged bad part may spread, and how far it has.
 #[derive(Clone, Debug, Default)]
 struct Exposure {
@@ -85,8 +99,8 @@ pub(crate) struct Ledger {
     pub(crate) fencing: Option<NodeName>,
     /// The number of the last rollback, unless a version was published since.
     pub(super) rollback: Option<usize>,
-    /// The released build, if that rollback was of a staged one.
-    spared: Option<Build>,
+    /// Set if that rollback was of a staged build.
+    spared: Option<Spared>,
     /// The machine that fails for reasons of its own.
     pub(super) broken: Option<(NodeName, Breakdown)>,
     /// The boots in which such a machine has come up, by their numbers.
@@ -142,7 +156,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn on_rolled_back(&mut self, spared: Option<Build>) {
+    pub(super) fn on_rolled_back(&mut self, spared: Option<Spared>) {
         self.rollback = Some(self.publications);
         self.spared = spared;
     }
@@ -153,7 +167,7 @@ impl Ledger {
 
     /// I25, I28: checks what a machine has loaded. `rollback` is the one that was in effect when the machine asked.
     pub(super) fn on_loaded(&mut self, node: &NodeName, build: Build, rollback: Option<usize>) -> Verdict {
-        let is_spared = self.spared.is_some_and(|released| build.is_no_newer_than(released));
+        let is_spared = self.spared.is_some_and(|spared| spared.includes(build));
         if rollback.is_some() && rollback == self.rollback && !self.good.contains(&build) && !is_spared {
             return self.violation(Rule::RollbackIsGood, format!("after a rollback, {node} boots {build:?}"));
         }

@@ -14,7 +14,7 @@ use collective_api::revision::{ASSIGNED, RUNNING, Revision, TO_SYNC, VersionStat
 use collective_api::{EntityAttributes, Request, Response};
 
 use super::Operator;
-use super::ledger::Build;
+use super::ledger::{Build, Spared};
 use super::routine::revision;
 use crate::check::Rule;
 use crate::machine::Machine;
@@ -42,7 +42,7 @@ impl<P: Platform> Operator<P> {
             self.roll_back_once(released).await?;
             // A bad release beneath a staged version needs a second rollback.
             if !is_staged || released.is_sound() {
-                break is_staged.then_some(released);
+                break is_staged.then_some(Spared { released, target: self.newest });
             }
         };
 
