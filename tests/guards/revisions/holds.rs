@@ -121,3 +121,30 @@ fn a_cancelled_installation_takes_its_staged_version_back() {
         "stage system2; deploy n2 compute/disk; roll-out n[1-2] os; served n2 => original",
     ]);
 }
+
+#[test]
+fn a_node_keeps_its_staged_overlay_until_a_deployment_of_the_released_one_reaches_it() {
+    play(&[
+        "stage slurm 2; roll-out n[1-2] os-sync; sync n1; sync n2",
+        "roll-out n[1-2] compute@released; served => original slurm2 original; cancel-job; served n2 => slurm2",
+    ]);
+}
+
+#[test]
+fn the_deployment_of_another_image_holds_only_what_earlier_orders_have_assigned() {
+    play_each_after(
+        "import login original",
+        &[
+            "roll-out n[1-2] login; import overlay2; served n2 => overlay2",
+            "import system2; roll-out; cancel-job; roll-out n[1-2] login; served n2 => original",
+        ],
+    );
+}
+
+#[test]
+fn a_later_deployment_does_not_revive_the_overlay_that_a_running_job_has_assigned() {
+    play(&[
+        "roll-out; boot n1; job => done running running; import overlay2; sync n1; running n1 => overlay2",
+        "deploy n1 os; to-sync n1 => overlay2; cancel n1; served n1 => overlay2",
+    ]);
+}

@@ -232,7 +232,11 @@ impl Revisions<'_> {
         let is_kept_by_job = self.job(assignment).is_some_and(|job| match assignment.cause {
             Cause::Hold => job.holds_revisions(),
             // The node that a job is rebooting must get what the job is going to verify.
-            Cause::Deployment => job.status.has_work() && self.data.last_boot(node).is_none(),
+            Cause::Deployment => {
+                job.status.has_work()
+                    && self.data.last_boot(node).is_none()
+                    && self.data.record(node).is_some_and(|record| record.job == assignment.job)
+            }
             Cause::Sync => false,
         });
         if is_kept_by_job {
@@ -258,8 +262,8 @@ impl Revisions<'_> {
         let mut pins = BTreeMap::new();
         let versions = job.and_then(StoredJob::versions);
         for (name, version) in revision.parts() {
-            if versions.is_none_or(|own| !own.unpinned.contains(name))
-                && let Some(releases) = self.releases(name)
+            if let Some(releases) = self.releases(name)
+                && versions.is_none_or(|own| needs_pin(own, cause, &releases, version))
             {
                 let pin =
                     Pin { version: version.clone(), change: releases.log.last, default: releases.default.clone() };
@@ -295,4 +299,15 @@ impl Revisions<'_> {
         }
         None
     }
+}
+
+/// Returns whether a job pins the version that it assigns to a node, instead of letting the node follow the default.
+fn needs_pin(job: &Versions, cause: Cause, releases: &Releases, version: &str) -> bool {
+    let name = &releases.profile.name;
+    let is_unpinned = job.unpinned.contains(name);
+    if cause != Cause::Hold {
+        return !is_unpinned;
+    }
+    // Of what the job does not test, a waiting node keeps only what earlier orders have given it.
+    job.parts.contains_key(name) || releases.is_ahead(version) || (!is_unpinned && version != releases.default)
 }

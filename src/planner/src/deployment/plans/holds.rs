@@ -113,10 +113,10 @@ impl Holder<'_> {
 
         for (name, version) in assigned.parts() {
             let Some(releases) = self.revisions.releases(name) else { continue };
-            let is_unpinned = self.job.versions().is_some_and(|own| own.unpinned.contains(name));
+            let is_tested = self.job.versions().is_some_and(|own| own.parts.contains_key(name));
             // After a rollback, the node must not be held on the revision that was rolled back.
             let follows_rollback = releases.log.last > 0 && releases.log.rolled_back == releases.log.last;
-            if is_unpinned || releases.is_staged() || *version != releases.newest || follows_rollback {
+            if !is_tested || releases.is_staged() || *version != releases.newest || follows_rollback {
                 continue;
             }
             let overlay = self.overlay_to_hold(&releases, running.version_of(name));
