@@ -506,6 +506,11 @@ impl<'a, 'io> Context<'a, 'io> {
     }
 }
 
+/// Returns whether a user would see a prompt and can answer it.
+pub(crate) const fn is_interactive(cx: &Context<'_, '_>) -> bool {
+    cx.io.stdin_is_terminal && cx.io.is_watched
+}
+
 /// Creates a runtime for connections to the daemon.
 pub(super) fn runtime() -> io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()

@@ -3,6 +3,7 @@
 use collective_api::ErrorCode;
 use collective_types::count::count;
 
+pub(crate) use crate::context::is_interactive;
 use crate::context::{Context, Failure, refuse};
 use crate::noderanges::expand;
 use crate::text::shown;
@@ -61,11 +62,6 @@ impl Context<'_, '_> {
         let subject = current(self)?.subject;
         self.confirm_current(Question { text, subject }, current)
     }
-}
-
-/// Returns whether a user would see a prompt and can answer it.
-pub(crate) const fn is_interactive(cx: &Context<'_, '_>) -> bool {
-    cx.io.stdin_is_terminal && cx.io.is_watched
 }
 
 /// Asks for confirmation if a command affects more nodes than `-m` allows. Returns whether so many are allowed: without

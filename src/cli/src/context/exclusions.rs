@@ -10,8 +10,7 @@ use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attrib
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 
-use super::{ADVANCE_TIMEOUT, Context, Failure};
-use crate::prompts::is_interactive;
+use super::{ADVANCE_TIMEOUT, Context, Failure, is_interactive};
 use crate::render::shortened;
 use crate::text::shown;
 
