@@ -70,6 +70,13 @@ fn the_filter_selects_what_the_command_line_would_and_reveals_no_attribute_on_th
         assert!(listed(&open).is_empty() && open.contains("need a sign-in"), "{filter}: {}", part(&open, "rows"));
     }
     assert!(page(&cluster, &token, "filter=east,-wets").contains("did you mean west?"));
+    assert!(page(&cluster, "", "filter=east,-wets").contains("not a node or group"));
+    cluster.members[0].ok(&words("group define slipped noderange=east,-custom.owner=phsyics"));
+    for filter in ["east,-custom.owner%3Dphsyics", "slipped"] {
+        assert!(page(&cluster, &token, &format!("filter={filter}")).contains("did you mean physics?"), "{filter}");
+    }
+    assert!(!page(&cluster, "", "filter=slipped").contains("physics"));
+    assert!(!page(&cluster, &token, "filter=east,-spare").contains("message warning"));
 
     let sorted = page(&cluster, &token, "sort=address");
     assert_eq!(listed(&sorted), "c10u1 c10u2 c1u1 c1u2 spare1");

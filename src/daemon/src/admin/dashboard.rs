@@ -66,7 +66,9 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn draw(overview: Overview) -> Self {
+    fn draw(mut overview: Overview) -> Self {
+        // A node lists its own monitors before the inherited ones, but equal states must look and sort alike.
+        overview.racks.iter_mut().flat_map(|rack| &mut rack.nodes).for_each(|node| node.states.sort());
         let tally = Tally::of(overview.nodes());
         Self { racks: racks::all(&overview), tally, deployments: deployments::groups(&overview), overview }
     }

@@ -31,7 +31,7 @@ pub(super) struct Filter {
     noderange: Option<Selected>,
     racks: Vec<String>,
     words: Vec<String>,
-    /// Why the filter is not taken as a noderange, if the viewer may know.
+    /// Why the filter is not taken as a noderange, although it might have been meant as one.
     noderange_error: Option<String>,
 }
 
@@ -40,6 +40,8 @@ pub(super) struct Filter {
 struct Selected {
     text: String,
     nodes: HashSet<NodeName>,
+    /// The exclusions in it that are probably mistyped.
+    warnings: Vec<String>,
 }
 
 impl Filter {
@@ -67,7 +69,7 @@ impl Filter {
             match select(viewer, text).await {
                 Ok(selected) => return Ok(Self { noderange: Some(selected), ..Self::default() }),
                 Err(refusal) if !is_group && matches!(refusal.code, ErrorCode::NotFound | ErrorCode::BadData) => {
-                    reason(viewer, &refusal)
+                    Some(reason(viewer, &refusal))
                 }
                 // A search for the text might select far more nodes than the noderange.
                 Err(refusal) => return Err(failure(viewer, &refusal)),
@@ -125,24 +127,40 @@ impl Filter {
                     @if finds_nothing { @if let Some(error) = &self.noderange_error { " Not a noderange: " (error) } }
                 }
             }
+            @for warning in self.noderange.iter().flat_map(|selected| &selected.warnings) {
+                p .message.warning { (warning) }
+            }
         }
     }
 }
 
 async fn select(viewer: &Viewer, noderange: &str) -> Result<Selected, Refusal> {
     let found = viewer.call(call::ListNodes { nodes: Some(noderange.to_owned()), stale: true }).await?;
-    Ok(Selected { text: noderange.to_owned(), nodes: found.nodes.into_iter().collect() })
+
+    // A command gets only the names of the selected nodes, so this is the last place where a slip can be noticed.
+    // The warnings quote attribute values, which the open page must not show.
+    let mut warnings = Vec::new();
+    if viewer.is_signed_in() {
+        let checked = viewer.call(call::CheckExclusions { nodes: noderange.to_owned(), for_change: false }).await?;
+        warnings.extend(checked.warnings().cloned());
+    }
+    Ok(Selected { text: noderange.to_owned(), nodes: found.nodes.into_iter().collect(), warnings })
 }
 
-/// Returns why a noderange was refused. The open page omits that, because it may quote groups and their attributes.
-fn reason(viewer: &Viewer, refusal: &Refusal) -> Option<String> {
-    // Further lines only point to the position of the error.
-    viewer.is_signed_in().then(|| refusal.message.lines().next().unwrap_or_default().to_owned())
+/// Returns why a noderange was refused. The open page omits the details, which may quote groups and their attributes.
+fn reason(viewer: &Viewer, refusal: &Refusal) -> String {
+    let reason = match refusal.code {
+        // Further lines only point to the position of the error.
+        _ if viewer.is_signed_in() => refusal.message.lines().next().unwrap_or_default(),
+        ErrorCode::NotFound => "it names something that is not a node or group",
+        ErrorCode::BadData => "it is invalid",
+        _ => "this member cannot answer now",
+    };
+    reason.to_owned()
 }
 
 fn failure(viewer: &Viewer, refusal: &Refusal) -> String {
-    let reason = reason(viewer, refusal).map(|reason| format!(": {reason}")).unwrap_or_default();
-    format!("The noderange could not be evaluated{reason}.")
+    format!("The noderange could not be evaluated: {}.", reason(viewer, refusal))
 }
 
 /// Returns whether a text has the form `MONITOR=STATE`, which only looks like an attribute comparison.

@@ -209,6 +209,15 @@ export function openMessage(title, message) {
   open(title, problem({ message }));
 }
 
+// Shows warnings, and calls `proceed` if the user accepts them.
+export function openQuestion(title, warnings, label, proceed) {
+  const accept = button(label, () => {
+    dialog.close();
+    proceed();
+  });
+  open(title, warnings.map(warning), accept);
+}
+
 function onClose() {
   // The event is queued, so the next dialog may be open already.
   if (dialog.open) return;

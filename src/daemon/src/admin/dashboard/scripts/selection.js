@@ -1,7 +1,7 @@
 // The selected nodes. They stay selected across refreshes, filters and pages of the table.
 
 import { describeFailure, fetchPage } from "./api.js";
-import { openMessage } from "./dialog.js";
+import { openMessage, openQuestion } from "./dialog.js";
 import { nodeCount } from "./dom.js";
 import { compareNames } from "./names.js";
 import { load, store } from "./session.js";
@@ -48,8 +48,12 @@ async function selectMatching(shownCount) {
     const page = await fetchPage(url);
     const nodes = page.getElementById("select-matching")?.dataset.nodes.split(",") ?? [];
     // The button may be older than the last keystroke in the filter.
-    if (nodes.length === shownCount) setSelected(nodes, true);
-    else openMessage("Nothing was selected", `The filter now matches ${nodeCount(nodes.length)}. Check the table, and select again.`);
+    if (nodes.length !== shownCount) {
+      return openMessage("Nothing was selected", `The filter now matches ${nodeCount(nodes.length)}. Check the table, and select again.`);
+    }
+    const slips = [...page.querySelectorAll("#rows .message.warning")].map((slip) => slip.textContent);
+    if (slips.length === 0) setSelected(nodes, true);
+    else openQuestion("Check the exclusion", slips, `Select ${nodeCount(nodes.length)} anyway`, () => setSelected(nodes, true));
   } catch (error) {
     openMessage("Nothing was selected", describeFailure(error));
   }
