@@ -254,7 +254,9 @@ async fn another_member_at_the_address_is_not_taken_for_the_peer() {
     let unlinked = a.net.unlinked();
     let error = unlinked.iter().find_map(|peer| peer.error.clone()).expect("an error");
     assert!(error.reason.contains("unexpected peer certificate"), "{error:?}");
-    assert!(a.net.links().is_empty());
+    // The search for exchanged addresses may have found the other member there by now, under its own key.
+    assert!(a.net.links().iter().all(|link| link.peer == b.fingerprint()));
+    assert!(a.net.unlinked().iter().any(|peer| peer.fingerprints == [absent]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
