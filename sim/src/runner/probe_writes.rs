@@ -6,16 +6,19 @@
 
 use std::collections::BTreeSet;
 
-use collective_types::name::NodeName;
+use collective_api::{ErrorCode, Request, Target};
+use collective_types::name::{GroupName, NodeName};
 
 use super::{Platform, Runner, View, WITHIN};
 use crate::outcome::Outcome;
-use crate::step::set;
+use crate::step::{define_groups, edit, set};
 use crate::workload::Write;
 
 /// The prefixes of the attributes of probes, and of their values. A value ends with the number of its write.
 pub(super) const PROBE_KEY: &str = "custom.probe";
 const PROBE_VALUE: &str = "probe";
+/// The group to which probes write if no node is outside of the sites.
+const PROBE_GROUP: &str = "simulator-probes";
 
 /// Chooses the attributes of probes.
 #[derive(Debug, Default)]
@@ -46,14 +49,42 @@ pub(super) fn probe_number(value: &str) -> Option<usize> {
 }
 
 impl<P: Platform> Runner<P> {
-    /// Writes to a node through a member, and returns the outcome.
-    pub(super) async fn send_probe_write(&self, via: usize, node: NodeName) -> Outcome {
+    /// Writes through a member, and returns the outcome. Without a node, it writes to the data of the collective.
+    pub(super) async fn send_probe_write(&self, via: usize, node: Option<NodeName>) -> Outcome {
+        // A host that lost its disk may run a collective of its own.
+        if !self.lock().is_up(via) || self.lock().is_on_roster(via) == Some(false) {
+            return Outcome::Unknown;
+        }
+        match node {
+            Some(node) => self.write_to_node(via, node).await,
+            None => self.write_to_group(via).await,
+        }
+    }
+
+    /// Writes to an empty group, which the first probe defines. Fates are found by node, so these writes have none.
+    async fn write_to_group(&self, via: usize) -> Outcome {
+        let group = GroupName::new(PROBE_GROUP).expect("a valid name");
+        let assignment = format!("custom.via{via}={}", self.lock().time());
+        let write = edit(Target::Group(group), vec![assignment], Vec::new());
+
+        let mut outcome = self.outcome_of(via, write.clone()).await;
+        if outcome == Outcome::Refused(ErrorCode::NotFound) {
+            outcome = self.outcome_of(via, define_groups(PROBE_GROUP)).await;
+        }
+        // Another member has defined it meanwhile.
+        if outcome == Outcome::Refused(ErrorCode::Exists) {
+            outcome = self.outcome_of(via, write).await;
+        }
+        outcome
+    }
+
+    async fn outcome_of(&self, via: usize, request: Request) -> Outcome {
+        self.request(via, request, WITHIN).await.as_ref().map_or(Outcome::Unknown, Outcome::of)
+    }
+
+    async fn write_to_node(&self, via: usize, node: NodeName) -> Outcome {
         let (number, life, request) = {
             let mut state = self.lock();
-            // A host that lost its disk may run a collective of its own.
-            if !state.is_up(via) || state.is_on_roster(via) == Some(false) {
-                return Outcome::Unknown;
-            }
             let number = state.writes.len();
             let key = state.probe_keys.take(via);
             let write = Write::new(node, key, format!("{PROBE_VALUE}{number}"));

@@ -134,16 +134,15 @@ impl<P: Platform> Runner<P> {
             if P::SIMULATES_ACTIONS {
                 self.probe_actions(&state, &mut probe);
             }
-            // A write that the collective's quorum decides. A node that does not exist serves as well.
+            // A write that the collective's quorum decides.
             let outside = state.nodes.iter().map(|(node, _)| node).find(|node| state.site_members(node).is_none());
-            let node = outside.cloned().unwrap_or_else(|| NodeName::new("nobody").expect("a valid name"));
             for members in probed_together(&*state, &probe) {
                 if let Some(own) = &probe.members[members[0]].site_node {
-                    self.probe_write(second, members.clone(), own.clone(), |probe, member, is_done| {
+                    self.probe_write(second, members.clone(), Some(own.clone()), |probe, member, is_done| {
                         probe.members[member].writes_in_site = is_done;
                     });
                 }
-                self.probe_write(second, members, node.clone(), |probe, member, is_done| {
+                self.probe_write(second, members, outside.cloned(), |probe, member, is_done| {
                     probe.writes[member] = Some(is_done);
                 });
             }
@@ -173,7 +172,13 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Writes through the first of these members, and records the result for each of them.
-    fn probe_write(&self, second: usize, members: Vec<usize>, node: NodeName, record: fn(&mut Probe, usize, bool)) {
+    fn probe_write(
+        &self,
+        second: usize,
+        members: Vec<usize>,
+        node: Option<NodeName>,
+        record: fn(&mut Probe, usize, bool),
+    ) {
         let runner = self.clone();
         tokio::spawn(async move {
             let outcome = runner.send_probe_write(members[0], node).await;
