@@ -8,7 +8,7 @@ mod survey;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use collective_api::{Forecast, QuorumReport, Response, Tolerance, call};
+use collective_api::{Forecast, QuorumReport, Response, SiteForecast, Tolerance, call};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -104,10 +104,7 @@ fn text(forecast: &Forecast, report: &QuorumReport, stranded: &[String]) -> Stri
             (true, Some(more)) => format!("Writes continue: {votes}. {} more may fail{weak}.", count(more, "member")),
         });
         if !then.quorate {
-            for site in &forecast.sites {
-                let verb = if site.quorate { "keeps" } else { "stops" };
-                text.line(format!("Site {} {verb} managing its nodes.", site.name));
-            }
+            forecast.sites.iter().for_each(|site| text.line(describe_site(forecast, site)));
             return text.finish();
         }
         if let Some(fewest) = report.then.filter(|fewest| !fewest.quorate) {
@@ -132,6 +129,22 @@ fn text(forecast: &Forecast, report: &QuorumReport, stranded: &[String]) -> Stri
         text.line("No nodes would move.");
     }
     text.finish()
+}
+
+/// Says what becomes of a site while the collective cannot write.
+fn describe_site(forecast: &Forecast, site: &SiteForecast) -> String {
+    let name = &site.name;
+    if !site.quorate {
+        return format!("Site {name} stops managing its nodes.");
+    }
+    match forecast.stranded.iter().find(|group| group.site.as_ref() == Some(name)) {
+        Some(group) => format!(
+            "Site {name} keeps its quorum, but the disks of the voters cannot store the failover of {}: {}",
+            count(group.nodes.len(), "node"),
+            shortened(&with_dashes(&group.folded))
+        ),
+        None => format!("Site {name} keeps managing its nodes."),
+    }
 }
 
 fn moved(nodes: usize) -> String {

@@ -45,6 +45,11 @@ impl ReadSnapshot {
         let is_quorate = |site: &Site| {
             roster.is_quorum_of(site, remains) && (site.phase == SitePhase::Active || roster.is_majority(remains))
         };
+        // R20: a site writes by itself only once the collective's leases end, which a voter with a faulty disk renews.
+        let not_storing = &self.election.candidates.impairments().not_storing;
+        let is_lost = |id| roster.member(id).is_some_and(|it| lost.contains(&it.name));
+        let keeps_leases = roster.is_majority(|id| remains(id) || (not_storing.contains(&id) && !is_lost(id)));
+        let blocks_failovers = keeps_leases && !roster.is_majority(remains);
         let mut expressions = Expressions::default();
         let mut moves: BTreeMap<(MemberName, MemberName), Vec<NodeName>> = BTreeMap::new();
         let mut stranded: BTreeMap<(String, Vec<MemberName>, Option<SiteName>), Vec<NodeName>> = BTreeMap::new();
@@ -54,7 +59,7 @@ impl ReadSnapshot {
                 continue;
             }
             let site = roster.sites().of_id(self.values.node_id(node));
-            if let Some(site) = site.filter(|site| !is_quorate(site)) {
+            if let Some(site) = site.filter(|site| !is_quorate(site) || (blocks_failovers && is_lost(now.id))) {
                 let allowed = format!("site {}", site.name);
                 stranded.entry((allowed, Vec::new(), Some(site.name.clone()))).or_default().push(node.clone());
                 continue;

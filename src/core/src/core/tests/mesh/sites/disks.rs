@@ -79,3 +79,27 @@ fn a_disk_that_reports_an_error_is_called_neither_full_nor_silent() {
     let messages: Vec<_> = health.iter().map(|finding| finding.message.as_str()).collect();
     assert_eq!(messages, ["m3 cannot write to its database, because its disk reports an error: EROFS"]);
 }
+
+#[test]
+fn a_forecast_promises_no_failover_at_a_site_while_the_voters_renew_leases_but_cannot_store() {
+    let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting, Nonvoting], &[]);
+    mesh.define("n1", &["collective.manager=m4"]);
+    let site = json!({"request": "add-site", "site": "leeds", "members": "m[2-4]", "nodes": "n1"});
+    assert_eq!(mesh.outcome_on(1, site), Ok(()));
+    mesh.pass(LEASE * 4);
+    // Returns how many groups of nodes move, and how many get no manager.
+    let forecast = |mesh: &Mesh, lost: &[&str]| {
+        let lose = lost.iter().map(|name| name.parse().expect("a name")).collect();
+        let Ok(Response::Forecast(forecast)) = mesh.view(2).look_up(&Request::WhatIf { lose }, None) else {
+            panic!("no forecast");
+        };
+        [forecast.moves.len(), forecast.stranded.len()]
+    };
+    assert_eq!(forecast(&mesh, &["m4"]), [1, 0]);
+
+    set_faults(&mut mesh, 1, &[(Fault::DiskHung, "")]);
+    mesh.pass(LEASE * 4);
+    assert_eq!(forecast(&mesh, &["m4"]), [0, 1]);
+    assert_eq!(forecast(&mesh, &["m3"]), [0, 0], "a node that keeps its manager needs no write");
+    assert_eq!(forecast(&mesh, &["m1", "m4"]), [1, 0], "without the voter, the site writes by itself");
+}
