@@ -1,12 +1,14 @@
 //! Describes the nodes that would have no manager if a member failed, was drained or left.
 
+pub(crate) mod known_faults;
+
 use collective_api::text::stranded_note;
 use collective_api::{Forecast, StrandedNodes, call};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::MemberName;
 
-use crate::commands::what_if::KnownFaults;
+use self::known_faults::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::render::shortened;
 

@@ -1,6 +1,5 @@
 //! `collective what-if`: predicts the effect of member failures on the live collective.
 
-mod known_faults;
 mod model;
 mod simulate;
 mod survey;
@@ -13,7 +12,6 @@ use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::MemberName;
 
-pub(crate) use self::known_faults::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::Format;
 use crate::render::{Form, shortened};

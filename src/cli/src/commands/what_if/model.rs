@@ -8,9 +8,9 @@ use collective_nodes::schema::MANAGER;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Role, Timing};
 
-use super::known_faults::{Fault, KnownFaults};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::format::fold_for_people;
+use crate::stranded::known_faults::{Fault, KnownFaults, value_of};
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How many nodes are simulated. More behave alike, and take longer.
@@ -215,10 +215,6 @@ impl Pool {
 /// Returns whether a member stays down throughout the simulation.
 pub(super) fn is_down(member: &MemberStatus) -> bool {
     member.state != "alive"
-}
-
-pub(super) fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
-    entry?.attributes.iter().find(|(name, _)| name.as_str() == attribute)?.1.value.as_deref()
 }
 
 /// Returns members as a TOML array.

@@ -9,12 +9,12 @@ use collective_types::count::count;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::known_faults::Fault;
 use super::model::{Model, is_down, list};
 use super::{WhatIfArgs, members_of};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
+use crate::stranded::known_faults::Fault;
 use crate::text::Text;
 
 /// The simulator program.

@@ -5,10 +5,10 @@ use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::Serialize;
 
-use super::known_faults::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::render::shortened;
+use crate::stranded::known_faults::KnownFaults;
 use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 

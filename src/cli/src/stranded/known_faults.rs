@@ -3,12 +3,11 @@
 use collective_api::{EntityAttributes, MemberStatus, call};
 use collective_types::name::MemberName;
 
-use super::model::value_of;
 use crate::context::{ANSWER_TIMEOUT, Context};
 
 /// A fault of a running member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     FullDisk,
     HungDisk,
     SlowDisk,
@@ -31,7 +30,7 @@ const SETTINGS: [(&str, Fault); 6] = [
 
 impl Fault {
     /// Returns the key of a `[[fault]]` that has the same effects, if there is one.
-    pub(super) fn scenario_key(self, member: &MemberName) -> Option<String> {
+    pub(crate) fn scenario_key(self, member: &MemberName) -> Option<String> {
         let member = member.as_str();
         Some(match self {
             Self::FullDisk => format!("disk-full = {member:?}"),
@@ -47,7 +46,7 @@ impl Fault {
     }
 
     /// Returns whether the member cannot confirm a write.
-    pub(super) const fn prevents_writes(self) -> bool {
+    pub(crate) const fn prevents_writes(self) -> bool {
         matches!(self, Self::FullDisk | Self::HungDisk | Self::OldDisk)
     }
 
@@ -77,7 +76,7 @@ impl KnownFaults {
     }
 
     /// Collects the faults in the answer to `VoterSettings`, and the old disks among these members.
-    pub(super) fn of(settings: Option<&EntityAttributes>, members: &[MemberStatus]) -> Self {
+    pub(crate) fn of(settings: Option<&EntityAttributes>, members: &[MemberStatus]) -> Self {
         let mut faults = Vec::new();
         for (setting, fault) in SETTINGS {
             let names = value_of(settings, setting).into_iter().flat_map(|names| names.split(','));
@@ -88,17 +87,17 @@ impl KnownFaults {
         Self(faults)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &(MemberName, Fault)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &(MemberName, Fault)> {
         self.0.iter()
     }
 
     /// Returns whether a member has a fault that passes a test.
-    pub(super) fn any_of(&self, member: &MemberName, is_meant: impl Fn(Fault) -> bool) -> bool {
+    pub(crate) fn any_of(&self, member: &MemberName, is_meant: impl Fn(Fault) -> bool) -> bool {
         self.iter().any(|(other, fault)| other == member && is_meant(*fault))
     }
 
     /// Describes the faults that pass a test, or returns `None` if there are none.
-    pub(super) fn describe(&self, is_meant: impl Fn(&MemberName, Fault) -> bool) -> Option<String> {
+    pub(crate) fn describe(&self, is_meant: impl Fn(&MemberName, Fault) -> bool) -> Option<String> {
         let meant = self.iter().filter(|(member, fault)| is_meant(member, *fault));
         let symptoms: Vec<_> = meant.map(|(member, fault)| format!("{member} {}", fault.symptom())).collect();
         (!symptoms.is_empty()).then(|| symptoms.join(", "))
@@ -108,4 +107,9 @@ impl KnownFaults {
     pub(crate) fn of_standbys(&self, candidates: &[&str]) -> Option<String> {
         self.describe(|member, fault| fault != Fault::SomeBmcs && candidates.contains(&member.as_str()))
     }
+}
+
+/// Returns the value of an attribute, such as a voter setting.
+pub(crate) fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
+    entry?.attributes.iter().find(|(name, _)| name.as_str() == attribute)?.1.value.as_deref()
 }
