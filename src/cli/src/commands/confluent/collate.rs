@@ -1,6 +1,6 @@
 //! `collate`: reads lines of the form `NODE: TEXT`, and prints each distinct output once, with the nodes that have it.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Write};
@@ -182,12 +182,12 @@ impl Outputs {
 
         let mut blocks = Vec::new();
         for (output, mut nodes) in nodes_by_output {
-            nodes.sort_by(|left, right| natural_cmp(left, right));
+            nodes.sort_by(|left, right| compare_names(left, right));
             let heading = groups.map_or_else(|| nodes.join(","), |groups| abbreviated(&nodes, groups));
             let lines = output.split_terminator('\n').map(|line| &line[self.padding.unwrap_or_default()..]).collect();
             blocks.push(Block { nodes, heading, lines });
         }
-        blocks.sort_by(|left, right| natural_cmp(&left.heading, &right.heading));
+        blocks.sort_by(|left, right| compare_names(&left.heading, &right.heading));
         blocks.sort_by_key(|block| Reverse(block.nodes.len()));
         blocks
     }
@@ -227,6 +227,11 @@ impl Block<'_> {
         };
         format!("{RULE}\n{}\n{RULE}\n{count}{body}\n", self.heading)
     }
+}
+
+/// Compares names as Confluent does: numbers by their value, and letters regardless of case.
+fn compare_names(left: &str, right: &str) -> Ordering {
+    natural_cmp(&left.to_lowercase(), &right.to_lowercase())
 }
 
 /// Returns the lines that differ, with those around them. Each run of them begins with `@@`.
@@ -299,7 +304,7 @@ mod tests {
 
     #[test]
     fn indentation_and_lines_without_a_node_are_kept() {
-        assert_eq!(report("", "n1: a\nn1:   b: c\nstray\n"), "=|UNKNOWN|=|stray||=|n1|=|a|  b: c||");
+        assert_eq!(report("", "n1: a\nn1:   b: c\nstray\n"), "=|n1|=|a|  b: c||=|UNKNOWN|=|stray||");
         assert_eq!(report("", ""), "");
     }
 
