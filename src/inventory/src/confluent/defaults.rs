@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use collective_nodes::attributes::{EVERYTHING, Owner};
 use collective_nodes::noderange::{fold, with_dashes};
-use collective_nodes::schema::{CONTROLLER, INDEX, bmc_password, is_sealed};
+use collective_nodes::schema::{CONTROLLER, bmc_password};
 use collective_types::count::count;
 use collective_types::name::GroupName;
 
@@ -61,8 +61,8 @@ const FALLBACKS: [Fallback; 6] = [
         applies: |node| {
             node.is_server() && !node.has(IPV4_ADDRESS) && !matches!(node.get(IPV4_METHOD), "dhcp" | "none")
         },
-        behavior: "resolves the name of a node that has no net.ipv4_address",
-        command: "collective node import /etc/hosts",
+        behavior: "looks up a node without net.ipv4_address in /etc/hosts or DNS",
+        command: "collective node list NODES | xargs getent hosts | collective node import -",
     },
     Fallback {
         applies: |node| node.uses_bmc() && !node.has(CONTROLLER),
@@ -167,7 +167,7 @@ pub(super) fn notes(plan: &Inventory, unread: &UnreadSecrets) -> Vec<String> {
     }
 
     let lost = FALLBACKS.iter().zip(&affected).filter(|(_, nodes)| !nodes.is_empty());
-    lost.map(|(fallback, nodes)| note(fallback, nodes)).chain(note_on_indexes(plan)).collect()
+    lost.map(|(fallback, nodes)| note(fallback, nodes)).collect()
 }
 
 fn note(fallback: &Fallback, nodes: &[&str]) -> String {
@@ -181,15 +181,6 @@ fn note(fallback: &Fallback, nodes: &[&str]) -> String {
     }
     let command = fallback.command.replace("NODES", &noderange);
     format!("! Confluent {}; to keep that for {shown}: {command}", fallback.behavior)
-}
-
-/// Returns a note if an expression needs the number that Confluent gives to each new node.
-fn note_on_indexes(plan: &Inventory) -> Option<String> {
-    let mut values = plan.assignments.values().flatten();
-    let is_used = values.any(|(name, value)| value.contains('{') && value.contains(INDEX) && !is_sealed(name.as_str()));
-    let command = format!("collective attrib --group {EVERYTHING} {INDEX}=auto");
-    is_used
-        .then(|| format!("! Confluent gives each new node the {INDEX} that expressions use; to keep that: {command}"))
 }
 
 #[cfg(test)]
@@ -211,7 +202,7 @@ mod tests {
 
     #[test]
     fn each_default_is_named_with_the_nodes_that_rely_on_it() {
-        let rack = json!({"console.method": "ipmi", "custom.id": {"expression": "{id.index}"}});
+        let rack = json!({"console.method": "ipmi"});
         let nodes = json!({
             "n1": {"hardwaremanagement.method": "redfish", "net.bmc.ipv4_address": "192.0.2.9"},
             "n2": {"console.logging": "", "bmc": "192.0.2.2", "bmcuser": "admin"},
@@ -222,12 +213,11 @@ mod tests {
             commands(&rack, nodes),
             [
                 "collective attrib 'n[1-3]' console.logging=full",
-                "collective node import /etc/hosts",
+                "collective node list 'n[1-3]' | xargs getent hosts | collective node import -",
                 "collective attrib n1 'bmc={node}'",
                 "collective attrib n1 bmcuser=USERID",
                 "collective attrib 'n[1-2]' bmcpass=PASSW0RD",
                 "collective run n1 certificate | collective node import -",
-                "collective attrib --group everything id.index=auto",
             ]
         );
     }

@@ -102,6 +102,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Fa
             let message = format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20);
             return Err(refuse(ErrorCode::BadData, message, "write it to one file per node: collate -l '{node}.log'"));
         }
+        if is_last && let Some(base) = args.base.as_ref().filter(|base| !outputs.by_node.contains_key(*base)) {
+            cx.warn(&format!("! {base} is not in the input, so -b has no effect"))?;
+        }
         if redraws || is_last {
             let report = outputs.report(args, groups.as_ref());
             write!(cx.io.stdout, "{}{report}", if redraws { CLEAR_SCREEN } else { "" })?;

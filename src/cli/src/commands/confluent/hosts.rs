@@ -16,7 +16,7 @@ use self::merge::{Entry, Reserved};
 use super::template::{Template, read_nodes, value_of};
 use crate::commands::export::cannot_write;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::output_file::{PUBLIC, write_file};
+use crate::output_file::{PRIVATE, PUBLIC, write_file};
 
 const DOMAIN: &str = "dns.domain";
 /// What is appended to the name of the file for its backup, as in Confluent.
@@ -150,7 +150,9 @@ fn update_file(cx: &mut Context<'_, '_>, path: &Path, entries: &[Entry], reserve
     if path.exists() {
         let mut backup = path.as_os_str().to_owned();
         backup.push(BACKUP_SUFFIX);
-        write_file(backup.as_ref(), &old, PUBLIC).map_err(|error| cannot_write(backup.as_ref(), &error))?;
+        let saved = write_file(backup.as_ref(), &old, PRIVATE).and_then(|_| fs::metadata(path));
+        let saved = saved.and_then(|original| fs::set_permissions(&backup, original.permissions()));
+        saved.map_err(|error| cannot_write(backup.as_ref(), &error))?;
     }
     let note = match write_file(path, &new, PUBLIC) {
         // A bind mount, as in a container, cannot be replaced.

@@ -46,6 +46,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &NodersyncArgs) -> Result<u8, 
     let Some((noderange, destination)) = split_target(&target[0]) else {
         return Err(refuse(ErrorCode::Usage, "the last argument must be NODERANGE:DESTINATION", "nodersync --help"));
     };
+    if may_continue_range(destination) {
+        let message = format!("nothing was copied: it is not clear where the noderange in {} ends", target[0]);
+        return Err(refuse(ErrorCode::Usage, message, "write a range as n[1:4], or begin the destination with ./"));
+    }
     let transfer = Transfer {
         sources: source_templates(sources)?,
         login: args.loginname.as_deref(),
@@ -75,6 +79,11 @@ fn split_target(target: &str) -> Option<(&str, &str)> {
     let is_outside = |at: &usize| target[..*at].matches('[').count() == target[..*at].matches(']').count();
     let at = target.match_indices(':').map(|(at, _)| at).find(is_outside)?;
     Some((&target[..at], &target[at + 1..]))
+}
+
+/// Returns whether a destination may be the rest of a range, as in `n1:n4:/tmp`.
+fn may_continue_range(destination: &str) -> bool {
+    destination.split_once(':').is_some_and(|(first, _)| !first.is_empty() && !first.contains(['/', '{']))
 }
 
 /// Parses the sources. As in Confluent, an argument may hold several, unless a file has exactly that name.
@@ -121,6 +130,7 @@ mod tests {
     fn a_range_in_brackets_is_not_the_end_of_the_noderange() {
         assert_eq!(split_target("n[1:4]:/a:b"), Some(("n[1:4]", "/a:b")));
         assert_eq!(split_target("n[1:4]"), None);
+        assert_eq!(["n4:/tmp", "./n4:a", "{n1:02d}", ":module"].map(may_continue_range), [true, false, false, false]);
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl Entry {
 
 /// Returns the new content of the file.
 pub(super) fn merge(old: &[u8], entries: &[Entry], reserved: &Reserved) -> Vec<u8> {
-    let key = |address: IpAddr, name: &str| (address.is_ipv6(), name.to_ascii_lowercase());
+    let key = |address: IpAddr, name: &str| (address.is_ipv6(), name.trim_end_matches('.').to_ascii_lowercase());
     let mut entries_by_name: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (index, entry) in entries.iter().enumerate() {
         entry.names.iter().for_each(|name| entries_by_name.entry(key(entry.address, name)).or_default().push(index));
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_entry_replaces_the_lines_of_its_names_in_its_address_family() {
-        let old = b"# caf\xe9\n10.0.0.9 N1 # old\n\nfd00::1 n1\n10.0.0.8 n1.lan\n10.0.1.1\tn1-bmc";
+        let old = b"# caf\xe9\n10.0.0.9 N1 # old\n\nfd00::1 n1\n10.0.0.8 n1.lan.\n10.0.1.1\tn1-bmc";
         let new = "# caf\u{fffd}\n10.0.0.1 n1 n1.lan # old\n\nfd00::1 n1\n10.0.1.1\tn1-bmc\n10.0.0.2 n2\n";
         assert_eq!(merged(old, &["10.0.0.1 n1 n1.lan", "10.0.0.2 n2"]), new);
     }
