@@ -40,6 +40,12 @@ fn tls_connector() -> anyhow::Result<TlsConnector> {
     Ok(Arc::new(config).into())
 }
 
+/// Returns the line in which etcd states its version; `None` if it is not installed.
+pub(crate) fn version() -> Option<String> {
+    let output = Command::new("etcd").arg("--version").output().ok().filter(|output| output.status.success())?;
+    String::from_utf8_lossy(&output.stdout).lines().next().map(str::to_owned)
+}
+
 /// A running cluster.
 #[derive(Debug)]
 pub(crate) struct Etcd {
@@ -48,11 +54,8 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts three members; returns `None` if etcd is not installed.
-    pub(crate) async fn start() -> anyhow::Result<Option<Self>> {
-        if !Command::new("etcd").arg("--version").stdout(Stdio::null()).status().is_ok_and(|status| status.success()) {
-            return Ok(None);
-        }
+    /// Starts three members.
+    pub(crate) async fn start() -> anyhow::Result<Self> {
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         std::fs::write(folder.path().join("crt"), pem("CERTIFICATE", CERTIFICATE.cert.der()))?;
         std::fs::write(folder.path().join("key"), pem("PRIVATE KEY", &CERTIFICATE.signing_key.serialize_der()))?;
@@ -61,7 +64,7 @@ impl Etcd {
         for member in 0..3 {
             etcd.answers(member).await?;
         }
-        Ok(Some(etcd))
+        Ok(etcd)
     }
 
     /// Waits until a member takes a write.

@@ -1,7 +1,8 @@
 //! Benchmarks a three-member collective against a three-member etcd cluster on loopback, alternating within one run.
 //!
 //! `cargo bench --bench peers` prints a table with the ratio of each pair of results; `-- 10000` measures with that
-//! many nodes. Without etcd (`apt install etcd-server`) the table has one column.
+//! many nodes. Without etcd (`apt install etcd-server`) the table has one column. `ROUNDS=NUMBER` sets how many rounds
+//! each system gets, and `BIN=DIRECTORY` measures the programs in that directory, such as those of a package.
 //!
 //! With `TLS=1` only reads and writes are measured, and the clients of both systems use TLS. Those of
 //! Collective also present an API token.
@@ -24,9 +25,11 @@ mod sides;
 #[path = "../support/mod.rs"]
 mod support;
 
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use futures_util::future::try_join_all;
 
 use sides::{Collective, Connection as _, Side};
@@ -41,7 +44,7 @@ const CLIENTS: usize = 60;
 /// How many changes a member misses before it starts again.
 const MISSED: usize = 10_000;
 
-/// How many rounds each system gets.
+/// How many rounds each system gets, unless the environment has another number.
 const ROUNDS: usize = 5;
 /// By which factor the processor time of a write may exceed that of an earlier release.
 const GROWTH_MAX: f64 = 1.25;
@@ -58,7 +61,8 @@ fn main() -> anyhow::Result<()> {
 
 async fn compare() -> anyhow::Result<()> {
     let nodes = std::env::args().skip(1).find_map(|word| word.parse().ok()).unwrap_or(NODES);
-    println!("Three members each on one machine, {nodes} nodes with one value");
+    let rounds = number_of_rounds()?;
+    println!("Three members each on one machine, {nodes} nodes with one value, medians of {rounds} rounds");
     if fleet::uses_tls() {
         anyhow::ensure!(std::env::var_os("BEFORE").is_none(), "TLS and BEFORE cannot be combined");
         println!("Clients use TLS");
@@ -66,7 +70,7 @@ async fn compare() -> anyhow::Result<()> {
     let mut ours = Collective::start(fleet::program(), nodes).await?;
     if let Some(directory) = std::env::var_os("BEFORE") {
         let mut before = Collective::start(Path::new(&directory).join("collectived"), nodes).await?;
-        let (ours, theirs) = in_turn(&mut ours, Some(&mut before), nodes).await?;
+        let (ours, theirs) = in_turn(&mut ours, Some(&mut before), nodes, rounds).await?;
         print(&ours, "before", &theirs);
         let cost = |figures: &[Figure]| figures.iter().find(|figure| figure.0 == rounds::COST).map_or(0.0, |it| it.1);
         let growth = cost(&ours) / cost(&theirs);
@@ -76,8 +80,12 @@ async fn compare() -> anyhow::Result<()> {
     if std::env::var_os("LOCKED").is_some() {
         return locked::print_rates(&ours, nodes).await;
     }
-    let mut etcd = etcd::Etcd::start().await?;
-    let (mut our_figures, mut their_figures) = in_turn(&mut ours, etcd.as_mut(), nodes).await?;
+    let mut etcd = None;
+    if let Some(version) = etcd::version() {
+        println!("{version}");
+        etcd = Some(etcd::Etcd::start().await?);
+    }
+    let (mut our_figures, mut their_figures) = in_turn(&mut ours, etcd.as_mut(), nodes, rounds).await?;
     if fleet::uses_tls() {
         // The members that follow need their ports.
         drop(ours);
@@ -92,18 +100,25 @@ async fn compare() -> anyhow::Result<()> {
     locked::print_rates(&Collective::start(fleet::program(), nodes).await?, nodes).await
 }
 
+fn number_of_rounds() -> anyhow::Result<usize> {
+    let Some(text) = std::env::var_os("ROUNDS") else { return Ok(ROUNDS) };
+    let rounds: NonZeroUsize = text.to_string_lossy().parse().context("ROUNDS must be a positive number")?;
+    Ok(rounds.get())
+}
+
 /// Returns the medians of the rounds of both systems.
 async fn in_turn(
     ours: &mut impl Side,
     mut theirs: Option<&mut impl Side>,
     nodes: usize,
+    rounds: usize,
 ) -> anyhow::Result<(Vec<Figure>, Vec<Figure>)> {
     ours.write_all(nodes, "first").await?;
     if let Some(theirs) = &mut theirs {
         theirs.write_all(nodes, "first").await?;
     }
     let (mut our_rounds, mut their_rounds) = (Vec::new(), Vec::new());
-    for round in 0..ROUNDS {
+    for round in 0..rounds {
         our_rounds.push(rounds::round(ours, nodes, round).await?);
         if let Some(theirs) = &mut theirs {
             their_rounds.push(rounds::round(*theirs, nodes, round).await?);
