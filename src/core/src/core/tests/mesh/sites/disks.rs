@@ -83,7 +83,7 @@ fn a_disk_that_reports_an_error_is_called_neither_full_nor_silent() {
 #[test]
 fn a_forecast_promises_no_failover_at_a_site_while_the_voters_renew_leases_but_cannot_store() {
     let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting, Nonvoting], &[]);
-    mesh.define("n1", &["collective.manager=m4"]);
+    mesh.define("n1", &["collective.managercandidates=m2,m3,m4", "collective.manager=m4"]);
     let site = json!({"request": "add-site", "site": "leeds", "members": "m[2-4]", "nodes": "n1"});
     assert_eq!(mesh.outcome_on(1, site), Ok(()));
     mesh.pass(LEASE * 4);
