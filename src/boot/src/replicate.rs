@@ -87,10 +87,17 @@ fn clean_up(service: &Service, catalog: &Catalog, cleaned_for: &mut Option<Profi
 
 /// Returns none if the member has changed its collective meanwhile. The catalog does not say which one it is from.
 fn read_needs(service: &Service) -> Result<Option<Needs>, Refusal> {
-    let collective = service.daemon.call(call::Status)?.collective;
+    let collective = lineage(service)?;
     let hashes = service.daemon.call(call::Profiles)?.files().map(|file| file.sha256.clone()).collect();
-    let is_same = service.daemon.call(call::Status)?.collective == collective;
+    let is_same = lineage(service)? == collective;
     Ok(is_same.then_some(Needs { collective, hashes }))
+}
+
+/// Returns the ID of the collective with its recovery generation. A forced recovery may have lost profiles, so it counts
+/// as a change of the collective.
+fn lineage(service: &Service) -> Result<String, Refusal> {
+    let status = service.daemon.call(call::Status)?;
+    Ok(format!("{} {}", status.collective, status.roster.split('.').next().unwrap_or_default()))
 }
 
 /// Verifies all files in the background. Small ones go first, because nodes verify only the root file system.

@@ -1,5 +1,6 @@
 //! Tests complete backups, the recovery from the loss of all members, and the repair of boot files.
 
+mod failures;
 mod generations;
 
 use std::os::unix::fs::MetadataExt;

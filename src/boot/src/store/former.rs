@@ -12,7 +12,7 @@ use collective_types::count::count;
 
 use super::{Store, hash_in};
 
-/// The file with the ID of the collective that the stored files belong to.
+/// The file with the ID and the recovery generation of the collective that the stored files belong to.
 const OWNER: &str = "collective";
 /// The directory of the files of former collectives. The modification time of each is when it was moved there.
 const FORMER: &str = "former";

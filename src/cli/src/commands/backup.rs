@@ -16,6 +16,7 @@ mod renamed;
 mod restore;
 mod restore_files;
 mod restore_profile;
+mod rollback;
 mod set_aside;
 mod source;
 #[cfg(test)]
@@ -232,6 +233,7 @@ fn json(document: &impl Serialize) -> Result<Vec<u8>, Failure> {
 /// What is known of a backup file without reading its documents.
 struct Outline {
     collective: String,
+    time: String,
     has_keys: bool,
 }
 
@@ -251,7 +253,7 @@ impl Outline {
                 about = serde_json::from_reader(std::io::BufReader::new(entry)).ok();
             }
         }
-        Some(Self { collective: about?.collective, has_keys })
+        about.map(|About { collective, time, .. }| Self { collective, time, has_keys })
     }
 }
 

@@ -102,7 +102,7 @@ impl Site {
         assert_eq!(output.status.success(), !is_disturbed && self.content.nodes.is_some(), "{output:?}");
 
         let entries = fs::read_dir(self.safe.path().join("mgt1")).expect("it exists").flatten();
-        let found = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with('2'));
+        let found = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with('0'));
         let expected = self.generations().map(|(path, _)| path.clone());
         assert_eq!(BTreeSet::from_iter(found.map(|entry| entry.path())), BTreeSet::from_iter(expected));
     }
@@ -195,7 +195,7 @@ fn seven_generations_share_their_images_and_none_is_deleted_for_one_that_is_not_
     site.night(&[("DAMAGE", "1")]);
     // The clock has gone back.
     script(&site.member.home().join("wrapper/date"), "echo 2001-01-01T000000Z");
-    site.night(&[]);
+    (0..2).for_each(|_| site.night(&[]));
     let kernel = largest_file(&site.own[0].0.join("files"));
     assert_eq!(kernel.metadata().expect("it exists").nlink(), KEPT as u64);
 
@@ -213,9 +213,12 @@ fn a_night_saves_the_certificate_and_at_least_the_database() {
     fs::create_dir(&ssl).expect("our directory");
     fs::write(ssl.join("renewed.pem"), "the certificate").expect("our directory");
     symlink("renewed.pem", ssl.join("site.pem")).expect("our directory");
+    symlink("ssl", ssl.with_file_name("kea")).expect("our directory");
     site.night(&[("COLLECTIVE_HTTPS_CERTIFICATE", "/etc/ssl/site.pem")]);
-    let saved = run(clean("tar").arg("-xOf").arg(site.own[0].0.join("certificate.tar")).arg("etc/ssl/site.pem"));
-    assert_eq!(saved.good(), "the certificate");
+    // `/etc/kea` is a link to the directory.
+    for (archive, path) in [("certificate.tar", "etc/ssl/site.pem"), ("files.tar", "etc/ssl/renewed.pem")] {
+        assert_eq!(run(clean("tar").arg("-xOf").arg(site.own[0].0.join(archive)).arg(path)).good(), "the certificate");
+    }
 
     site.store_image("login", "lost kernel");
     lose_boot_file(&site.member, "lost kernel");

@@ -46,20 +46,17 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
     }
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let directory = Directory::create(path)?;
-    let previous = Previous::examine(&directory, &status.collective, status.data.nodes, options)?;
+    let mut previous = Previous::examine(&directory, &status.collective, status.data.nodes, options)?;
     let Database { saved, archive, versions } = read_database(cx, options)?;
 
-    if let Some(warning) = previous.set_aside(&directory).map_err(|error| directory.write_failure(&error))? {
-        cx.warn(&warning)?;
-    }
     // The files of a failed run may fill the target. Without a manifest, it is unknown which those are.
     if previous.manifest.is_some() || previous.to_keep.is_none() {
         let wanted = Vec::from_iter(versions.iter().flat_map(|version| version.profile.files.values()));
         directory.prune(previous.manifest.as_ref(), &wanted).map_err(|error| directory.write_failure(&error))?;
     }
 
-    let own_previous = previous.manifest.filter(|manifest| manifest.collective == status.collective);
-    let previous_audit = own_previous.map(|manifest| manifest.audit_files).unwrap_or_default();
+    let own_previous = previous.manifest.as_ref().filter(|manifest| manifest.collective == status.collective);
+    let previous_audit = own_previous.map(|manifest| manifest.audit_files.clone()).unwrap_or_default();
     let manifest = Manifest {
         collective: status.collective.clone(),
         nodes: saved.nodes,
@@ -76,6 +73,10 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
     }
 
     let Writer { directory, manifest, copied_boot_files, .. } = writer;
+    previous.compare(&directory, &manifest, &status);
+    if let Some(warning) = previous.set_aside(&directory).map_err(|error| directory.write_failure(&error))? {
+        cx.warn(&warning)?;
+    }
     directory.add(Kind::Database, &archive)?;
     directory.commit(&manifest).map_err(|error| directory.write_failure(&error))?;
     cx.note(&format!(

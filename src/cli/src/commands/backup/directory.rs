@@ -105,6 +105,10 @@ impl Directory {
         self.path.join(kind.directory()).join(format!("{}{}", file.sha256, kind.suffix()))
     }
 
+    pub(super) fn paths_in(&self, manifest: &Manifest) -> BTreeSet<PathBuf> {
+        manifest.files().into_iter().map(|(kind, file, _)| self.path_of(kind, file)).collect()
+    }
+
     /// Reads a whole file, and compares it with its hash.
     pub(super) fn verify(&self, kind: Kind, file: &ProfileFile) -> io::Result<()> {
         verify(&self.path_of(kind, file), file)
@@ -167,8 +171,8 @@ impl Directory {
 
     /// Deletes the files that are neither in a manifest nor among these boot files.
     pub(super) fn prune(&self, manifest: Option<&Manifest>, boot_files: &[&ProfileFile]) -> io::Result<()> {
-        let mut needed = BTreeSet::from_iter(boot_files.iter().map(|file| self.path_of(Kind::Boot, file)));
-        needed.extend(manifest.into_iter().flat_map(Manifest::files).map(|(kind, file, _)| self.path_of(kind, file)));
+        let mut needed = manifest.map(|manifest| self.paths_in(manifest)).unwrap_or_default();
+        needed.extend(boot_files.iter().map(|file| self.path_of(Kind::Boot, file)));
         for kind in Kind::ALL {
             for path in self.stored_files(kind)?.into_iter().filter(|path| !needed.contains(path)) {
                 // If this fails, the next backup tries again.

@@ -75,6 +75,22 @@ pub(super) struct AuditFile {
     pub(super) file: ProfileFile,
 }
 
+impl AuditFile {
+    /// Returns its path in the member's state directory.
+    pub(super) fn name(&self) -> &str {
+        self.listed_as.split(' ').next().unwrap_or_default()
+    }
+
+    pub(super) fn series(&self) -> &str {
+        self.name().split('/').next().unwrap_or_default()
+    }
+
+    /// Returns whether the member has its records from other members or from a backup.
+    pub(super) fn is_copied(&self) -> bool {
+        self.series().ends_with("-copied")
+    }
+}
+
 /// The stored form of a manifest.
 #[derive(Serialize, Deserialize)]
 struct Envelope {

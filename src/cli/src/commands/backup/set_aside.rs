@@ -7,11 +7,12 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, Status};
 use collective_types::count::count;
 
 use super::directory::{Directory, create_private, make_dir, sync_dir};
 use super::manifest::{Kind, MANIFEST, Manifest};
+use super::rollback::{is_recovered_since, is_rolled_back};
 use super::{BackupOptions, Outline};
 use crate::context::{Context, Failure, refuse};
 
@@ -28,6 +29,8 @@ pub(super) enum Reason {
     UnknownOrigin,
     /// The new backup has no keys.
     HasKeys,
+    /// The collective has gone back to an earlier state.
+    IsAhead,
 }
 
 impl Reason {
@@ -37,6 +40,7 @@ impl Reason {
                 format!("the backup of another collective with {}", count(*nodes, "node"))
             }
             Self::UnknownOrigin => "a backup with a missing or damaged manifest".to_owned(),
+            Self::IsAhead => "a backup with data that the collective may have lost since".to_owned(),
             Self::HasKeys => "a backup with the keys of its secrets, which the new one lacks".to_owned(),
         }
     }
@@ -88,6 +92,18 @@ impl Previous {
         Ok(Self { manifest, to_keep })
     }
 
+    /// Decides again, now that the new backup is known.
+    pub(super) fn compare(&mut self, directory: &Directory, new: &Manifest, status: &Status) {
+        // A nightly generation starts without the database of the previous one, which is kept anyway.
+        if let Some(manifest) = &self.manifest
+            && self.to_keep.is_none()
+            && let Some(outline) = Outline::read(&directory.path_of(Kind::Database, &manifest.database))
+            && (is_recovered_since(status, &outline.time) || is_rolled_back(directory, manifest, new))
+        {
+            self.to_keep = Some(Reason::IsAhead);
+        }
+    }
+
     /// Sets the backup aside if that is needed, and returns a warning about that.
     pub(super) fn set_aside(&self, directory: &Directory) -> io::Result<Option<String>> {
         let Some(reason) = &self.to_keep else { return Ok(None) };
@@ -95,11 +111,14 @@ impl Previous {
         let collective = self.manifest.as_ref().map_or("unknown", |manifest| &manifest.collective);
         let target = free_name(&directory.path.join(name_for(collective)), |taken| can_resume(directory, taken));
 
+        let listed = self.manifest.as_ref().map(|manifest| directory.paths_in(manifest));
         make_dir(&target)?;
         for kind in Kind::ALL {
             let subdirectory = target.join(kind.directory());
             make_dir(&subdirectory)?;
-            for path in directory.stored_files(kind)? {
+            let mut paths = directory.stored_files(kind)?;
+            paths.retain(|path| listed.as_ref().is_none_or(|listed| listed.contains(path)));
+            for path in paths {
                 link_or_copy(&path, &subdirectory.join(path.file_name().unwrap_or_default()))?;
             }
             sync_dir(&subdirectory)?;

@@ -110,6 +110,18 @@ async fn only_a_missing_record_is_rebuilt_and_only_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_checkpoint_does_not_pass_a_change_whose_record_cannot_be_stored() {
+    let mut member = Member::start(1).await;
+    member.write(2, 2);
+    // The log can be read, but its directory cannot be created.
+    let directory = member.disk.dir.path().join("receipts-values");
+    std::os::unix::fs::symlink("missing/directory", &directory).expect("writable");
+    assert!(member.recovery.check_new_changes().await.is_err());
+    std::fs::remove_file(directory).expect("our link");
+    assert_eq!(member.rebuilt().await, [2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_without_a_vote_rebuilds_only_its_own_records() {
     let mut member = Member::start(3).await;
     member.write(2, 2);

@@ -10,7 +10,8 @@ use rustix::io::Errno;
 
 use super::*;
 use crate::commands::backup::directory::{CopyError, Directory, is_held};
-use crate::commands::backup::manifest::{BootFile, Kind, MANIFEST, Manifest};
+use crate::commands::backup::manifest::{AuditFile, BootFile, Kind, MANIFEST, Manifest};
+use crate::commands::backup::rollback::{is_recovered_since, is_rolled_back};
 use crate::commands::backup::set_aside::{Previous, Reason};
 use crate::output_file::exposure_warning;
 
@@ -139,5 +140,38 @@ fn a_manifest_with_too_many_values_or_a_path_for_a_hash_is_refused() {
     for (text, cause) in [(manifest.encode().expect("data"), "damaged"), (vec![b','; 1_000_001], "1000000 values")] {
         fs::write(dir.path().join(MANIFEST), text).expect("writable");
         assert!(Manifest::read(dir.path()).is_err_and(|error| error.to_string().contains(cause)));
+    }
+}
+
+#[test]
+fn only_a_log_that_has_lost_its_end_and_kept_older_records_shows_a_rollback() {
+    let (_dir, directory) = new_directory();
+    let empty = commit(&directory, "one", "compute");
+    let with_file = |name: &str, times: &[u64]| {
+        let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        times.iter().for_each(|at_ms| writeln!(packed, r#"{{"at_ms":{at_ms}}}"#).expect("in memory"));
+        let file = directory.add(Kind::Audit, &packed.finish().expect("in memory")).expect("writable");
+        let audit = AuditFile { member: "mgt1".parse().expect("a name"), listed_as: format!("{name} 1 0"), file };
+        Manifest { audit_files: vec![audit], ..empty.clone() }
+    };
+    let previous = with_file("receipts/2", &[10, 20, 30]);
+    for (name, times, expected) in [
+        ("receipts/2", &[10, 20, 30, 40][..], false),
+        // Retention has deleted the beginning, or everything.
+        ("receipts/2", &[30, 40], false),
+        ("receipts/1", &[40], false),
+        ("receipts-copied/2", &[10], false),
+        ("receipts/2", &[10, 40], true),
+        ("receipts/1", &[5], true),
+    ] {
+        assert_eq!(is_rolled_back(&directory, &previous, &with_file(name, times)), expected, "{name} {times:?}");
+    }
+}
+
+#[test]
+fn only_a_forced_recovery_between_the_backup_and_now_counts() {
+    for (roster, expected) in [("0.7", false), ("50.7", false), ("90.7", true), ("200.7", false)] {
+        let status = Status { roster: roster.to_owned(), time: "1970-01-01T00:02:00Z".to_owned(), ..Status::default() };
+        assert_eq!(is_recovered_since(&status, "1970-01-01T00:01:00Z"), expected, "{roster}");
     }
 }
