@@ -76,6 +76,21 @@ fn an_overlay_with_private_files_is_restored_elsewhere_only_with_its_key() {
 }
 
 #[test]
+fn verification_fails_if_the_keys_do_not_open_the_private_files_of_an_overlay() {
+    let Some(rack) = Rack::start() else { return };
+    let dir = rack.member.home().join("backup").display().to_string();
+    ok(&rack.member, &format!("backup --complete --secrets {dir}"));
+    ok(&rack.member, &format!("backup --verify {dir}"));
+
+    ok(&rack.member, "attrib --group everything secret.overlaykey=another --yes");
+    ok(&rack.member, &format!("backup --complete --secrets {dir}"));
+    assert!(fails(&rack.member, &format!("backup --verify {dir}"), 65).contains("private files of compute"));
+
+    ok(&rack.member, &format!("backup --complete {dir}-without-keys"));
+    ok(&rack.member, &format!("backup --verify {dir}-without-keys"));
+}
+
+#[test]
 fn a_remote_backup_names_the_right_that_it_lacks() {
     let [.., high, low] = std::process::id().to_be_bytes();
     let host = format!("127.{}.{low}.1:7465", high % 127 + 128);

@@ -109,11 +109,15 @@ fn prepare_key(
 }
 
 impl Backup {
+    pub(super) fn profile_names(&self) -> Vec<&str> {
+        self.profile_settings().filter_map(|(key, _)| key.strip_prefix(PROFILE_PREFIX)).collect()
+    }
+
     /// Returns the newest version of a profile.
-    fn profile(&self, name: &str) -> Result<OsProfile, Failure> {
+    pub(super) fn profile(&self, name: &str) -> Result<OsProfile, Failure> {
         let text = self.values.get(&Entity::Settings, &format!("{PROFILE_PREFIX}{name}"));
         text.and_then(|text| serde_json::from_str(text).ok()).ok_or_else(|| {
-            let names = Vec::from_iter(self.profile_settings().filter_map(|(key, _)| key.strip_prefix(PROFILE_PREFIX)));
+            let names = self.profile_names();
             let hint = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
             refuse(ErrorCode::NotFound, format!("profile {name} not found in the backup"), hint)
         })
@@ -136,7 +140,7 @@ impl CompleteBackup {
     }
 
     /// Returns the overlay of a profile, if it has private files.
-    fn private_overlay(&self, profile: &OsProfile) -> Result<Option<Overlay>, Failure> {
+    pub(super) fn private_overlay(&self, profile: &OsProfile) -> Result<Option<Overlay>, Failure> {
         let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(None) };
         let overlay = Overlay::from_reader(File::open(self.directory.path_of(Kind::Boot, file))?);
         let overlay = overlay.map_err(|message| refuse(ErrorCode::BadData, message, "use another backup"))?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use collective_api::{Done, ErrorCode, Response};
+use collective_api::{Done, ErrorCode, OVERLAY_FILE, Response};
 use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_types::count::count;
 
@@ -60,12 +60,13 @@ pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failur
     backup.check_keys()?;
     let mut parts = vec![count(backup.values.nodes().count(), "node")];
     let mut notes = Vec::new();
-    if let Some(CompleteBackup { directory, manifest }) = &complete {
+    if let Some(complete @ CompleteBackup { directory, manifest }) = &complete {
         let damaged = directory.damaged_files(manifest);
         if !damaged.is_empty() {
             let message = format!("the backup is damaged:\n{}", damaged.join("\n"));
             return Err(refuse(ErrorCode::BadData, message, "a new backup into this directory replaces these files"));
         }
+        check_private_files(&backup, complete)?;
         parts.extend([count(manifest.boot_files.len(), "boot file"), "the audit log".to_owned()]);
     } else {
         notes.push(NOT_IN_A_FILE.to_owned());
@@ -75,4 +76,27 @@ pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failur
     }
     let message = format!("the backup is intact: {}", parts.join(", "));
     cx.print_change(&Response::Done(Done { message, notes, ..Done::default() }))
+}
+
+/// Fails if the backup has keys that do not open the private files of each profile's newest version.
+fn check_private_files(backup: &Backup, complete: &CompleteBackup) -> Result<(), Failure> {
+    if !backup.has_keys {
+        return Ok(());
+    }
+
+    let key = backup.overlay_key();
+    for name in backup.profile_names() {
+        let profile = backup.profile(name)?;
+        // A file that the backup has omitted was reported already.
+        if !profile.files.get(OVERLAY_FILE).is_some_and(|file| complete.directory.path_of(Kind::Boot, file).exists()) {
+            continue;
+        }
+        let Some(mut overlay) = complete.private_overlay(&profile)? else { continue };
+        if key.as_ref().is_none_or(|key| overlay.unseal(key).is_err()) {
+            let message = format!("the backup is damaged: its keys do not open the private files of {name}");
+            let hint = "use another backup; if a new one fails too, store that overlay again: collective os overlay";
+            return Err(refuse(ErrorCode::BadData, message, hint));
+        }
+    }
+    Ok(())
 }
