@@ -13,7 +13,7 @@ use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, PRECONDITION
 use collective_db::{Precondition, Requester};
 use collective_types::time::Instant;
 use nix::unistd::{Uid, User};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::tokens::Bearer;
@@ -27,10 +27,15 @@ const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 const NAME_WITHIN: Duration = Duration::from_secs(1);
 /// The timeout for looking up a user's groups. There is no fallback for them.
 const GROUPS_WITHIN: Duration = Duration::from_secs(4);
+/// How long a lookup waits for its turn. Lookups that hang on a directory server must not block those of local users.
+const TURN_WITHIN: Duration = Duration::from_millis(250);
 /// The interval at which the attribute writes of one client are logged. The history has each change.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 /// How many characters of a user's name and of a command are kept.
 const NAME_CHARS_MAX: usize = 64;
+
+/// Limits how many users are looked up at a time. Otherwise a burst of clients starts a thread for each.
+static LOOKUPS: Semaphore = Semaphore::const_new(2);
 
 /// The credentials of the peer process, as far as the kernel reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -204,8 +209,7 @@ impl Caller {
             let person = Account::without_group_names(uid?, gid).ok()?.among(&grantees);
             Some((grantees, Arc::new(person)))
         };
-        let Ok(Ok(Some((grantees, person)))) = timeout(GROUPS_WITHIN, tokio::task::spawn_blocking(look_up)).await
-        else {
+        let Some((grantees, person)) = run_lookup(GROUPS_WITHIN, look_up).await else {
             let message = "the groups of this user cannot be looked up, so their rights are unknown";
             return Err(Refusal::new(
                 ErrorCode::TryAgain,
@@ -275,10 +279,19 @@ async fn name_of(uid: u32, pid: Option<i32>) -> String {
         let person = if uid == 0 { pid.and_then(|pid| login_user(pid.cast_unsigned())) } else { None };
         person.or_else(|| Some(User::from_uid(Uid::from_raw(uid)).ok()??.name))
     };
-    match timeout(NAME_WITHIN, tokio::task::spawn_blocking(look_up)).await {
-        Ok(Ok(Some(name))) => plain(&name),
-        _ => uid.to_string(),
+    match run_lookup(NAME_WITHIN, look_up).await {
+        Some(name) => plain(&name),
+        None => uid.to_string(),
     }
+}
+
+/// Queries the system's user database on another thread. Returns `None` if that finds nothing in time.
+async fn run_lookup<T: Send + 'static>(
+    within: Duration,
+    look_up: impl FnOnce() -> Option<T> + Send + 'static,
+) -> Option<T> {
+    let _turn = timeout(TURN_WITHIN, LOOKUPS.acquire()).await;
+    timeout(within, tokio::task::spawn_blocking(look_up)).await.ok()?.ok()?
 }
 
 /// Truncates a name to the length that is kept, without control characters.
@@ -291,5 +304,24 @@ fn default_command(request: &Request) -> &'static str {
     match request {
         Request::Drain { drain: false, .. } => "undrain",
         other => other.kind(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lookup_waits_for_its_turn_but_not_for_lookups_that_hang() {
+        let patience = Duration::from_secs(60);
+        assert_eq!(run_lookup(patience, || Some("first")).await, Some("first"));
+
+        let hanging = LOOKUPS.acquire_many(2).await;
+        let began = Instant::now();
+        assert_eq!(run_lookup(patience, || Some("second")).await, Some("second"));
+        assert!(began.elapsed() >= TURN_WITHIN);
+        drop(hanging);
     }
 }
