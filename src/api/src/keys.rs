@@ -3,10 +3,12 @@
 //! A request with an effect is refused if its sender probably relies on such a key. Other keys only cause a warning, so
 //! that clients may send more than this release knows. The known keys come from the OpenAPI description.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use collective_nodes::schema::nearest;
+use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -117,8 +119,13 @@ fn stem(key: &str) -> String {
     letters(key).trim_end_matches('s').to_owned()
 }
 
+/// The key of an object. It is copied only if it has an escape sequence.
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(transparent)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
 /// Returns the entries of a JSON object without parsing their values; none for other values.
-fn entries(json: &[u8]) -> BTreeMap<String, &RawValue> {
+fn entries(json: &[u8]) -> BTreeMap<Key<'_>, &RawValue> {
     serde_json::from_slice(json).unwrap_or_default()
 }
 
@@ -131,9 +138,9 @@ struct Search<'a> {
 impl Search<'_> {
     fn in_body(&mut self, json: &[u8]) -> Result<(), Refusal> {
         let Some(shape) = KNOWN.bodies.get(self.request.kind()) else { return Ok(()) };
-        for (key, value) in entries(json) {
+        for (Key(key), value) in entries(json) {
             let value = value.get().as_bytes();
-            match (key.as_str(), self.request.question()) {
+            match (&*key, self.request.question()) {
                 ("request", _) => {}
                 ("question", Some(request)) => Search { request, warnings: self.warnings }.in_body(value)?,
                 _ => self.in_entry(shape, &key, value)?,
@@ -156,7 +163,7 @@ impl Search<'_> {
                 self.in_value(item, value.get().as_bytes())?;
             }
         } else if shape.has_keys() {
-            for (key, value) in entries(json) {
+            for (Key(key), value) in entries(json) {
                 self.in_entry(shape, &key, value.get().as_bytes())?;
             }
         }

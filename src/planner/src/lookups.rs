@@ -35,8 +35,16 @@ pub fn unserved() -> Refusal {
 }
 
 pub fn nodes_of(source: &impl Source, expression: &str) -> Result<Vec<NodeName>, Refusal> {
+    if let Some(node) = existing_node(source, expression) {
+        return Ok(vec![node]);
+    }
     let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
     Nodes::new(source).select(&parsed).map_err(|error| refuse_range(&error))
+}
+
+/// Returns the node whose name is the whole noderange. Most writes have such a noderange, and it needs no parsing.
+pub(crate) fn existing_node(source: &impl Source, expression: &str) -> Option<NodeName> {
+    NodeName::new(expression).ok().filter(|node| source.node_exists(node))
 }
 
 /// Returns the nodes or the group that a request is about.

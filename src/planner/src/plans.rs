@@ -375,8 +375,11 @@ impl Planner {
 
     /// Converts attribute changes to puts. Also returns notes on what is unusual about them.
     pub(crate) fn puts_of(&self, changes: Vec<attributes::Change>) -> Result<(Vec<Put>, Vec<String>), Refusal> {
-        let members = self.roster.members().map(|member| member.name.clone()).collect();
-        let mut notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+        let mut notes = Vec::new();
+        if changes.iter().any(|(_, attribute, _)| [MANAGER, schema::CANDIDATES].contains(&&**attribute)) {
+            let members = self.roster.members().map(|member| member.name.clone()).collect();
+            notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+        }
         notes.extend(attributes::unusual_values(&changes));
         let mut puts: Vec<_> = changes
             .into_iter()

@@ -322,7 +322,8 @@ fn classify(key: &[u8]) -> (RecordKind, Option<u8>) {
 
 /// Creates a key from its kind and its parts. Numbers are big-endian, so that keys are ordered by their fields.
 fn key(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let mut key = vec![kind];
+    let mut key = Vec::with_capacity(1 + parts.iter().map(|part| part.len()).sum::<usize>());
+    key.push(kind);
     parts.iter().for_each(|part| key.extend_from_slice(part));
     key
 }

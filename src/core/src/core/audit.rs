@@ -317,16 +317,27 @@ fn conclude(line: &mut ChangeLine, response: &Response) {
 
 /// Stores an audit record at the end of the event batch.
 fn write(cx: &mut Context, line: &ChangeLine) {
-    let (id, collective) = (format!("{}-{}", cx.session, line.id), cx.roster.cluster.to_string());
-    let frame =
-        ChangeLine { id, collective, total: line.nodes.len(), nodes: Vec::new(), groups: Vec::new(), ..line.clone() };
-    let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_PER_LINE), line.groups.chunks(NAMES_PER_LINE));
-    for _ in 0..nodes.len().max(groups.len()).max(1) {
-        let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
-        let part = Box::new(ChangeLine { nodes, groups, ..frame.clone() });
-        let part = if line.request == SET { AuditRecord::Values(part) } else { AuditRecord::Change(part) };
-        cx.out.audit_lines.extend(serde_json::to_string(&part).ok());
+    let mut frame = line.clone();
+    frame.id = format!("{}-{}", cx.session, line.id);
+    frame.collective = cx.roster.cluster.to_string();
+    frame.total = line.nodes.len();
+
+    // Nearly every record fits into one line, and needs no further copy.
+    if line.nodes.len().max(line.groups.len()) <= NAMES_PER_LINE {
+        return push_line(cx, frame);
     }
+    (frame.nodes, frame.groups) = (Vec::new(), Vec::new());
+    let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_PER_LINE), line.groups.chunks(NAMES_PER_LINE));
+    for _ in 0..nodes.len().max(groups.len()) {
+        let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
+        push_line(cx, ChangeLine { nodes, groups, ..frame.clone() });
+    }
+}
+
+fn push_line(cx: &mut Context, line: ChangeLine) {
+    let line = Box::new(line);
+    let record = if line.request == SET { AuditRecord::Values(line) } else { AuditRecord::Change(line) };
+    cx.out.audit_lines.extend(serde_json::to_string(&record).ok());
 }
 
 /// Stores the audit records of an event batch locally and on the reachable voters.

@@ -11,6 +11,7 @@ use collective_nodes::noderange::{self, Meaning};
 use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 
+use crate::lookups::existing_node;
 use crate::planner::Planner;
 use crate::refusals::refuse_range;
 
@@ -30,6 +31,10 @@ impl Planner {
     /// A repeated command must not affect other nodes than the first time. A word is therefore refused if it was the
     /// name of a node that is gone, and now means a group or a range.
     pub(crate) fn select_nodes(&self, expression: &str) -> Result<Selection, Refusal> {
+        if let Some(node) = existing_node(&self.values, expression) {
+            return Ok(Selection { nodes: vec![node], groups: BTreeSet::new() });
+        }
+
         let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
         let universe = attributes::Nodes::new(&self.values);
         let found = noderange::resolve(&parsed, &universe).map_err(|error| refuse_range(&error))?;
@@ -133,7 +138,10 @@ impl Selection {
 
 /// Returns the nodes of a noderange, if no stored value decides which those are: it has no group, pattern or condition.
 pub(crate) fn spelt_out(values: &Values, range: &str) -> Option<BTreeSet<NodeName>> {
-    let names = noderange::expand_names(&noderange::parse(range).ok()?).ok()?;
+    let names = match existing_node(values, range) {
+        Some(node) => vec![node.to_string()],
+        None => noderange::expand_names(&noderange::parse(range).ok()?).ok()?,
+    };
     let is_group = |name: &str| GroupName::new(name).is_ok_and(|it| attributes::group_exists(values, &it));
     if names.iter().any(|name| is_group(name)) {
         return None;
