@@ -468,10 +468,14 @@ impl EventLoop {
         self.handle(Event::Stop);
     }
 
-    /// Performs effects in the order given.
+    /// Performs effects in the order given, except that replies come last.
+    ///
+    /// Tasks run in the order in which they are woken. So the next holder of a write lock need not wait until the
+    /// clients of this turn have their responses.
     fn perform(&mut self, effects: Vec<Effect>) {
         self.share_definitions();
         self.invoker.note_roster(self.core.view().roster());
+        let mut replies = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Save { ticket, records } => self.save(ticket, records),
@@ -487,7 +491,7 @@ impl EventLoop {
                         tokio::task::spawn_blocking(move || drop(answer.send(log.joined().into())));
                     }
                 }
-                Effect::Reply { id, response } => self.reply(id, response.into()),
+                Effect::Reply { id, response } => replies.push((id, response)),
                 Effect::Plan { id, job: task } => self.plan(id, task),
                 Effect::EncodeSnapshot(draft) => self.encode_snapshot(*draft),
                 Effect::StreamResults { id, results } => self.reply(id, (*results).into()),
@@ -529,6 +533,9 @@ impl EventLoop {
                 Effect::SwitchIdentity { fingerprint } => self.switch_identity(fingerprint),
                 Effect::Halt => self.halted = true,
             }
+        }
+        for (id, response) in replies {
+            self.reply(id, response.into());
         }
         self.do_hook_duty();
         *self.hello.write().unwrap_or_else(PoisonError::into_inner) = Some(self.core.view().hello());
