@@ -1,5 +1,7 @@
 //! The program `collective`, the command-line client. When invoked as `collectived`, it runs the daemon instead.
 
+mod allocator;
+
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,6 +16,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetpgrp, tcsetat
 fn main() -> ExitCode {
     // A hook knows only the path of the daemon's executable, which is this one if `collectived` is a symbolic link.
     if is_called_as_daemon() || std::env::args_os().nth(1).is_some_and(|flag| flag == daemon::ANNOUNCE_FLAG) {
+        allocator::enable_mimalloc();
         return daemon::program::main();
     }
     let environment: Environment = std::env::vars_os()

@@ -163,3 +163,21 @@ fn a_request_that_needs_more_memory_than_is_left_is_refused_and_others_are_serve
     assert!(response.ends_with("400") && response.contains("more than 1000000 JSON values"), "{response}");
     member.import("nodes.csv", b"node,custom.a\nn[1-2000],1\n", &[]).good();
 }
+
+#[test]
+fn mimalloc_reserves_no_address_space_that_a_resource_limit_would_count() {
+    let data_mib = |plan: Plan| {
+        let member = plan.start();
+        member.ok(&["node", "define", "n[1-10]"]);
+        let status = fs::read_to_string(format!("/proc/{}/status", member.process_id())).expect("our own child");
+        let kib = status.split("VmData:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+        kib.expect("a size") >> 10
+    };
+
+    // An arena of mimalloc has 64 MiB. Each thread that happens to run adds 2 MiB.
+    let unlimited = data_mib(Plan::new("mgt1"));
+    for limit in ["-d 1000000", "-v 1000000"] {
+        let limited = data_mib(Plan::new("mgt1").with_ulimit(limit));
+        assert!((32..200).contains(&unlimited.saturating_sub(limited)), "{limit}: {limited} and {unlimited} MiB");
+    }
+}

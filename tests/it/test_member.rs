@@ -141,6 +141,8 @@ pub(crate) struct Plan {
     advertise: Option<String>,
     /// Further variables of the daemon's environment.
     variables: Vec<(&'static str, String)>,
+    /// The arguments of a `ulimit` that precedes the daemon's start.
+    ulimit: Option<&'static str>,
 }
 
 impl Plan {
@@ -154,6 +156,7 @@ impl Plan {
             seeds: None,
             advertise: None,
             variables: Vec::new(),
+            ulimit: None,
         }
     }
 
@@ -190,6 +193,12 @@ impl Plan {
     /// Lets the member join one of these members by itself, with the token in that file.
     pub(crate) fn seeded(mut self, seeds: &str, token: &Path) -> Self {
         self.seeds = Some((seeds.into(), token.into()));
+        self
+    }
+
+    /// Starts the daemon under a resource limit, such as `-d 1000000`.
+    pub(crate) fn with_ulimit(mut self, arguments: &'static str) -> Self {
+        self.ulimit = Some(arguments);
         self
     }
 
@@ -260,13 +269,18 @@ impl TestMember {
 
     /// Returns the command that starts the daemon.
     pub(crate) fn daemon(&self) -> Command {
-        let mut command = match &self.plan.namespace {
-            Some(namespace) => {
+        let mut command = match (&self.plan.namespace, self.plan.ulimit) {
+            (Some(namespace), _) => {
                 let mut command = clean("ip");
                 command.args(["netns", "exec", namespace, COLLECTIVED]);
                 command
             }
-            None => clean(COLLECTIVED),
+            (None, Some(arguments)) => {
+                let mut command = clean("sh");
+                command.args(["-c", &format!(r#"ulimit {arguments} && exec "$0" "$@""#), COLLECTIVED]);
+                command
+            }
+            (None, None) => clean(COLLECTIVED),
         };
         let home = self.home();
         command

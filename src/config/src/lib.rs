@@ -22,7 +22,7 @@ use collective_types::name::MemberName;
 use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
-pub use allocator::restart_with_allocator_settings;
+pub use allocator::{restart_with_allocator_settings, tune_system_allocator};
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 

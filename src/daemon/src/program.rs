@@ -10,7 +10,7 @@ use anyhow::Context;
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use collective_client::transport::ADMIN_SOCKET;
-use collective_config::{Config, DaemonArgs, KEYS, restart_with_allocator_settings};
+use collective_config::{Config, DaemonArgs, KEYS, tune_system_allocator};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::{Level, Metadata};
@@ -68,7 +68,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(if error.use_stderr() { 64 } else { 0 });
         }
     };
-    restart_with_allocator_settings();
+    tune_system_allocator();
     if std::process::id() == 1 {
         return crate::run_as_first_process().unwrap_or_else(|error| {
             print_error(&format!("{error:#}"));

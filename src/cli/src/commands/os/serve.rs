@@ -11,7 +11,7 @@ use clap::Args;
 use collective_api::{ErrorCode, Response};
 use collective_boot::Options;
 use collective_client::transport::ADMIN_SOCKET;
-use collective_config::{DaemonArgs, RUNTIME_DIR, restart_with_allocator_settings};
+use collective_config::{DaemonArgs, RUNTIME_DIR, tune_system_allocator};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::boot_networks::{parse_networks, parse_pools};
@@ -103,7 +103,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ServeArgs) -> Result<u8, Failu
         state_dir: args.state_dir,
         render: node_template::render_in_child,
     };
-    restart_with_allocator_settings();
+    tune_system_allocator();
     // Each download takes two file descriptors. If the limit cannot be raised, fewer nodes are served at a time.
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
