@@ -172,7 +172,7 @@ mod tests {
             esac
         }
         blkid() { echo TYPE=LVM2_member; }"#;
-        let script = format!("{SCRIPT}\n{NODE}\n{command}");
+        let script = format!("{CLASSIFY_DISKS}\n{NODE}\n{command}");
         let output = std::process::Command::new("sh").args(["-euc", &script]).output().expect("a shell");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
