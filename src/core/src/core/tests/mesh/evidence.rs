@@ -146,10 +146,12 @@ fn the_bmcs_of_nodes_for_which_a_member_is_no_candidate_are_not_sampled() {
 #[test]
 fn a_member_without_its_bmc_network_is_demoted_again_after_an_outage_of_all_bmcs() {
     let mut mesh = Mesh::with_silent_bmcs(60);
+    mesh.member(1).ping_status = 69;
     mesh.member(2).ping_status = 69;
     mesh.until(|mesh| mesh.fitness(3) == Fitness::Fit && mesh.alert(1, "bmcs-silent").is_some());
     mesh.pass(LEASE * 6);
 
+    mesh.member(1).ping_status = 0;
     mesh.member(2).ping_status = 0;
     mesh.until(|mesh| mesh.fitness(3) == Fitness::LacksBmcs && mesh.alert(1, "bmcs-silent").is_none());
 }
