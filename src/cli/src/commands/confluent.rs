@@ -5,7 +5,7 @@ mod ansible;
 mod collate;
 mod hosts;
 mod local;
-pub(crate) mod nodedeploy;
+mod nodedeploy;
 mod nodeping;
 mod nodersync;
 mod noderun;

@@ -23,7 +23,6 @@ use collective_types::name::NodeName;
 use collective_types::time::millis;
 use serde_json::json;
 
-use super::confluent::nodedeploy;
 use super::os::progress::ProgressLine;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::aliases::formats::ConfluentFormat;
@@ -119,6 +118,14 @@ pub(crate) struct DeployArgs {
     rollout: RolloutOptions,
 }
 
+impl DeployArgs {
+    /// Returns whether the command only shows the present state of deployments.
+    pub(crate) fn is_query(&self) -> bool {
+        let has_other_task = self.cancel || self.revisions || self.log || self.network || self.wait;
+        self.profile.is_none() && !has_other_task && !self.rollout.is_set()
+    }
+}
+
 /// Deploys, cancels or shows the progress.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Failure> {
     let DeployArgs {
@@ -157,7 +164,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
                 "list the profiles: collective os list",
             ));
         }
-        (Some(noderange), None) if cx.is_confluent && !wait => return nodedeploy::print_states(cx, &noderange),
         (nodes, _) => return if wait { follow(cx, nodes.as_deref(), 0) } else { show(cx, nodes) },
     };
     // A script that relies on Confluent's refusal must not wipe disks.

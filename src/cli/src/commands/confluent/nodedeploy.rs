@@ -47,12 +47,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, words: &ArgMatches) -> Result<u8, Fa
             deploy::run(cx, args)?;
             print_states(cx, &noderange)
         }
+        Some(noderange) if args.is_query() && cx.is_confluent => print_states(cx, &noderange),
         _ => deploy::run(cx, args),
     }
 }
 
 /// Prints the pending or deployed profile of each node.
-pub(crate) fn print_states(cx: &mut Context<'_, '_>, noderange: &str) -> Result<u8, Failure> {
+fn print_states(cx: &mut Context<'_, '_>, noderange: &str) -> Result<u8, Failure> {
     let deployments = cx.call(call::Deployments { nodes: Some(noderange.to_owned()) }, MANY_TIMEOUT)?.nodes;
     let deployments: BTreeMap<_, _> = deployments.iter().map(|found| (found.node.as_str(), found)).collect();
 
