@@ -509,8 +509,10 @@ fn a_tool_that_fails_within_a_pipe_fails_the_sync_and_damages_no_file() {
 
 /// Shows the units of a boot, and logs the orders that it gets. `tests/boot/images directory` uses the real systemd.
 const SYSTEMCTL: &str = r#"ssh_keyscan() { echo certificate; }
+sleep() { echo waiting; : >"$work/has-waited"; }
 systemctl() {
     case $* in
+        list-jobs*) [ -e "$work/has-waited" ] || echo '7 skipped-autofs.socket start waiting' ;;
         list-dependencies*) printf '  %s.service\n' skipped failed finished rival nslcd agent cron ssh unwanted ;;
         *--state=failed) printf '%s.service loaded failed\n' failed manual ;;
         *--state=inactive) printf '%s.service loaded inactive\n' skipped finished rival disabled unwanted ;;
@@ -543,7 +545,7 @@ fn only_the_first_delivery_starts_the_units_that_lacked_their_private_files_and_
     let script = for_delivery(Delivery { private: Some(private), ..Delivery::default() }, AUTHORITY, Some(&secrets));
     let script = SYSTEMCTL.to_owned() + &script.replace("ssh-keyscan", "ssh_keyscan");
     let orders = "reset-failed -- failed.service\n--no-block restart -- agent.service nslcd.service\n\
-                  --no-block start -- failed.service skipped.service unwanted.service\n\
+                  --no-block start -- failed.service skipped.service unwanted.service\nwaiting\n\
                   --no-block try-reload-or-restart -- autofs.service nscd.service\n";
     assert_eq!(node.run(&script), orders);
     assert_eq!(node.run(&script), "");

@@ -136,7 +136,8 @@ await_retried_units() (
     [ -e "$work/followers" ] || return 0
     set +e
     intact=/dev/null
-    cut -d' ' -f1 "$work/followers" | cat "$work/failed" - >"$work/awaited"
+    # The sockets of sssd start after sssd itself, and autofs needs one of them.
+    { cat "$work/failed"; cut -d' ' -f1 "$work/followers"; echo socket; } >"$work/awaited"
     for _ in $(seq $retry_seconds); do
         has_jobs -f "$work/awaited" || break
         sleep 1
