@@ -37,7 +37,7 @@ impl Fault {
             Self::HungDisk => format!("slow-disk = {{ member = {member:?}, fsync = \"1h\" }}"),
             // A disk counts as slow from 5 s.
             Self::SlowDisk => format!("slow-disk = {{ member = {member:?}, fsync = \"6s\" }}"),
-            // R9: such a member neither votes nor gets a lease.
+            // R9: its vote does not count. No scenario key describes that, so the forecast assumes the worse case.
             Self::OldDisk => format!("stop = {member:?}"),
             Self::NoPrograms => format!("start-error = {member:?}"),
             Self::NoBmcs => format!("bmc-link = {{ members = [{member:?}] }}"),

@@ -411,7 +411,7 @@ impl Actions {
 
 /// Returns the result of a node whose action has waited for its audit record in vain.
 pub(super) fn not_stored() -> Refusal {
-    let message = "the action was not started because a majority of the members did not store its audit record";
+    let message = "the action was not started because too few members have stored its audit record";
     Refusal::new(ErrorCode::NoQuorum, message, "check the members and their disks: collective status")
 }
 
