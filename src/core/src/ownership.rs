@@ -266,7 +266,7 @@ impl Ownership {
             self.cover.on_whole();
         }
         self.give_up_lapsed(cx, leases);
-        self.write_assignments(cx, data);
+        self.write_assignments(cx, leases, data);
         self.fail_back(cx, data);
         self.request_releases(cx, leases);
         self.offer_by_record(cx, leases, data);

@@ -15,6 +15,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
+use crate::leases::Leases;
 use crate::ownership::{Ownership, add_all, take_chunk};
 
 /// The nodes for which this member has something to write because of an assignment.
@@ -70,7 +71,7 @@ impl Ownership {
     }
 
     /// Writes what the assignments of one chunk of nodes require.
-    pub(super) fn write_assignments(&mut self, cx: &mut Context, data: &mut Data) {
+    pub(super) fn write_assignments(&mut self, cx: &mut Context, leases: &Leases, data: &mut Data) {
         if self.assignments.retry_at <= cx.now.boot {
             add_all(&mut self.assignments.due, std::mem::take(&mut self.assignments.written));
             self.assignments.retry_at = cx.now.boot + cx.roster.timing.lease();
@@ -80,7 +81,11 @@ impl Ownership {
             let Some(put) = self.missing_put(cx, data.documents.values(), &node) else { continue };
             // A value that is still being saved may be this very one, or a handover that must not be overwritten.
             let durable = data.documents.all(&put.entity, &put.attribute);
-            if data.documents.all_ahead(&put.entity, &put.attribute).iter().all(|value| durable.contains(value)) {
+            let is_saved =
+                data.documents.all_ahead(&put.entity, &put.attribute).iter().all(|value| durable.contains(value));
+            // A lapsed claim is kept for another round. It meets no assignment, or a failover would then overrule that.
+            let is_acting = self.acts_until(cx, leases, &node).is_some_and(|until| until > cx.now.boot);
+            if is_saved && is_acting {
                 puts.push(put);
             }
             self.assignments.written.insert(node);

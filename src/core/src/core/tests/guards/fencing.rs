@@ -1,7 +1,8 @@
 //! For how long a manager may act for a node, and what it may start in that time (R5, R19).
 
 use collective_db::{NAME, PRESENT};
-use collective_nodes::schema::CANDIDATES;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 
 use super::actions::{order, task};
@@ -159,6 +160,24 @@ fn a_claim_that_lacks_a_majority_in_two_rounds_in_a_row_is_made_again() {
     core.assert_lasts(RENEWAL, |core| update_claim(core).is_some());
     assert!(has_ceased(&mut core, "n1"));
     assert_eq!(update_claim(&mut core), Some(2));
+}
+
+#[test]
+fn an_assignment_is_met_only_once_a_lapsed_claim_is_confirmed_again() {
+    let mut core = manager(voters(3));
+    core.pass(LEASE);
+    grant_only_the_lease(&mut core);
+    store(&mut core, "n1", MANAGER, "m1");
+    store(&mut core, "n1", ASSIGNMENT, "label");
+    assert_eq!(update_claim(&mut core), Some(1));
+    core.complete_saves();
+    assert_eq!(core.data.documents.get(&Entity::Node(node("n1")), ASSIGNMENT_MET), None);
+
+    core.pass(LEASE);
+    core.granted_by(&[1, 2]);
+    assert_eq!(update_claim(&mut core), Some(1));
+    core.complete_saves();
+    assert_eq!(core.data.documents.get(&Entity::Node(node("n1")), ASSIGNMENT_MET), Some("label"));
 }
 
 #[test]
