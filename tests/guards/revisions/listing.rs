@@ -53,6 +53,14 @@ fn a_sync_sends_a_stored_version_with_the_overlay_that_the_node_runs_while_its_d
 }
 
 #[test]
+fn a_node_with_a_pending_deployment_does_not_return_to_the_overlay_of_its_boot_once_the_synced_one_is_deleted() {
+    play(&[
+        "import system2+overlay2; sync n1; import system3+overlay3; deploy n1 compute",
+        "to-sync n1 => system2+overlay2; lose-version system2+overlay2; to-sync n1 => system3+overlay3",
+    ]);
+}
+
+#[test]
 fn no_sync_is_recorded_for_a_profile_that_has_become_an_installer() {
     play(&[
         "deploy n4 live; boot n4; clear n4 deployment.profile; add-profile live install OTHER",
