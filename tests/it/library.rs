@@ -22,3 +22,11 @@ use collective::proto::{attributes, count, expression, inventory, name, noderang
 use collective::proto::{hooks::ToldEvent, parts::Parts};
 use collective::store::{ReceiptLimits, Receipts};
 use collective::tasks::spawn;
+
+/// A program that depends only on `collective-client` can name the types in requests and responses.
+mod through_the_client {
+    use collective_client::api::{
+        Actor, AttributeName, DumpKey, FileFormat, GroupName, Key, MemberName, NodeName, Owner, Reading, Replace, Role,
+        SiteName, Subnet, Timing,
+    };
+}

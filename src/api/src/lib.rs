@@ -8,9 +8,15 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-pub use collective_import::{Import, ImportFormat};
+// The types of other crates that requests and responses contain, so that a program needs none of those crates.
+pub use collective_import::{DumpKey, FileFormat, Import, ImportFormat, Reading, Replace};
+pub use collective_nodes::attributes::Owner;
+pub use collective_nodes::identity::Key;
 pub use collective_nodes::secrets::TokenText;
-pub use collective_types::name::{MemberName, NodeName, SiteName};
+pub use collective_types::identity::Actor;
+pub use collective_types::name::{AttributeName, GroupName, MemberName, NodeName, SiteName};
+pub use collective_types::roster::{Role, Timing};
+pub use collective_types::subnet::Subnet;
 
 mod attributes;
 mod audit;

@@ -379,7 +379,7 @@ impl Client {
         }
         let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);
         let exchange = self.exchange(&message, retry_until, !is_for_console(request));
-        timeout(limit + GRACE, exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
+        timeout(limit.saturating_add(GRACE), exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 
     /// Adds the headers that identify the sender of a request.
@@ -683,6 +683,15 @@ mod tests {
             close.send(()).expect("the server waits");
             is_closed.recv().expect("the server closes");
         }
+    }
+
+    #[test]
+    fn the_longest_duration_is_a_valid_limit() {
+        let dir = tempfile::tempdir().expect("writable");
+        let (listener, runtime, mut client) = connected(dir.path());
+        std::thread::spawn(move || serve_one(&listener, Some("")));
+        let answer = runtime.block_on(client.request(&Request::Leave, Duration::MAX));
+        assert!(matches!(answer, Ok(Response::Done(_))), "{answer:?}");
     }
 
     #[test]
