@@ -182,8 +182,8 @@ select_steps() { # ARGUMENT...
 main() {
     local name
     local -A steps_with=([passed]=0 [failed]=0 [skipped]=0)
-    [[ $SEED =~ ^(0|[1-9][0-9]{0,16})$ ]] || usage_error "SEED must be a number of at most 17 digits"
-    [[ ${BUDGET:-0} =~ ^(0|[1-9][0-9]{0,6})$ ]] || usage_error "BUDGET must be a number of seconds"
+    [[ $SEED =~ ^(0|[1-9][0-9]{0,16})$ ]] || usage_error "SEED must be a number of at most 17 digits, without a leading zero"
+    [[ ${BUDGET:-0} =~ ^(0|[1-9][0-9]{0,6})$ ]] || usage_error "BUDGET must be a number of seconds, without a leading zero"
     select_steps "$@"
     scratch=$(mktemp -d)
     trap 'rm -rf "$scratch"' EXIT
