@@ -83,7 +83,7 @@ impl Ownership {
             let durable = data.documents.all(&put.entity, &put.attribute);
             let is_saved =
                 data.documents.all_ahead(&put.entity, &put.attribute).iter().all(|value| durable.contains(value));
-            // A lapsed claim is kept for another round. It meets no assignment, or a failover would then overrule that.
+            // With a lapsed claim, the assignment must stay pending. Otherwise the next failover would overrule it.
             let is_acting = self.acts_until(cx, leases, &node).is_some_and(|until| until > cx.now.boot);
             if is_saved && is_acting {
                 puts.push(put);

@@ -31,7 +31,7 @@ impl Revisions<'_> {
             let releases = self.releases(&revision.profile)?;
             // An earlier sync may have combined the node's system with the overlay of another version.
             let with_its_overlay = releases.versions().filter(|version| is_same_overlay(version, &running));
-            // If that overlay was deleted, the node gets the one of its assignment. That of its boot would be older.
+            // If that overlay was deleted, the node gets the assigned one, because the one it booted with is older.
             if let Some(version) = with_its_overlay.max_by_key(|it| **it == running) {
                 revision.version.clone_from(version);
             }
