@@ -397,9 +397,15 @@ impl Holder {
         };
         sent.at = COUNT_FROM_ASKING.prefers(sent.at, || now);
         peer.has_credit = true;
+        let previous_grant = peer.grant;
         let mut events = Vec::new();
         if peer.on_grant(ack, &sent, *applied) {
             events = peer.on_refusals(from, (ack.seq, refused), &sent, &self.ledger, &self.pending, now);
+        }
+        // A voter that resumes after a pause answers its oldest requests first. A grant that is about to expire could
+        // restore quorum, only for it to be lost again before the next answer arrives.
+        if !is_renewal && sent.at + usable < now + roster.timing.renewal() / 2 {
+            peer.grant = previous_grant;
         }
         peer.is_due = peer.has_unsent_changes(&self.ledger, self.dropped_at_seq);
         if peer.due_at().is_some() {

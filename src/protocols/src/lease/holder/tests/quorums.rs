@@ -137,3 +137,49 @@ fn a_restart_that_is_seen_on_the_link_makes_a_voter_unreliable_at_once() {
     assert!(bench.holder.is_starting(&bench.roster, id(3), at(5_099)));
     assert!(!bench.holder.is_starting(&bench.roster, id(3), at(5_100)));
 }
+
+#[test]
+fn quorum_returns_only_once_while_a_resumed_voter_answers_its_backlog() {
+    for resumed_at in 4_000..4_400 {
+        let mut bench = Bench::new(2);
+        let mut backlog = Vec::new();
+        for now in (0..resumed_at).step_by(10) {
+            for (to, request) in bench.tick(at(now)) {
+                if to == id(1) {
+                    let ack = bench.answer(1, &request, at(now));
+                    bench.on_ack(1, &ack, at(now));
+                } else {
+                    backlog.push(request);
+                }
+            }
+        }
+
+        let mut has_quorum = false;
+        for (now, request) in (resumed_at..).step_by(20).zip(&backlog) {
+            let is_held = |bench: &Bench| bench.holder.quorum(&bench.roster, at(now)).granted == 2;
+            assert!(!has_quorum || is_held(&bench), "lost again at {now} ms, after a pause until {resumed_at} ms");
+            let ack = bench.answer(2, request, at(now));
+            bench.on_ack(2, &ack, at(now));
+            has_quorum = is_held(&bench);
+        }
+        assert!(has_quorum, "after a pause until {resumed_at} ms");
+    }
+}
+
+#[test]
+fn a_grant_that_is_about_to_expire_counts_only_as_a_renewal() {
+    for (has_earlier_grant, answered_at, quorum_until) in
+        [(false, 1_800, Some(at(2_000))), (false, 1_850, None), (true, 1_850, Some(at(2_000)))]
+    {
+        let mut bench = Bench::new(1);
+        if has_earlier_grant {
+            bench.round(at(0));
+        }
+        bench.holder.renew_now();
+        for (_, request) in bench.tick(at(100)) {
+            let ack = bench.answer(1, &request, at(100));
+            bench.on_ack(1, &ack, at(answered_at));
+        }
+        assert_eq!(bench.holder.quorum_until(&bench.roster), quorum_until, "answered at {answered_at} ms");
+    }
+}
