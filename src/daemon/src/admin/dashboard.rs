@@ -143,8 +143,10 @@ pub(super) async fn page(
     if !is_signed_in {
         redaction::redact_checks(&mut status);
     }
-    let (nodes, activity, discovered) = tokio::join!(
+    // The page waits for all caches at once, so that their time limits do not add up.
+    let (nodes, sort_keys, activity, discovered) = tokio::join!(
         viewer.parts.nodes.get(Duration::ZERO, NODES_WITHIN, read_nodes(viewer.clone())),
+        table::read_sort_keys(&viewer, &selection),
         activity::get(&viewer),
         discovered::get(&viewer)
     );
@@ -153,7 +155,7 @@ pub(super) async fn page(
     let mut details = None;
     if let Some(nodes) = &nodes {
         status.machines = nodes.overview.summary.clone();
-        table = table::draw(&viewer, nodes, &selection).await;
+        table = table::draw(&viewer, nodes, &selection, sort_keys).await;
         if !search_text.is_empty() {
             let mut found = search::find(&viewer, search_text, &nodes.overview).await;
             if !is_signed_in && let Ok(found) = &mut found {

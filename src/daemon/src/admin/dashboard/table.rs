@@ -57,15 +57,25 @@ pub(super) fn form(selection: &Selection) -> Markup {
     }
 }
 
+/// Returns the attributes that the selected order needs; none if they are not ready in time.
+pub(super) async fn read_sort_keys(viewer: &Viewer, selection: &Selection) -> Option<Arc<AttributeCells>> {
+    let sorts_by_attribute = Order::parse(&selection.sort, viewer.is_signed_in()).column.is_attribute();
+    if sorts_by_attribute { columns::of_all_nodes(viewer).await } else { Some(Arc::default()) }
+}
+
 /// Returns the page of the table that a viewer has selected.
-pub(super) async fn draw(viewer: &Viewer, nodes: &Arc<Nodes>, selection: &Selection) -> Option<Markup> {
+pub(super) async fn draw(
+    viewer: &Viewer,
+    nodes: &Arc<Nodes>,
+    selection: &Selection,
+    sort_keys: Option<Arc<AttributeCells>>,
+) -> Option<Markup> {
     let is_signed_in = viewer.is_signed_in();
     let filter = match Filter::resolve(viewer, &nodes.overview, &selection.filter).await {
         Ok(filter) => filter,
         Err(reason) => return Some(html! { p .empty { (reason) } }),
     };
-    let sorts_by_attribute = Order::parse(&selection.sort, is_signed_in).column.is_attribute();
-    let sort_keys = if sorts_by_attribute { columns::of_all_nodes(viewer).await? } else { Arc::default() };
+    let sort_keys = sort_keys?;
 
     // The work on all nodes must not block the API server.
     let (nodes, selection) = (Arc::clone(nodes), selection.clone());
