@@ -270,9 +270,9 @@ class Tenant:
         statuses: Counter[int] = Counter()
         while time.monotonic() < until:
             # Random text cannot be compressed. The failing first step keeps the job from logging in anywhere.
-            arguments = {f"t{n}": ["", "", base64.b64encode(os.urandom(33 << 10)).decode()] for n in range(1, nodes + 1)}
+            arguments = {f"t{n}": ["root", base64.b64encode(os.urandom(33 << 10)).decode()] for n in range(1, nodes + 1)}
             job = {"nodes": f"t[1-{nodes}]", "before": {"action": "fail"}, "canary": 1}
-            job |= {"run": {"action": "shell", "arguments": ["", "", "true"]}, "node_arguments": arguments}
+            job |= {"run": {"action": "shell", "arguments": ["root", "true"]}, "node_arguments": arguments}
             status, text = self.send("POST", "/v1/requests", {"request": "submit-job", "job": job})
             statuses[status] += 1
             if status == 200:
@@ -311,7 +311,7 @@ def jobs_of_a_tenant(member: Member) -> None:
         statuses = sum((flood.result() for flood in floods), Counter())
         print(f"  submissions: {dict(statuses)}, peaks: {[each.peak_mb() for each in members]} MB")
         print(f"  root's rollout: {alone:.1f} s alone, median {statistics.median(times):.1f} s, at most {max(times):.1f} s")
-        assert statuses[200] > 0
+        assert statuses[200] > 0, "no job was accepted"
         assert losses == [each.quorum_losses() for each in members]
         assert max(times) <= 2 * alone
 
@@ -322,6 +322,8 @@ def expensive_documents(member: Member) -> None:
         ("[", "0,", "0]"),
         ("[", '{"name":"n1"},', "{}]"),
         ('[{"name":"n1","a":[', "0,", "0]}]"),
+        ('[{"name":"n1","a":[', '{"b":{"c":{"d":0}}},', "0]}]"),
+        ("- name: n1\n  a: [", "a,", "a]"),
         ('{"nodegroups":{},"nodes":{', '"n1":0,', '"n1":0}}'),
         ("", '{"name":"n1"}\n', ""),
         ("a: [", "a,", "a]"),
