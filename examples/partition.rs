@@ -95,7 +95,7 @@ impl Cluster {
                     self.events.extend(job.run().map(|plan| (member, Event::Planned { id, plan })));
                 }
                 Effect::Reply { response, .. } => self.response = Some(response),
-                // Timers are not needed either, because each tick wakes all members.
+                // Each tick wakes all members, and this short run needs no snapshots, actions or services.
                 _ => {}
             }
         }
@@ -125,6 +125,7 @@ impl Cluster {
     }
 
     fn define(&mut self, member: u8, node: &str) -> Result<(), ErrorCode> {
+        // A node without candidates gets no manager.
         let assignments = vec!["collective.managercandidates=m[1-3]".to_owned()];
         let request = Request::DefineNodes { nodes: node.to_owned(), assignments };
         self.requests += 1;

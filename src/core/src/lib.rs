@@ -60,6 +60,7 @@
 //! }
 //!
 //! let request = Request::DefineNodes { nodes: "n1".to_owned(), assignments: Vec::new() };
+//! // A real driver draws new random bytes for each request.
 //! let entropy = Box::new([3; 40]);
 //! core.apply(Input::Event(Event::Request { id: RequestId(1), request, requester: None, within_ms: 5_000, entropy }), now);
 //! let effects = core.end_batch(now);
@@ -67,6 +68,36 @@
 //! assert_eq!(core.view().documents().nodes().count(), 1);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! A node gets a manager only if it has the attribute `collective.managercandidates`. The core has no default
+//! for it; the daemon sets one when it creates a database.
+//!
+//! # Effects
+//!
+//! [`Core::handle`](core::Core::handle) applies one event and ends its batch. Each [effect](event::Effect) names the
+//! event that answers it. The example above ignores some that a real driver needs: without `EncodeSnapshot` the stored
+//! changes grow for ever, and without `Run` and `Serve` no action or service ever ends.
+//!
+//! # Restarts
+//!
+//! The [`InitialState`](event::InitialState) of a later run is built from the saved records, whose type is
+//! `collective_protocols::record::Record`:
+//!
+//! | Records | Field |
+//! |---|---|
+//! | `Incarnation`, `Sequence` | `stamp` has the last ones. |
+//! | `Roster`, `Acceptor`, `OldDisk`, `SiteChanges`, `LogicalTime`, `Removed` | The field of that name has the last one. |
+//! | `Invite`, `DropInvite` | `invites` has those that were not dropped. |
+//! | `Peer` | `peers` has the last one for each member. |
+//! | `Snapshot`, `Change` | `collective_db::Documents::load` takes the last snapshot of each document, and the changes that it does not cover. |
+//! | `Refilled` | It clears `is_refilling`, which the driver sets and stores when it has lost documents. |
+//!
+//! No incarnation may be used twice. Before each start, including the first, the driver must therefore raise the
+//! incarnation and make it durable. The driver also stores the [`Milestone`](life_cycle::Milestone) whenever
+//! [that of the view](view::CoreView::milestone) changes. `collective_daemon::persist` encodes and decodes records for
+//! `collective_store`.
+//!
+//! # Determinism
 //!
 //! This crate must never use a clock, socket, file, thread, async runtime, system randomness or hash iteration order.
 //! The same events therefore produce the same effects in the daemon and in the simulator.

@@ -17,7 +17,8 @@ impl InitialState {
     /// Returns the state for the first run of a member with an empty disk; none if it is not on the roster.
     ///
     /// `secret` must be random, and known only to this member. The caller adds the member's `addresses`. Later runs keep
-    /// `member_key` and `decoy`, but need what was saved, a higher incarnation, and a new `session`, `actor` and `seed`.
+    /// `member_key` and `decoy`, but need what was saved, a higher incarnation, and a new `session`, `actor` and `seed`;
+    /// see [Restarts](crate#restarts).
     pub fn of_new_member(roster: Roster, me: MemberId, secret: &[u8; 32]) -> Option<Self> {
         let fingerprint = *roster.member(me)?.fingerprints.first()?;
         let mut random = ChaCha20Rng::from_seed(*secret);

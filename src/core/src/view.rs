@@ -86,7 +86,8 @@ impl<'a> CoreView<'a> {
         self.ownership.elections()
     }
 
-    /// Returns the standing of this session.
+    /// Returns the standing of this session at the end of the last batch. Its quorum may have expired since then, which
+    /// [`Self::is_quorate`] shows.
     pub fn standing(&self) -> Standing {
         self.leases.standing
     }
@@ -114,7 +115,7 @@ impl<'a> CoreView<'a> {
         &self.data.documents
     }
 
-    /// Returns the nodes that this member acts for, even if the lease has expired.
+    /// Returns the nodes that this member has begun to manage. Their lease may have expired, which [`Self::acts`] shows.
     pub fn acting(&self) -> impl Iterator<Item = &'a NodeName> + use<'a> {
         self.ownership.acting()
     }

@@ -57,8 +57,7 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the milestone, which the daemon stores with the first save after it has changed.
-    #[doc(hidden)]
+    /// Returns the milestone, which the driver stores with the first save after it has changed.
     pub fn milestone(&self) -> Milestone {
         self.cx.life.milestone
     }
