@@ -12,7 +12,7 @@ pub(super) const OWNER_BYTES: usize = 400;
 pub(super) const RECORD_BYTES: usize = 500;
 /// A cell of a table, or a value in a document tree, without its text.
 const CELL_BYTES: usize = 160;
-/// What the search for records needs in addition for an item of a YAML list, or for a name that becomes a column.
+/// What the search for records needs in addition for an item of a list, or for a name that becomes a column.
 const SEARCH_BYTES: usize = 3 * CELL_BYTES;
 /// The number of names per object beyond which they are assumed to differ, so that each becomes a column.
 const SHARED_NAMES_MAX: usize = 100;
@@ -40,12 +40,10 @@ pub(super) fn of_text(text: &str) -> usize {
 }
 
 fn of_json(text: &[u8]) -> usize {
-    let values = count_unquoted(text, b",[{");
     let names = count_unquoted(text, b":");
-    // The search for records copies each item of a list.
-    let items = values.saturating_sub(names);
+    let items = count_unquoted(text, b",[{").saturating_sub(names);
     let columns = names.saturating_sub(count_unquoted(text, b"{") * SHARED_NAMES_MAX);
-    text.len() + (values + items) * CELL_BYTES + columns * SEARCH_BYTES
+    text.len() + count_unquoted(text, b",") * CELL_BYTES + (items + columns) * SEARCH_BYTES
 }
 
 /// Counts the commas in brackets that follow an item of a list, and not a named value.
@@ -94,6 +92,8 @@ mod tests {
         let json = format!(r#"{{"name":"n1"{}}}"#, r#","a":"b""#.repeat(20));
         assert!(per_item("[", &format!("{json},"), "{}]") < 6_000);
         assert!(per_item("", &format!("{json}\n"), "") < 6_000);
+        let restored = format!(r#""n1":{{"groups":["everything"]{}}},"#, r#","a":{"value":"b"}"#.repeat(20));
+        assert!(per_item("{", &restored, r#""n2":{}}"#) < 6_000);
         assert!(per_item("", &format!("n[1-2]{}\n", ",b".repeat(20)), "") < 6_000);
     }
 }
