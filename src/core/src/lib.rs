@@ -74,9 +74,9 @@
 //!
 //! # Effects
 //!
-//! [`Core::handle`](core::Core::handle) applies one event and ends its batch. Each [effect](event::Effect) names the
-//! event that answers it. The example above ignores some that a real driver needs: without `EncodeSnapshot` the stored
-//! changes grow for ever, and without `Run` and `Serve` no action or service ever ends.
+//! [`Core::handle`](core::Core::handle) applies one event and ends its batch. The example above ignores some
+//! [effects](event::Effect) that a real driver must perform and answer. Without `EncodeSnapshot`, the stored changes
+//! grow without limit. Without `Run` and `Serve`, no action or service runs.
 //!
 //! # Restarts
 //!
@@ -93,9 +93,9 @@
 //! | `Refilled` | It clears `is_refilling`, which the driver sets and stores when it has lost documents. |
 //!
 //! No incarnation may be used twice. Before each start, including the first, the driver must therefore raise the
-//! incarnation and make it durable. The driver also stores the [`Milestone`](life_cycle::Milestone) whenever
-//! [that of the view](view::CoreView::milestone) changes. `collective_daemon::persist` encodes and decodes records for
-//! `collective_store`.
+//! incarnation and make it durable. The driver also stores the value of
+//! [`CoreView::milestone`](view::CoreView::milestone) whenever it changes.
+//! `collective_daemon::persist` encodes and decodes records for `collective_store`.
 //!
 //! # Determinism
 //!

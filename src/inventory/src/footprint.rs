@@ -12,7 +12,7 @@ pub(super) const OWNER_BYTES: usize = 400;
 pub(super) const RECORD_BYTES: usize = 500;
 /// A cell of a table, or a value in a document tree, without its text.
 const CELL_BYTES: usize = 160;
-/// What the search for records needs in addition for an item of a list, or for a name that becomes a column.
+/// The additional bytes that the search for records needs for an item of a list, or for a name that becomes a column.
 const SEARCH_BYTES: usize = 3 * CELL_BYTES;
 /// The number of names per object beyond which they are assumed to differ, so that each becomes a column.
 const SHARED_NAMES_MAX: usize = 100;
@@ -39,6 +39,7 @@ pub(super) fn of_text(text: &str) -> usize {
     bytes
 }
 
+/// Estimates the bytes for valid JSON. A value without a name is an item of a list.
 fn of_json(text: &[u8]) -> usize {
     let names = count_unquoted(text, b":");
     let items = count_unquoted(text, b",[{").saturating_sub(names);
