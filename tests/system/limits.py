@@ -316,6 +316,13 @@ def jobs_of_a_tenant(member: Member) -> None:
         assert max(times) <= 2 * alone
 
 
+def repeat(item: str, size: int) -> str:
+    """Fills a size with an item, in which `#` stands for a number that grows."""
+    if "#" not in item:
+        return item * (size // len(item))
+    return "".join(item.replace("#", f"{number:07}") for number in range(size // (len(item) + 6)))
+
+
 def expensive_documents(member: Member) -> None:
     """Doubles each kind of document until it is refused. If an estimate of memory is too low, the daemon aborts first."""
     for head, item, tail in [
@@ -326,6 +333,8 @@ def expensive_documents(member: Member) -> None:
         ("- name: n1\n  a: [", "a,", "a]"),
         ('{"nodegroups":{},"nodes":{', '"n1":0,', '"n1":0}}'),
         ("", '{"name":"n1"}\n', ""),
+        ("- name: n1\n  ip: 10.0.0.1\n", "  k#: a\n", ""),
+        ('[{"name":"n1","ip":"10.0.0.1"', ',"k#":{"a":{"b":{"c":{"d":0}}}}', "}]"),
         ("a: [", "a,", "a]"),
         ("a: [", "{a: b},", "a]"),
         ("all:\n  children:\n    web:\n      hosts:\n", "        n1: {a: b}\n", ""),
@@ -341,7 +350,7 @@ def expensive_documents(member: Member) -> None:
         size, status = 2 << 20, 200
         while size < 47 << 20 and status != 503:
             size = min(size * 2, 47 << 20)
-            status, _ = member.post(import_request(head + item * (size // len(item)) + tail))
+            status, _ = member.post(import_request(head + repeat(item, size) + tail))
         print(f"  {head + item!r}: {status} at {size >> 20} MiB, peak {member.peak_mb()} MB", flush=True)
 
 

@@ -7,12 +7,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use collective_nodes::attributes::Owner;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 
 use super::builder::{InventoryBuilder, Severity};
+use super::footprint::GROUP_BYTES;
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::tree::{Place, Tree, Value};
 use super::{InventoryError, InventoryProblem, OUR_SECTION, ansible_reimport, fields, ranges, too_many};
@@ -66,7 +68,7 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for(crate::READ_AS_ANSIBLE, false);
     let entries = &match tree.open().into_owned() {
-        Value::Map(entries) => entries,
+        Value::Map(entries) => Rc::unwrap_or_clone(entries),
         Value::List(documents) => documents.iter().flat_map(Tree::entries).collect(),
         _ => return Err(InventoryError::at("", InventoryProblem::Expected("an inventory with groups of hosts"))),
     };
@@ -152,7 +154,7 @@ impl Reader<'_> {
             // The oldest form of a group is a plain list of hosts.
             Value::List(_) => self.members(name, true, tree, place)?,
             Value::Map(fields) => {
-                for (field, part) in fields {
+                for (field, part) in fields.iter() {
                     let place = place.key(field, part);
                     match &**field {
                         "hosts" | "children" => self.members(name, field == "hosts", part, &place)?,
@@ -180,6 +182,7 @@ impl Reader<'_> {
             if are_hosts {
                 return reader.host(name, part, group, place);
             }
+            reader.builder.memory.spend(GROUP_BYTES)?;
             reader.groups.add_child(group, name, place);
             part.map_or(Ok(()), |part| reader.group(name, part, place))
         };
@@ -253,7 +256,7 @@ fn read_host_variables(
     let opened = tree.open();
     let Value::Map(hosts) = &*opened else { return Ok(()) };
     let mut shared: Option<BTreeMap<String, String>> = is_export.then(BTreeMap::new);
-    for (name, variables) in hosts {
+    for (name, variables) in hosts.iter() {
         let place = place.key(name, variables);
         let Some(node) = builder.node(name, place)? else { continue };
         keep_shared(&mut shared, variables);

@@ -141,7 +141,8 @@ pub(super) fn names(section: &Tree<'_>) -> BTreeMap<String, String> {
 pub(super) fn with_names<'a>(variables: &Tree<'a>, names: &BTreeMap<String, String>) -> Tree<'a> {
     let Value::Map(entries) = variables.open().into_owned() else { return variables.clone() };
     let real = |name: Cow<'a, str>| names.get(&*name).map_or(name, |real| Cow::Owned(real.clone()));
-    variables.with(Value::Map(entries.into_iter().map(|(name, tree)| (real(name), tree)).collect()))
+    let renamed: Vec<_> = entries.iter().cloned().map(|(name, tree)| (real(name), tree)).collect();
+    variables.with(Value::Map(renamed.into()))
 }
 
 /// A node with some of its own attributes, and the groups of an inventory.

@@ -15,7 +15,6 @@ use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema::{self, CONTROLLER, Values};
-use collective_types::memory::Allowance;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use self::column_report::Name;
@@ -24,6 +23,7 @@ pub(super) use super::diagnostics::Severity;
 use super::fields::{self, METHOD, NODE};
 use super::footprint::{OWNER_BYTES, VALUE_BYTES};
 use super::hierarchy::{ALL, GROUP_PRIORITY};
+use super::memory::Memory;
 use super::{
     Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, too_many, values,
 };
@@ -45,7 +45,7 @@ pub(super) struct InventoryBuilder {
     /// How many values and memberships were set or rejected, and the bytes of those values.
     values: usize,
     text_bytes: usize,
-    pub(super) memory: Allowance,
+    pub(super) memory: Memory,
     /// The bytes of the plan that were announced to `memory`.
     announced: usize,
     /// How many values the latest node or group has. The next one probably has as many, and needs no spare capacity.
@@ -96,7 +96,9 @@ impl InventoryBuilder {
 
     /// Reports a diagnostic. Identical messages from several locations are merged.
     pub(super) fn report(&mut self, weight: Severity, place: impl Display, message: String) {
-        self.findings.report(weight, place, message);
+        if !self.memory.is_exhausted() {
+            self.findings.report(weight, place, message);
+        }
     }
 
     /// Names the settings of another system that are kept under `custom`, where no boot reads them.
@@ -502,6 +504,9 @@ impl InventoryBuilder {
     fn attribute(&mut self, name: &str) -> Option<AttributeName> {
         if let Some(known) = self.attributes.get(name) {
             return known.clone();
+        }
+        if self.memory.is_exhausted() {
+            return None;
         }
         let new = AttributeName::new(name).ok();
         self.attributes.insert(name.to_owned(), new.clone());

@@ -7,6 +7,7 @@ use collective_nodes::schema;
 use collective_types::name::NodeName;
 
 use super::builder::{InventoryBuilder, Severity, cut};
+use super::footprint::{GROUP_BYTES, MEMBERSHIP_BYTES};
 use super::hierarchy::Hierarchy;
 use super::tree::{Place, Tree};
 use super::{InventoryError, InventoryProblem, NODES_MAX, lists, ranges};
@@ -78,6 +79,7 @@ pub(super) fn read_sources(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> R
 
 fn read(definitions: &[Definition], builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("ClusterShell groups", true);
+    builder.memory.spend(2 * definitions.len() * GROUP_BYTES)?;
     let (names, mut evaluator) = (Names::of(definitions, builder), Evaluator::default());
     for definition in definitions {
         let terms = parse(definition, &names, builder)?;
@@ -90,13 +92,17 @@ fn read(definitions: &[Definition], builder: &mut InventoryBuilder) -> Result<()
         let terms = &evaluator.terms[name];
         if terms.iter().any(|(Term::Nodes(operator, _) | Term::Groups(operator, _))| *operator != ',') {
             let nodes = evaluator.evaluate(name, 0).map_err(|problem| InventoryError::at(place, problem))?;
+            builder.memory.spend(nodes.len() * MEMBERSHIP_BYTES)?;
             nodes.into_iter().for_each(|node| groups.add_node(name, node));
             continue;
         }
         // A union keeps its nested groups, which decide the precedence.
         for term in terms {
             match term {
-                Term::Nodes(_, nodes) => nodes.iter().for_each(|node| groups.add_node(name, node.clone())),
+                Term::Nodes(_, nodes) => {
+                    builder.memory.spend(nodes.len() * MEMBERSHIP_BYTES)?;
+                    nodes.iter().for_each(|node| groups.add_node(name, node.clone()));
+                }
                 Term::Groups(_, children) => children.iter().for_each(|child| groups.add_child(name, child, place)),
             }
         }

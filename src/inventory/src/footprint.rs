@@ -1,6 +1,7 @@
-//! Estimates how many bytes reading a file allocates. `tests/system/limits.py` checks the estimates.
-
-use collective_types::memory::count_unquoted;
+//! Estimates how many bytes reading a file allocates. This crate's `tests/memory.rs` checks the estimates.
+//!
+//! The text shows how many values there are. It does not show how many names differ, how long their paths are, or what
+//! aliases and defaults copy, so the readers announce those as they meet them.
 
 use super::tree::Tree;
 
@@ -10,12 +11,24 @@ pub(super) const VALUE_BYTES: usize = 100;
 pub(super) const OWNER_BYTES: usize = 400;
 /// A record of JSON or YAML as a row of a table, without its cells.
 pub(super) const RECORD_BYTES: usize = 500;
+/// A group while its members and its place in the hierarchy are resolved, without those members.
+pub(super) const GROUP_BYTES: usize = 1_000;
+/// A member of a group while the groups are resolved.
+pub(super) const MEMBERSHIP_BYTES: usize = 64;
 /// A cell of a table, or a value in a document tree, without its text.
 const CELL_BYTES: usize = 160;
 /// The additional bytes that the search for records needs for an item of a list, or for a name that becomes a column.
-const SEARCH_BYTES: usize = 3 * CELL_BYTES;
-/// The number of names per object beyond which they are assumed to differ, so that each becomes a column.
-const SHARED_NAMES_MAX: usize = 100;
+pub(super) const SEARCH_BYTES: usize = 3 * CELL_BYTES;
+
+/// Estimates the entries that indexes and the column report get for a name or path that has not occurred before.
+pub(super) fn of_name(name: &str) -> usize {
+    1_000 + 6 * name.len()
+}
+
+/// Estimates values that the file repeats by reference, with that many bytes of text in all.
+pub(super) fn of_copies(values: usize, text_bytes: usize) -> usize {
+    values * CELL_BYTES + 6 * text_bytes
+}
 
 /// Estimates the lines, cells or trees into which any reader splits a text. The builder counts the values that it gets.
 pub(super) fn of_text(text: &str) -> usize {
@@ -39,12 +52,29 @@ pub(super) fn of_text(text: &str) -> usize {
     bytes
 }
 
-/// Estimates the bytes for valid JSON. A value without a name is an item of a list.
+/// Estimates the bytes for valid JSON, which is opened one list or object at a time.
 fn of_json(text: &[u8]) -> usize {
-    let names = count_unquoted(text, b":");
-    let items = count_unquoted(text, b",[{").saturating_sub(names);
-    let columns = names.saturating_sub(count_unquoted(text, b"{") * SHARED_NAMES_MAX);
-    text.len() + count_unquoted(text, b",") * CELL_BYTES + (items + columns) * SEARCH_BYTES
+    // The commas of each list or object that is open.
+    let mut open: Vec<u32> = Vec::new();
+    let mut widest = 0;
+    let mut commas = 0;
+    let mut is_quoted = false;
+    let mut bytes = text.iter();
+    while let Some(byte) = bytes.next() {
+        match (byte, open.last_mut()) {
+            (b'"', _) => is_quoted = !is_quoted,
+            (b'\\', _) => _ = bytes.next(),
+            _ if is_quoted => {}
+            (b'[' | b'{', _) => open.push(0),
+            (b']' | b'}', _) => widest = widest.max(open.pop().unwrap_or(0)),
+            (b',', Some(innermost)) => {
+                *innermost += 1;
+                commas += 1;
+            }
+            _ => {}
+        }
+    }
+    text.len() + commas * CELL_BYTES + widest as usize * SEARCH_BYTES
 }
 
 /// Counts the commas in brackets that follow an item of a list, and not a named value.
@@ -74,18 +104,9 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_covers_large_values_within_one_record() {
-        // The needs were measured with an allocator that counts bytes.
-        for (head, item, tail, need) in [
-            (r#"[{"name":"n1","a":["#, "0,", "0]}]", 230),
-            (r#"[{"name":"n1","a":["#, r#"{"b":{"c":{"d":0}}},"#, "0]}]", 523),
-            (r#"[{"name":"n1","a":{"#, r#""b":0,"#, r#""b":0}}]"#, 553),
-            ("- name: n1\n  a: [", "a,", "a]", 500),
-            ("a: [", "{a: b},", "a]", 1_118),
-            ("node", ",a", "\nn1", 498),
-        ] {
-            assert!(per_item(head, item, tail) >= need, "{head}{item}");
-        }
+    fn a_member_of_one_of_many_groups_counts_as_one_cell() {
+        let group = format!(r#""g":{{"hosts":["n1"{}]}},"#, r#","n1""#.repeat(99));
+        assert!(per_item("{", &group, r#""h":{}}"#) < 100 * 200);
     }
 
     #[test]

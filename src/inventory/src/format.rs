@@ -7,6 +7,7 @@ use collective_types::name::NodeName;
 
 use super::builder::InventoryBuilder;
 use super::csv::Split;
+use super::memory::Memory;
 use super::tree::{Tree, Value};
 use super::{
     FileFormat, InventoryError, ansible, clustershell, confluent, csv, ini, lists, record_search, refuse, slurm,
@@ -34,15 +35,17 @@ const MARKED: [(Mark, Reader); 6] = [
 /// [`InventoryError`] if the text is damaged, or its format is unknown.
 pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     match builder.reading.format {
-        Some(FileFormat::Ansible) => match structure(text)? {
+        Some(FileFormat::Ansible) => match structure(text, &builder.memory)? {
             Some(tree) if tree.is_list() && !ansible::is_one(&tree) => record_search::read(&tree, builder),
             Some(tree) => ansible::read(&tree, builder),
             None => ini::read(text, builder),
         },
         Some(FileFormat::Confluent) if looks_like_attributes(text) => lists::read_attributes(text, builder),
-        Some(FileFormat::Confluent) => confluent::read(&structure(text)?.ok_or_else(|| unknown(text))?, builder),
+        Some(FileFormat::Confluent) => {
+            confluent::read(&structure(text, &builder.memory)?.ok_or_else(|| unknown(text))?, builder)
+        }
         Some(FileFormat::Clustershell) if has_nested_yaml(text) => {
-            clustershell::read_sources(&Tree::yaml(text)?, builder)
+            clustershell::read_sources(&Tree::yaml(text, &builder.memory)?, builder)
         }
         Some(FileFormat::Clustershell) => clustershell::read_lines(text, builder),
         Some(FileFormat::Xcat) => xcat::read(text, builder),
@@ -89,7 +92,7 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
             return lists::read_hosts(text, builder);
         }
     }
-    if let Some(tree) = structure(text)? {
+    if let Some(tree) = structure(text, &builder.memory)? {
         return read_document(&tree, text, builder);
     }
     if is_ini {
@@ -211,7 +214,7 @@ fn odd_name(text: &str) -> Option<InventoryError> {
 }
 
 /// Reads JSON or YAML; none if the text is neither. Warnings that a program printed above JSON are ignored.
-fn structure(text: &str) -> Result<Option<Tree<'_>>, InventoryError> {
+fn structure<'a>(text: &'a str, memory: &Memory) -> Result<Option<Tree<'a>>, InventoryError> {
     let trimmed = text.trim_start();
     if trimmed.starts_with('{') {
         return Tree::json(text).or_else(|error| Tree::json_lines(text).ok_or(error)).map(Some);
@@ -239,7 +242,7 @@ fn structure(text: &str) -> Result<Option<Tree<'_>>, InventoryError> {
         || first.starts_with("%YAML")
         || first.starts_with("- ")
         || is_key(first);
-    if is_yaml { Tree::yaml(text).map(Some) } else { Ok(None) }
+    if is_yaml { Tree::yaml(text, memory).map(Some) } else { Ok(None) }
 }
 
 /// Refuses a table that is written column by column, `{"name": {"0": "n1", "1": "n2"}}`. Its columns would be nodes.

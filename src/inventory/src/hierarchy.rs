@@ -10,6 +10,7 @@ use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::NodeName;
 
 use super::builder::InventoryBuilder;
+use super::footprint::{GROUP_BYTES, MEMBERSHIP_BYTES};
 use super::{InventoryError, InventoryProblem, too_many};
 
 pub(super) const ALL: &str = "all";
@@ -96,9 +97,13 @@ impl Hierarchy {
     /// [`InventoryProblem::Cycle`] if groups contain one another, [`InventoryProblem::TooMany`] if nesting expands a
     /// short inventory to more than [`MEMBERSHIPS_MAX`] memberships.
     pub(super) fn join(&self, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+        let memory = builder.memory.clone();
+        memory.spend(self.groups.len() * GROUP_BYTES)?;
+
         let depths = self.depths()?;
         let mut memberships = 0;
         let mut spend = |count: usize| {
+            memory.spend(count * MEMBERSHIP_BYTES)?;
             memberships += count;
             if memberships > MEMBERSHIPS_MAX { Err(too_many("", "group memberships", MEMBERSHIPS_MAX)) } else { Ok(()) }
         };

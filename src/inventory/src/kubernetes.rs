@@ -35,7 +35,7 @@ pub(super) fn records<'a>(
         entries.retain(|(name, _)| !name.contains('/'));
         let reading = builder.reading.clone();
         for (name, part) in item.entries() {
-            entries.extend(Records::new(&reading).take_mapped(&name, &part).0);
+            entries.extend(Records::new(&reading, &builder.memory).take_mapped(&name, &part).0);
             note_unused(&name, &part, builder);
         }
         entries.extend(
@@ -48,7 +48,7 @@ pub(super) fn records<'a>(
         let internal =
             item.at("status.addresses").and_then(|list| list.items().into_iter().find(is_internal)?.get("address"));
         entries.extend(internal.map(|address| ("InternalIP".into(), address)));
-        records.push((item.at("metadata.name").and_then(|name| name.text()), item.with(Value::Map(entries))));
+        records.push((item.at("metadata.name").and_then(|name| name.text()), item.with(Value::Map(entries.into()))));
     }
     if records.is_empty() {
         return Err(refuse(

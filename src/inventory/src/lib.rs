@@ -37,6 +37,7 @@ mod kubernetes;
 mod lists;
 #[cfg(test)]
 mod mapping_tests;
+mod memory;
 mod ranges;
 mod record_search;
 mod records;
@@ -68,6 +69,7 @@ pub use self::ansible_reimport::ansible_host;
 use self::builder::{InventoryBuilder, Severity};
 pub use self::diagnostics::WarningKinds;
 pub use self::fields::destination;
+use self::memory::Memory;
 pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
@@ -161,8 +163,17 @@ fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryErr
 fn read_bytes_within(
     bytes: &[u8],
     reading: &Reading,
-    memory: &Allowance,
+    allowance: &Allowance,
 ) -> Result<(Inventory, WarningKinds), InventoryError> {
+    let memory = Memory::new(allowance);
+    let result = build(bytes, reading, &memory);
+
+    // After a refusal the readers leave things out, so neither their inventory nor their error would be right.
+    memory.check()?;
+    result
+}
+
+fn build(bytes: &[u8], reading: &Reading, memory: &Memory) -> Result<(Inventory, WarningKinds), InventoryError> {
     let mut builder = InventoryBuilder::new(reading.clone());
     builder.memory = memory.clone();
     for (name, to) in &mut builder.reading.columns {

@@ -6,6 +6,7 @@ use collective_nodes::noderange;
 use collective_types::name::{NODE_NAME_BYTES_MAX, NodeName};
 
 use super::builder::{InventoryBuilder, cut};
+use super::footprint::MEMBERSHIP_BYTES;
 use super::{InventoryError, InventoryProblem, NODES_MAX, too_many};
 
 /// Maximum number of nodes that all rows of a table may name. A node counts each time that it is named.
@@ -123,7 +124,7 @@ impl InventoryBuilder {
         if self.named > NAMED_MAX {
             return Err(too_many(place, "nodes in the ranges of all rows", NAMED_MAX));
         }
-        Ok(())
+        Ok(self.memory.spend(names * MEMBERSHIP_BYTES)?)
     }
 
     /// Adds the nodes of a noderange to a group.

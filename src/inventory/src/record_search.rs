@@ -7,10 +7,11 @@ use collective_nodes::schema;
 
 use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY, NODE};
-use super::footprint::RECORD_BYTES;
+use super::footprint::{self, SEARCH_BYTES};
+use super::memory::Memory;
 use super::records::{Record, Records, VALUE};
 use super::tree::{Entries, Tree, Value};
-use super::{InventoryError, Reading, kubernetes, refuse, values};
+use super::{InventoryError, kubernetes, refuse, values};
 
 /// How deep records are searched.
 const DEPTH_MAX: usize = 6;
@@ -32,21 +33,21 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     if has("tasks") || has("import_playbook") || has("roles") && has("hosts") {
         return Err(refuse("", "this is an Ansible playbook, not an inventory"));
     }
-    let (mut found, mut table) = (Vec::new(), Records::new(&reading));
+    let (mut found, mut table) = (Vec::new(), Records::new(&reading, &builder.memory));
     match kubernetes::records(tree, builder)? {
         Some(records) => {
             table.table.format = Some(&[]);
             found.push((String::new(), records));
         }
         None if tree.is_list() && first.is_none() => return Ok(()),
-        None => find(("", 0), vec![tree.clone()], &reading, &mut found),
+        None => find(("", 0), vec![tree.clone()], builder, &mut found),
     }
     // Lists of the same form belong together, such as `masters` and `workers`.
     let form = |records: &[Record<'_>]| {
         records[0].1.entries().into_iter().map(|(name, _)| name.into_owned()).collect::<Vec<_>>()
     };
     found.sort_by_key(|(path, records)| {
-        std::cmp::Reverse((named_list(path).is_some(), has_name(&records[0], &reading), records.len()))
+        std::cmp::Reverse((named_list(path).is_some(), has_name(&records[0], builder), records.len()))
     });
     let Some(best) = found.first().map(|(_, records)| form(records)) else {
         let names = first
@@ -71,7 +72,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         |parts: &[&(String, _)]| parts.iter().take(5).map(|(path, _)| &**path).collect::<Vec<&str>>().join(", ");
     builder.plan.part = paths(&read);
     let mut around = Vec::new();
-    outside(("", 0), tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut around);
+    outside(("", 0), tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &builder.memory, &mut around);
     let is_alike = |entries: &Entries<'_>| best.len() > 1 && entries.iter().map(|(name, _)| name).eq(&best);
     if let Some((path, _)) = around.iter().find(|(_, entries)| reading.part.is_none() && is_alike(entries)) {
         builder.report(
@@ -84,8 +85,8 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         builder.plan.guesses.push(format!("{} may also contain nodes; select a list with --part", paths(&others)));
     }
     for record in read.iter().flat_map(|(_, records)| records) {
-        builder.memory.spend(RECORD_BYTES)?;
         table.add(record);
+        builder.memory.check()?;
     }
     for name in table.firsts.iter().filter(|name| reading.told(name).is_none() && fields::column(name).is_some()) {
         builder.explain(name, "using the first of several values".to_owned(), true);
@@ -101,15 +102,16 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     if table.table.format.is_none() {
         let parts: Vec<&str> = read.iter().map(|(path, _)| &**path).collect();
         share_mapped("", tree, &parts, &mut table);
-        note_unread("", tree, &parts, &mut table.table.skipped);
+        note_unread("", tree, &parts, &mut table);
     }
     builder.paths = table.paths.into_keys().collect();
     table.table.read(builder)
 }
 
 /// Returns whether a record has a key or a field that may name a node.
-fn has_name(record: &Record<'_>, reading: &Reading) -> bool {
-    let mut sample = Records::new(reading);
+fn has_name(record: &Record<'_>, builder: &InventoryBuilder) -> bool {
+    let reading = &builder.reading;
+    let mut sample = Records::new(reading, &builder.memory);
     sample.add(record);
     sample.table.names.iter().any(|name| fields::rank(name).is_some() || reading.told(name) == Some(NODE))
 }
@@ -130,9 +132,10 @@ fn is_list_of_nodes(path: &str) -> bool {
 fn find<'a>(
     (path, depth): (&str, usize),
     values: Vec<Tree<'a>>,
-    reading: &Reading,
+    builder: &InventoryBuilder,
     found: &mut Vec<(String, Vec<Record<'a>>)>,
 ) {
+    let reading = &builder.reading;
     // Each of several documents may be a list.
     let opened = |item: Tree<'a>| if item.is_list() { item.items() } else { vec![item] };
     let listed: Vec<Record<'a>> =
@@ -142,7 +145,7 @@ fn find<'a>(
         let is_meant = match &reading.part {
             _ if records.is_empty() => false,
             Some(parts) => parts.split(',').any(|part| schema::matches(part.trim().trim_matches('.'), path)),
-            None => are_machines(path, records, reading),
+            None => are_machines(path, records, builder),
         };
         if is_meant && !is_taken {
             found.push((path.to_owned(), records.to_vec()));
@@ -150,11 +153,14 @@ fn find<'a>(
         is_taken |= is_meant;
         is_meant && (records.len() > 1 || records[0].0.is_some() && is_list_of_nodes(path))
     };
-    if take(&listed) {
+    if !builder.memory.grants(listed.len() * SEARCH_BYTES) || take(&listed) {
         return;
     }
     let maps = values.iter().chain(listed.iter().map(|(_, item)| item));
     let keyed: Vec<Record<'a>> = maps.flat_map(Tree::entries).map(|(key, tree)| (Some(key), tree)).collect();
+    if !builder.memory.grants(keyed.len() * SEARCH_BYTES) {
+        return;
+    }
     // An object with fields such as `hostname` is one record, and its keys are no nodes.
     let is_field = |(key, tree): &Record<'_>| {
         let (Some(key), Some(text)) = (key, tree.text()) else { return false };
@@ -174,7 +180,10 @@ fn find<'a>(
     }
     let mut below: BTreeMap<String, Vec<Tree<'a>>> = BTreeMap::new();
     let mut descend = |key: &str, tree: Tree<'a>| {
-        below.entry([path, key].join(".").trim_start_matches('.').to_owned()).or_default().push(tree);
+        let path = [path, key].join(".").trim_start_matches('.').to_owned();
+        if below.contains_key(&path) || builder.memory.grants(footprint::of_name(&path)) {
+            below.entry(path).or_default().push(tree);
+        }
     };
     for (key, tree) in keyed.into_iter().filter(|(_, tree)| tree.text().is_none()) {
         let key = key.unwrap_or_default();
@@ -187,12 +196,13 @@ fn find<'a>(
             descend(&format!("{key}.{inner}"), tree);
         }
     }
-    below.into_iter().for_each(|(path, values)| find((&path, depth + 1), values, reading, found));
+    below.into_iter().for_each(|(path, values)| find((&path, depth + 1), values, builder, found));
 }
 
 /// Returns whether records describe nodes, judging by their content or by the name of their list.
-fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
-    let mut sample = Records::new(reading);
+fn are_machines(path: &str, records: &[Record<'_>], builder: &InventoryBuilder) -> bool {
+    let reading = &builder.reading;
+    let mut sample = Records::new(reading, &builder.memory);
     records.iter().take(SAMPLE_SIZE).for_each(|record| sample.add(record));
     let (names, rows, is_list) = (&sample.table.names, &sample.table.rows, records[0].0.is_none());
     let is_address =
@@ -249,28 +259,34 @@ fn share_mapped<'a>(prefix: &str, tree: &Tree<'a>, parts: &[&str], records: &mut
 }
 
 /// Collects the paths of the values that are outside the records at `parts`.
-fn note_unread(path: &str, tree: &Tree<'_>, parts: &[&str], skipped: &mut BTreeSet<String>) {
+fn note_unread(path: &str, tree: &Tree<'_>, parts: &[&str], records: &mut Records<'_, '_>) {
     if parts.contains(&path) {
         return;
     }
     let prefix = if path.is_empty() { String::new() } else { format!("{path}.") };
     if !parts.iter().any(|part| part.starts_with(&prefix)) {
-        skipped.insert(path.to_owned());
+        records.skip(path.to_owned());
         return;
     }
-    tree.items().iter().for_each(|item| note_unread(path, item, parts, skipped));
-    tree.entries().iter().for_each(|(key, inner)| note_unread(&format!("{prefix}{key}"), inner, parts, skipped));
+    tree.items().iter().for_each(|item| note_unread(path, item, parts, records));
+    tree.entries().iter().for_each(|(key, inner)| note_unread(&format!("{prefix}{key}"), inner, parts, records));
 }
 
 /// Collects the objects of a document with their paths, apart from the records at `parts`.
-fn outside<'a>((path, depth): (&str, usize), tree: &Tree<'a>, parts: &[&str], found: &mut Vec<(String, Entries<'a>)>) {
+fn outside<'a>(
+    (path, depth): (&str, usize),
+    tree: &Tree<'a>,
+    parts: &[&str],
+    memory: &Memory,
+    found: &mut Vec<(String, Entries<'a>)>,
+) {
     let entries = tree.entries();
     for (key, inner) in
         entries.iter().filter(|(key, _)| depth < DEPTH_MAX && (!parts.contains(&path) || is_paging(key)))
     {
         let path = format!("{path}.{key}").trim_start_matches('.').to_owned();
-        if !parts.contains(&&*path) {
-            outside((&path, depth + 1), inner, parts, found);
+        if !parts.contains(&&*path) && memory.grants(footprint::of_name(&path)) {
+            outside((&path, depth + 1), inner, parts, memory, found);
         }
     }
     found.push((path.to_owned(), entries));

@@ -8,6 +8,8 @@ use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema::CONTROLLER;
 
 use super::fields::{self, ADDRESS, HWADDR, KEY, NODE};
+use super::footprint::{self, RECORD_BYTES};
+use super::memory::Memory;
 use super::table::{Cell, Row, Table};
 use super::tree::{Entries, Place, Tree, Value};
 use super::{Reading, secrets, values};
@@ -44,6 +46,7 @@ pub(super) struct Records<'a, 'r> {
     /// The columns that come from the first of several items of a list.
     pub(super) firsts: BTreeSet<String>,
     reading: &'r Reading,
+    memory: Memory,
     /// The cached meaning of each path, because most records have the same ones.
     pub(super) paths: BTreeMap<String, Wanted>,
     /// Whether the present record has a name outside of its objects.
@@ -55,9 +58,18 @@ pub(super) struct Records<'a, 'r> {
 }
 
 impl<'a, 'r> Records<'a, 'r> {
-    pub(super) fn new(reading: &'r Reading) -> Self {
+    pub(super) fn new(reading: &'r Reading, memory: &Memory) -> Self {
         let (table, firsts, paths) = Default::default();
-        Self { table, firsts, reading, paths, has_name: false, has_address: false, is_mapped_only: false }
+        Self {
+            table,
+            firsts,
+            reading,
+            memory: memory.clone(),
+            paths,
+            has_name: false,
+            has_address: false,
+            is_mapped_only: false,
+        }
     }
 
     /// Splits the values that the user maps by their paths from a value. Returns them, and what is left of it.
@@ -104,16 +116,34 @@ impl<'a, 'r> Records<'a, 'r> {
                 inner.retain(|(path, tree)| !is_repeated(tree) || self.wanted(path) == Wanted::Specified);
                 let others =
                     rest.iter().flat_map(Tree::entries).filter(|(_, value)| value.text().as_ref() != Some(&text));
-                self.table.skipped.extend(others.map(|(key, _)| format!("{name}.{key}")));
+                others.for_each(|(key, _)| self.skip(format!("{name}.{key}")));
                 rest = Some(tree.with(Value::Text(text)));
             }
             flat.extend(inner.into_iter().chain(rest.map(|rest| (name, rest))));
         }
-        let cells = flat.into_iter().map(|(name, tree)| self.cell(&name, tree)).collect();
+
+        let mut cells = Vec::with_capacity(flat.len());
+        for (name, tree) in flat {
+            if self.memory.is_exhausted() {
+                return;
+            }
+            cells.push(self.cell(&name, tree));
+        }
+        if !self.memory.grants(RECORD_BYTES + cells.iter().map(|cell| cell.text.len()).sum::<usize>()) {
+            return;
+        }
+
         let place = key
             .as_ref()
             .map_or_else(|| Place::TOP.item(self.table.rows.len(), record), |key| Place::TOP.key(key, record));
         self.table.rows.push(Row { place: place.to_string(), cells, ..Row::default() });
+    }
+
+    /// Notes a path of the file that gets no column.
+    pub(super) fn skip(&mut self, path: String) {
+        if !self.table.skipped.contains(&path) && self.memory.grants(footprint::of_name(&path)) {
+            self.table.skipped.insert(path);
+        }
     }
 
     /// Returns whether the value at a path becomes an attribute that the product knows, or one that the user chose.
@@ -140,6 +170,9 @@ impl<'a, 'r> Records<'a, 'r> {
                 continue;
             }
             let cell = self.cell(&name, tree);
+            if !self.memory.grants(self.table.rows.len() * footprint::of_copies(1, cell.text.len())) {
+                return;
+            }
             self.table.rows.iter_mut().filter(|row| !row.is_group).for_each(|row| row.cells.push(cell.clone()));
         }
     }
@@ -149,11 +182,15 @@ impl<'a, 'r> Records<'a, 'r> {
         if !self.reading.is_wanted(path) && !self.reading.wants_below(path) {
             return Some(tree.clone());
         }
-        Self { is_mapped_only: true, ..Self::new(self.reading) }.open(path, tree, depth, out)
+        Self { is_mapped_only: true, ..Self::new(self.reading, &self.memory) }.open(path, tree, depth, out)
     }
 
     /// Moves what becomes columns out of a value. Returns what is left of it, if anything.
     fn open(&mut self, path: &str, tree: &Tree<'a>, depth: usize, out: &mut Entries<'a>) -> Option<Tree<'a>> {
+        if self.memory.is_exhausted() {
+            return None;
+        }
+
         let wanted = if depth == 0 { Wanted::Never } else { self.wanted(path) };
         let text = || tree.text().map_or_else(|| lines(tree), Cow::into_owned);
         let is_address = |text: &str| is_any_address(text) && !values::is_private_to_host(text);
@@ -162,11 +199,16 @@ impl<'a, 'r> Records<'a, 'r> {
         let is_wanted = match (&*tree.open(), wanted) {
             (_, Wanted::Specified) => true,
             (Value::Map(entries), _) if !entries.is_empty() && may_descend => {
+                let before = out.len();
                 let left = |(key, tree): &(Cow<'a, str>, _)| {
                     Some((key.clone(), self.open(&format!("{path}.{key}"), tree, depth + 1, out)?))
                 };
                 let rest: Entries<'a> = entries.iter().filter_map(left).collect();
-                return (!rest.is_empty()).then(|| tree.with(Value::Map(rest)));
+                // An object from which nothing was moved needs no copy.
+                if out.len() == before {
+                    return Some(tree.clone());
+                }
+                return (!rest.is_empty()).then(|| tree.with(Value::Map(rest.into())));
             }
             (Value::List(items), _) if items.first().is_some_and(|item| item.text().is_none()) && may_descend => {
                 let (mut is_first, before, mut rivals) = (true, out.len(), Vec::new());
@@ -203,7 +245,9 @@ impl<'a, 'r> Records<'a, 'r> {
                 }
                 // The list is kept as a whole, which would show the secret.
                 let has_secret = out[before..].iter().any(|(path, _)| self.reading.is_sealed(path));
-                self.table.skipped.extend(has_secret.then(|| path.to_owned()));
+                if has_secret {
+                    self.skip(path.to_owned());
+                }
                 return (!has_secret).then(|| tree.clone());
             }
             (Value::List(items), _) if is_mapped_below => {
@@ -231,6 +275,10 @@ impl<'a, 'r> Records<'a, 'r> {
         if let Some(known) = self.paths.get(path) {
             return *known;
         }
+        if !self.memory.grants(footprint::of_name(path)) {
+            return Wanted::Never;
+        }
+
         let last = path.rsplit('.').next().unwrap_or_default();
         let is_address = |word: &String| matches!(fields::column(word), Some(ADDRESS | HWADDR));
         let wanted = match fields::column(path) {

@@ -11,7 +11,8 @@ use collective_types::name::NodeName;
 use super::builder::{InventoryBuilder, Severity, cut};
 use super::fields::NODE;
 use super::hierarchy::Hierarchy;
-use super::{InventoryError, lists, ranges, values};
+use super::memory::Memory;
+use super::{InventoryError, footprint, lists, ranges, values};
 
 /// The settings that describe a node, in lowercase.
 const KEPT: [&str; 7] = ["feature", "features", "availablefeatures", "gres", "cpus", "cputot", "realmemory"];
@@ -117,7 +118,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
             builder.leave_out(format!("line {line}"), format!("the included file {file}; import it separately"));
         }
     }
-    let entries = with_defaults(entries(text));
+    let entries = with_defaults(entries(text), &builder.memory)?;
     let (of_nodes, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.get("NodeName").is_some());
     let mut cluster = Cluster { groups: Hierarchy::literal(builder), ..Cluster::default() };
     for entry in &of_nodes {
@@ -271,7 +272,7 @@ fn expand(range: &str, place: &str, builder: &mut InventoryBuilder) -> Result<Ve
 }
 
 /// Applies the entries named `DEFAULT` to the later ones of their kind. Each adds to the earlier defaults.
-fn with_defaults(entries: Vec<Entry<'_>>) -> Vec<Entry<'_>> {
+fn with_defaults<'a>(entries: Vec<Entry<'a>>, memory: &Memory) -> Result<Vec<Entry<'a>>, InventoryError> {
     let mut defaults: BTreeMap<String, Vec<(&str, String)>> = BTreeMap::new();
     let mut named = Vec::new();
     for mut entry in entries {
@@ -281,13 +282,15 @@ fn with_defaults(entries: Vec<Entry<'_>>) -> Vec<Entry<'_>> {
         let is_own = |key: &str| entry.values.iter().any(|(own, _)| is_same_key(own, key));
         let missing: Vec<_> = inherited.iter().filter(|(key, _)| !is_own(key)).cloned().collect();
         entry.values.extend(missing);
+        let text_bytes = entry.values.iter().map(|(_, value)| value.len()).sum();
+        memory.spend(footprint::of_copies(entry.values.len(), text_bytes))?;
         if is_default {
             *inherited = entry.values;
         } else {
             named.push(entry);
         }
     }
-    named
+    Ok(named)
 }
 
 /// Reads the output of `sinfo`: the nodes and their partitions.

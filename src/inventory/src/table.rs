@@ -11,6 +11,7 @@ use collective_nodes::schema::{self, CONTROLLER};
 use super::builder::{InventoryBuilder, Severity};
 use super::columns::{self, Column};
 use super::fields::{self, ADDRESS, HWADDR, NODE};
+use super::footprint::{self, VALUE_BYTES};
 use super::tree::Tree;
 use super::{InventoryError, ranges, records, values};
 
@@ -109,6 +110,10 @@ impl<'a> Table<'a> {
         if self.rows.is_empty() {
             return Ok(());
         }
+        // The rows are indexed by their names, and each column is analyzed.
+        let column_bytes: usize = self.names.iter().map(|name| footprint::of_name(name)).sum();
+        builder.memory.spend(self.rows.len() * VALUE_BYTES + column_bytes)?;
+
         let naming = columns::naming(&mut self, builder)?;
         self.find_parts(naming, builder);
         let columns = columns::destinations(&self, naming, builder);

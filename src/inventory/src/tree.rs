@@ -6,13 +6,15 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{InventoryError, refuse, too_many};
+use super::memory::Memory;
+use super::{InventoryError, footprint, refuse, too_many};
 
 /// Maximum number of values that aliases in a YAML document may copy.
 const COPIES_MAX: usize = 1_000_000;
@@ -25,7 +27,7 @@ pub(super) struct Tree<'a> {
     value: Value<'a>,
 }
 
-/// The content of a value.
+/// The content of a value. Lists and maps are shared, because the readers clone a value at each level of their search.
 #[derive(Clone, Debug)]
 pub(super) enum Value<'a> {
     /// `null`, or no value.
@@ -35,9 +37,9 @@ pub(super) enum Value<'a> {
     /// A value without quotes: a number, yes or no, and in YAML any word.
     Plain(Cow<'a, str>),
     /// A list.
-    List(Vec<Tree<'a>>),
+    List(Rc<Vec<Tree<'a>>>),
     /// Names and their values. A name may occur several times.
-    Map(Entries<'a>),
+    Map(Rc<Entries<'a>>),
     /// An encrypted value.
     Sealed,
     /// JSON that has not been parsed yet.
@@ -127,15 +129,15 @@ impl<'a> Tree<'a> {
     pub(super) fn json_lines(text: &'a str) -> Option<Self> {
         let lines = text.lines().filter(|line| !line.trim().is_empty());
         let items: Vec<Self> = lines.map(|line| Self::json(line).ok()).collect::<Option<_>>()?;
-        (items.len() > 1).then_some(Self { mark: None, value: Value::List(items) })
+        (items.len() > 1).then_some(Self { mark: None, value: Value::List(items.into()) })
     }
 
     /// Reads YAML. Several documents are a list.
     ///
     /// # Errors
     /// [`InventoryProblem::Format`] with line and column, [`InventoryProblem::TooMany`] if aliases multiply it.
-    pub(super) fn yaml(text: &'a str) -> Result<Self, InventoryError> {
-        Builder::default().read(text)
+    pub(super) fn yaml(text: &'a str, memory: &Memory) -> Result<Self, InventoryError> {
+        Builder { memory: memory.clone(), ..Builder::default() }.read(text)
     }
 
     /// Creates a value in the same place.
@@ -171,12 +173,12 @@ impl<'a> Tree<'a> {
 
     /// Returns the entries of a map; none for other values.
     pub(super) fn entries(&self) -> Entries<'a> {
-        if let Value::Map(entries) = self.open().into_owned() { entries } else { Vec::new() }
+        if let Value::Map(entries) = self.open().into_owned() { Rc::unwrap_or_clone(entries) } else { Vec::new() }
     }
 
     /// Returns the items of a list; none for other values.
     pub(super) fn items(&self) -> Vec<Self> {
-        if let Value::List(items) = self.open().into_owned() { items } else { Vec::new() }
+        if let Value::List(items) = self.open().into_owned() { Rc::unwrap_or_clone(items) } else { Vec::new() }
     }
 
     /// Returns whether this is a list.
@@ -227,9 +229,9 @@ fn open(raw: &RawValue) -> Value<'_> {
 
     let text = raw.get();
     let opened = match text.as_bytes().first() {
-        Some(b'{') => serde_json::from_str::<Pairs<'_>>(text).map(|Pairs(entries)| Value::Map(entries)),
+        Some(b'{') => serde_json::from_str::<Pairs<'_>>(text).map(|Pairs(entries)| Value::Map(entries.into())),
         Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(text).map(|items| {
-            Value::List(items.into_iter().map(|raw| Tree { mark: None, value: Value::Closed(raw) }).collect())
+            Value::List(Rc::new(items.into_iter().map(|raw| Tree { mark: None, value: Value::Closed(raw) }).collect()))
         }),
         Some(b'"') => serde_json::from_str::<Text<'_>>(text).map(|Text(text)| Value::Text(text)),
         Some(b'n') => Ok(Value::Nothing),
@@ -247,6 +249,9 @@ struct Builder<'a> {
     anchors: BTreeMap<usize, (Tree<'a>, usize)>,
     documents: Vec<Tree<'a>>,
     copies: usize,
+    /// The memory that the readers will need for the values behind aliases.
+    aliased_bytes: usize,
+    memory: Memory,
 }
 
 impl<'a> Builder<'a> {
@@ -268,10 +273,10 @@ impl<'a> Builder<'a> {
                     self.put(Tree { mark: mark(&span), value }, anchor_id, &span)?;
                 }
                 Event::SequenceStart { anchor_id, .. } => {
-                    self.open.push((Tree { mark: mark(&span), value: Value::List(Vec::new()) }, anchor_id, None));
+                    self.open.push((Tree { mark: mark(&span), value: Value::List(Rc::default()) }, anchor_id, None));
                 }
                 Event::MappingStart { anchor_id, .. } => {
-                    self.open.push((Tree { mark: mark(&span), value: Value::Map(Vec::new()) }, anchor_id, None));
+                    self.open.push((Tree { mark: mark(&span), value: Value::Map(Rc::default()) }, anchor_id, None));
                 }
                 Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                     if let Some((mut tree, anchor, _)) = self.open.pop() {
@@ -283,15 +288,21 @@ impl<'a> Builder<'a> {
                     let size = self.anchors.get(&anchor_id).map_or(1, |(_, size)| *size);
                     self.copy(size, &span)?;
                     let copied = self.anchors.get(&anchor_id).map(|(tree, _)| tree.clone());
+                    let bytes = footprint::of_copies(size, copied.as_ref().map_or(0, text_bytes));
+                    self.memory.spend(bytes)?;
+                    self.aliased_bytes += bytes;
                     self.put(copied.unwrap_or(Tree { mark: mark(&span), value: Value::Nothing }), 0, &span)?;
                 }
                 _ => {}
             }
         }
+        // Most of that memory is not allocated yet, so each alias would fit even if all of them do not.
+        self.memory.spend(self.aliased_bytes)?;
+
         self.documents.retain(|document| !matches!(document.value, Value::Nothing));
         Ok(match <[Tree<'a>; 1]>::try_from(self.documents) {
             Ok([document]) => document,
-            Err(documents) => Tree { mark: Some((1, 1)), value: Value::List(documents) },
+            Err(documents) => Tree { mark: Some((1, 1)), value: Value::List(documents.into()) },
         })
     }
 
@@ -310,9 +321,9 @@ impl<'a> Builder<'a> {
         }
         match self.open.last_mut() {
             None => self.documents.push(tree),
-            Some((Tree { value: Value::List(items), .. }, ..)) => items.push(tree),
+            Some((Tree { value: Value::List(items), .. }, ..)) => Rc::make_mut(items).push(tree),
             Some((Tree { value: Value::Map(entries), .. }, _, key)) => match key.take() {
-                Some(name) => entries.push((name, tree)),
+                Some(name) => Rc::make_mut(entries).push((name, tree)),
                 None => match tree.value {
                     Value::Text(text) | Value::Plain(text) => *key = Some(text),
                     Value::Nothing => *key = Some("".into()),
@@ -331,15 +342,16 @@ impl<'a> Builder<'a> {
 /// Replaces `<<: *defaults` with those entries of the other map that this one lacks.
 fn merge(tree: &mut Tree<'_>) {
     let Value::Map(entries) = &mut tree.value else { return };
+    let entries = Rc::make_mut(entries);
     while let Some(at) = entries.iter().position(|(key, _)| key == "<<") {
         let (_, merged) = entries.remove(at);
         let maps = match merged.value {
-            Value::List(items) => items,
+            Value::List(items) => Rc::unwrap_or_clone(items),
             value => vec![Tree { mark: merged.mark, value }],
         };
         for map in maps {
             let Value::Map(more) = map.value else { continue };
-            for (key, value) in more {
+            for (key, value) in Rc::unwrap_or_clone(more) {
                 if !entries.iter().any(|(known, _)| *known == key) {
                     entries.push((key, value));
                 }
@@ -353,6 +365,15 @@ fn size(tree: &Tree<'_>) -> usize {
         Value::List(items) => 1 + items.iter().map(size).sum::<usize>(),
         Value::Map(entries) => 1 + entries.iter().map(|(_, tree)| 1 + size(tree)).sum::<usize>(),
         _ => 1,
+    }
+}
+
+fn text_bytes(tree: &Tree<'_>) -> usize {
+    match &tree.value {
+        Value::List(items) => items.iter().map(text_bytes).sum(),
+        Value::Map(entries) => entries.iter().map(|(key, tree)| key.len() + text_bytes(tree)).sum(),
+        Value::Text(text) | Value::Plain(text) => text.len(),
+        _ => 0,
     }
 }
 
@@ -371,6 +392,10 @@ mod tests {
 
     use super::*;
 
+    fn read_yaml(text: &str) -> Result<Tree<'_>, InventoryError> {
+        Tree::yaml(text, &Memory::default())
+    }
+
     fn text(tree: &Tree<'_>, path: &[&str]) -> String {
         let found = path.iter().try_fold(tree.clone(), |tree, name| tree.get(name));
         found.and_then(|tree| tree.text()).expect("a text").into_owned()
@@ -382,7 +407,7 @@ mod tests {
         assert_eq!(text(&json, &["a", "n"]), "12345678901234567890123");
         assert_eq!(text(&json, &["a", "s"]), "x\ny");
         assert_eq!(text(&json, &["a "]), "1.10");
-        let yaml = Tree::yaml("a: &d {n: 007, mac: 52:54:00:12:34:56}\nb:\n  <<: *d\n  n: yes\n  k: !vault |\n    x\n")
+        let yaml = read_yaml("a: &d {n: 007, mac: 52:54:00:12:34:56}\nb:\n  <<: *d\n  n: yes\n  k: !vault |\n    x\n")
             .expect("valid");
         assert_eq!(text(&yaml, &["a", "n"]), "007");
         assert_eq!(text(&yaml, &["b", "mac"]), "52:54:00:12:34:56");
@@ -397,7 +422,7 @@ mod tests {
             let items = vec![format!("*a{}", n - 1); 10].join(",");
             bomb.push_str(&format!("a{n}: &a{n} [{items}]\n"));
         }
-        assert!(Tree::yaml(&bomb).expect_err("a refusal").to_string().contains("more than 1000000 values"));
+        assert!(read_yaml(&bomb).expect_err("a refusal").to_string().contains("more than 1000000 values"));
     }
 
     #[test]
@@ -406,7 +431,7 @@ mod tests {
             Tree::json("{\n\"a\" 1}").expect_err("torn").to_string(),
             str!["line 2, column 5: invalid JSON: expected `:`"]
         );
-        assert!(Tree::yaml("a: [1\nb: 2\n").expect_err("torn").to_string().contains("line 2"));
-        assert!(Tree::yaml("a: 1\n---\nb: [\n").expect_err("torn").to_string().contains("line 3"));
+        assert!(read_yaml("a: [1\nb: 2\n").expect_err("torn").to_string().contains("line 2"));
+        assert!(read_yaml("a: 1\n---\nb: [\n").expect_err("torn").to_string().contains("line 3"));
     }
 }

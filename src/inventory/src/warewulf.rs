@@ -5,6 +5,7 @@ mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
 
 use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema;
@@ -33,7 +34,7 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("Warewulf nodes and profiles", false);
     let (reading, profiles) = (builder.reading.clone(), tree.get(PROFILES));
-    let mut records = Records::new(&reading);
+    let mut records = Records::new(&reading, &builder.memory);
     records.table.format = Some(&[("profiles", GROUPS)]);
     let (mut nested, mut networks) = (BTreeMap::new(), BTreeMap::new());
     let mut layers = BTreeMap::new();
@@ -72,7 +73,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     if profiles.is_some() || tree.get("nodes").is_some() {
         for (name, other) in tree.entries().into_iter().filter(|(name, _)| name != PROFILES && name != "nodes") {
             records.add_shared(&name, &other);
-            records.table.skipped.insert(name.into_owned());
+            records.skip(name.into_owned());
         }
     }
     records.table.read(builder)
@@ -124,13 +125,13 @@ fn replaced<'a>(tree: &Tree<'a>, mut replace: impl FnMut(&str, &Tree<'a>) -> Opt
             *value = new;
         }
     }
-    if entries.is_empty() { tree.clone() } else { tree.with(Value::Map(entries)) }
+    if entries.is_empty() { tree.clone() } else { tree.with(Value::Map(entries.into())) }
 }
 
 fn with_attributes<'a>(tree: &Tree<'a>, attributes: BTreeMap<String, String>) -> Tree<'a> {
     let mut entries = tree.entries();
     entries.extend(attributes.into_iter().map(|(name, value)| (name.into(), tree.with(Value::Text(value.into())))));
-    tree.with(Value::Map(entries))
+    tree.with(Value::Map(entries.into()))
 }
 
 fn profiles_of(tree: &Tree<'_>) -> Vec<String> {
@@ -143,9 +144,9 @@ fn with_profiles<'a>(tree: &Tree<'a>, profiles: Vec<String>) -> Tree<'a> {
     entries.retain(|(name, _)| name != "profiles");
     if !profiles.is_empty() {
         let items = profiles.into_iter().map(|name| tree.with(Value::Text(name.into()))).collect();
-        entries.push(("profiles".into(), tree.with(Value::List(items))));
+        entries.push(("profiles".into(), tree.with(Value::List(Rc::new(items)))));
     }
-    tree.with(Value::Map(entries))
+    tree.with(Value::Map(entries.into()))
 }
 
 /// Returns all profiles of a node, the one that wins first. In Warewulf the last one wins, a profile overrides those

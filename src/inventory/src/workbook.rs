@@ -68,7 +68,7 @@ pub(super) fn read(bytes: &[u8], builder: &mut InventoryBuilder) -> Result<(), I
         }
         let lines = FilledCells::read(&mut workbook, &name, padded, &mut budget)
             .and_then(|cells| cells.into_lines(&merged, &mut budget))
-            .map_err(|cause| budget.error(format!("sheet {name}: {cause}")))?;
+            .map_err(|cause| refuse("", format!("sheet {name}: {cause}")))?;
         let unknown = match &mut workbook {
             Sheets::Xlsx(book) => uncomputed_formulas(book, &name).unwrap_or_default(),
             _ => Vec::new(),

@@ -11,7 +11,7 @@ use collective_nodes::secrets::HIDDEN;
 
 use super::{InventoryBuilder, Severity, cut};
 use crate::fields::{self, NODE};
-use crate::{Inventory, InventoryError, refuse, secrets};
+use crate::{Inventory, InventoryError, footprint, refuse, secrets};
 
 /// How many skipped keys are listed by name. A document may have a different key for each of its values.
 const SKIPPED_MAX: usize = 1_000;
@@ -44,6 +44,10 @@ impl InventoryBuilder {
         if let Some(known) = self.names.get(name) {
             return Rc::clone(known);
         }
+        if !self.memory.grants(footprint::of_name(name)) {
+            return Rc::default();
+        }
+
         let is_left_out = |(pattern, to): (&String, &String)| to.is_empty() && schema::matches(pattern, name);
         let specified = self.reading.told(name).or_else(|| self.reading.columns.iter().any(is_left_out).then_some(""));
         let new = Rc::new(Name {
@@ -66,6 +70,9 @@ impl InventoryBuilder {
     /// Records a column's destination, with its first value as an example.
     pub(crate) fn show(&mut self, name: &str, to: &str, value: &str) {
         let known = self.name(name);
+        if self.memory.is_exhausted() {
+            return;
+        }
         if value.is_empty() && !to.is_empty() || known.shown.borrow().iter().any(|shown| shown == to) {
             return;
         }

@@ -23,7 +23,7 @@ impl InventoryBuilder {
         match &*variables.open() {
             Value::Nothing => {}
             Value::Map(entries) => {
-                for (name, value) in entries {
+                for (name, value) in entries.iter() {
                     self.value(owner, name, value, &place.key(name, value));
                 }
             }
@@ -37,7 +37,7 @@ impl InventoryBuilder {
         if self.reading.wants_below(name) && tree.text().is_none() {
             // A variable is opened like a record, and what is left of it is stored as usual.
             let reading = self.reading.clone();
-            let (mapped, rest) = Records::new(&reading).take_mapped(name, tree);
+            let (mapped, rest) = Records::new(&reading, &self.memory).take_mapped(name, tree);
             if !mapped.is_empty() {
                 mapped.iter().for_each(|(path, tree)| self.value(owner, path, tree, place));
                 return rest.iter().for_each(|rest| self.whole_value(owner, name, rest, place));
@@ -94,6 +94,7 @@ impl InventoryBuilder {
     ) -> Option<String> {
         let quoted = |text: &str| serde_json::to_string(text).unwrap_or_default();
         match &*tree.open() {
+            _ if self.memory.is_exhausted() => {}
             _ if depth == DEPTH_MAX => {
                 self.leave_out(at.1, format!("lists and maps are nested more than {DEPTH_MAX} levels deep"));
             }

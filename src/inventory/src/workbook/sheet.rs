@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::io::Cursor;
 
 use calamine::{Data, Reader, Sheets};
-use collective_types::memory::{Allowance, Shortage};
 
 use super::cells;
 use super::merged::Merged;
 use crate::grid::{self, CELLS_MAX, Line};
-use crate::{InventoryError, refuse};
+use crate::memory::Memory;
 
 /// Maximum size of the text in all cells, in bytes. A file stores a repeated text once.
 const TEXT_BYTES_MAX: usize = 64 << 20;
@@ -23,24 +22,17 @@ pub(super) type Position = (u32, u32);
 pub(super) struct Budget {
     pub(super) cells: usize,
     pub(super) text_bytes: usize,
-    memory: Allowance,
-    /// Why the memory for cells was refused, if it was.
-    shortage: Option<Shortage>,
+    memory: Memory,
 }
 
 impl Budget {
     /// Creates a budget that also asks for the memory of what it counts.
-    pub(super) fn within(memory: &Allowance) -> Self {
+    pub(super) fn within(memory: &Memory) -> Self {
         Self { memory: memory.clone(), ..Self::default() }
     }
 
-    /// Returns the error for a cause that arose while this budget was in use.
-    pub(super) fn error(&mut self, cause: String) -> InventoryError {
-        self.shortage.take().map_or_else(|| refuse("", cause), InventoryError::from)
-    }
-
-    fn spend(&mut self, bytes: usize) -> Result<(), String> {
-        self.memory.spend(bytes).map_err(|shortage| self.shortage.insert(shortage).to_string())
+    fn spend(&self, bytes: usize) -> Result<(), String> {
+        self.memory.spend(bytes).map_err(|shortage| shortage.to_string())
     }
 
     /// Counts cells of a table that extends to a position. The error describes the limit.
