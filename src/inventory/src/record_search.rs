@@ -145,7 +145,7 @@ fn find<'a>(
         let is_meant = match &reading.part {
             _ if records.is_empty() => false,
             Some(parts) => parts.split(',').any(|part| schema::matches(part.trim().trim_matches('.'), path)),
-            None => are_machines(path, records, builder),
+            None => are_machines(path, records, builder) && !records.iter().any(|record| lists_nodes(record, builder)),
         };
         if is_meant && !is_taken {
             found.push((path.to_owned(), records.to_vec()));
@@ -197,6 +197,19 @@ fn find<'a>(
         }
     }
     below.into_iter().for_each(|(path, values)| find((&path, depth + 1), values, builder, found));
+}
+
+/// Returns whether the entry of a map is a list of nodes. The entries beside it are then templates or defaults.
+fn lists_nodes((key, tree): &Record<'_>, builder: &InventoryBuilder) -> bool {
+    // `node` and `web.servers` may be the names of nodes.
+    let Some(key) = key else { return false };
+    if !is_list_of_nodes(key) || key.eq_ignore_ascii_case("node") || key.contains('.') {
+        return false;
+    }
+
+    let mut inner: Vec<Record<'_>> = tree.items().into_iter().map(|item| (None, item)).collect();
+    inner.extend(tree.entries().into_iter().map(|(name, entry)| (Some(name), entry)));
+    !inner.is_empty() && inner.iter().all(|(_, record)| record.text().is_none()) && are_machines(key, &inner, builder)
 }
 
 /// Returns whether records describe nodes, judging by their content or by the name of their list.
@@ -329,7 +342,24 @@ fn missing(around: &[(String, Entries<'_>)], part: &str, found: usize) -> Option
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{refusal, warnings_of};
+    use super::super::testing::{read, refusal, warnings_of};
+
+    #[test]
+    fn templates_beside_a_list_of_nodes_are_not_nodes() {
+        let templates = "compute: &c {rack: r1}\ngpu: &g {rack: r2}\n";
+        for nodes in ["nodes:\n- {<<: *c, name: n1}\n- {<<: *g, name: n2}\n", "servers:\n  n1: *c\n  n2: *g\n"] {
+            assert_eq!(
+                read(&format!("{templates}{nodes}")),
+                ["node n1: location.rack=r1", "node n2: location.rack=r2"]
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_may_have_the_name_of_a_list() {
+        let text = r#"{"web": {"rack": "r1"}, "servers": {"rack": "r2"}}"#;
+        assert_eq!(read(text), ["node servers: location.rack=r2", "node web: location.rack=r1"]);
+    }
 
     #[test]
     fn the_configuration_of_a_program_is_refused() {
