@@ -135,6 +135,12 @@ impl InventoryBuilder {
         bytes: usize,
         place: impl Display,
     ) -> Result<(), InventoryError> {
+        self.check_limits(values, bytes, place)?;
+        self.announce(values, bytes)
+    }
+
+    /// Like [`Self::check_room`], without reserving memory.
+    pub(super) fn check_limits(&self, values: usize, bytes: usize, place: impl Display) -> Result<(), InventoryError> {
         if !self.reading.is_restore() {
             if self.values.saturating_add(values) > VALUES_MAX {
                 return Err(too_many(place, "values after ranges are expanded; set them on a group", VALUES_MAX));
@@ -144,7 +150,7 @@ impl InventoryBuilder {
                 return Err(too_many(place, what, TEXT_BYTES_MAX >> 20));
             }
         }
-        self.announce(values, bytes)
+        Ok(())
     }
 
     /// Reserves the memory by which the plan has grown, and for further values with that many bytes.

@@ -27,7 +27,7 @@ pub(super) fn of_name(name: &str) -> usize {
 
 /// Estimates values that the file repeats by reference, with that many bytes of text in all.
 pub(super) fn of_copies(values: usize, text_bytes: usize) -> usize {
-    values * CELL_BYTES + 6 * text_bytes
+    values * CELL_BYTES + 8 * text_bytes
 }
 
 /// Estimates the lines, cells or trees into which any reader splits a text. The builder counts the values that it gets.

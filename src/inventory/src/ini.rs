@@ -66,8 +66,9 @@ fn host(
     }
     let nodes = builder.hosts(pattern, place)?;
     let bytes: usize = variables.iter().filter_map(|word| Some(word.split_once('=')?.1.len())).sum();
-    builder.check_room(nodes.len() * variables.len(), nodes.len() * bytes, place)?;
+    builder.check_limits(nodes.len() * variables.len(), nodes.len() * bytes, place)?;
     for node in nodes {
+        builder.check_room(variables.len(), bytes, place)?;
         let owner = Owner::Node(node.clone());
         let (_, port) = ranges::split_port(pattern);
         let port = port.map(|port| ("ansible_port", port));

@@ -9,6 +9,7 @@ use collective_nodes::schema;
 
 use super::builder::InventoryBuilder;
 use super::fields::KEY;
+use super::footprint::{self, RECORD_BYTES};
 use super::table::Table;
 use super::{InventoryError, values};
 
@@ -265,11 +266,24 @@ impl<'a> Printed<'a> {
 pub(super) fn read_genders(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("genders", true);
     let mut table = Table::of_format(&[]);
+    let mut values = 0;
+    let mut text_bytes = 0;
     for (line, text) in lines(text) {
+        let place = format!("line {line}");
         let (nodes, attributes) = text.split_once([' ', '\t']).unwrap_or((text, ""));
-        for node in builder.nodes(nodes, nodes.contains(['[', ',']), &format!("line {line}"))? {
+        let nodes = builder.nodes(nodes, nodes.contains(['[', ',']), &place)?;
+
+        // Each node of a range gets a row of its own, so the limits apply before the table is built.
+        let own_values = attributes.split(',').map(|word| word.split_once('=').map_or(word, |(_, value)| value));
+        let count = own_values.clone().filter(|value| !value.is_empty()).count();
+        values += nodes.len() * count;
+        text_bytes += nodes.len() * own_values.map(str::len).sum::<usize>();
+        builder.check_limits(values, text_bytes, &place)?;
+
+        for node in nodes {
             // `%n` is the node's name.
             let attributes = attributes.replace("%n", node.as_str()).replace("%%", "%");
+            builder.memory.spend(RECORD_BYTES + footprint::of_copies(count, attributes.len()))?;
             let pairs = attributes.split(',').map(str::trim).map(|word| word.split_once('=').unwrap_or((GROUPS, word)));
             table.add(line, [(KEY, node.as_str())].into_iter().chain(pairs));
         }
@@ -281,7 +295,15 @@ pub(super) fn read_genders(text: &str, builder: &mut InventoryBuilder) -> Result
 mod tests {
     use snapbox::{assert_data_eq, str};
 
-    use super::super::testing::{read, warnings_of};
+    use super::super::testing::{read, refusal, warnings_of};
+
+    #[test]
+    fn a_range_of_genders_is_refused_before_its_values_are_multiplied() {
+        let attributes = ",a=b".repeat(30_000);
+        assert!(refusal(&format!("n[1-9000] web{attributes}\n")).contains("more than 3000000 values"));
+        let value = "x".repeat(60_000);
+        assert!(refusal(&format!("n[1-9000] web,a={value}\n")).contains("128 MiB"));
+    }
 
     #[test]
     fn hosts_are_called_by_their_short_names() {

@@ -272,6 +272,10 @@ impl<'a, 'r> Records<'a, 'r> {
     }
 
     fn wanted(&mut self, path: &str) -> Wanted {
+        // Such a search sees only one value, so it has no use for the cache.
+        if self.is_mapped_only {
+            return if self.reading.is_wanted(path) { Wanted::Specified } else { Wanted::Never };
+        }
         if let Some(known) = self.paths.get(path) {
             return *known;
         }
@@ -283,7 +287,6 @@ impl<'a, 'r> Records<'a, 'r> {
         let is_address = |word: &String| matches!(fields::column(word), Some(ADDRESS | HWADDR));
         let wanted = match fields::column(path) {
             _ if self.reading.is_wanted(path) => Wanted::Specified,
-            _ if self.is_mapped_only => Wanted::Never,
             Some(ADDRESS) => Wanted::Address,
             // `bmc.main` or `bmc.status` is not the BMC itself.
             Some(CONTROLLER | GROUPS) if fields::column(last).is_none() => Wanted::Never,

@@ -201,6 +201,7 @@ impl Cluster {
                 }
             }
             for group in entry.get("Partitions").into_iter().flat_map(|text| text.split(',')) {
+                builder.memory.spend(footprint::MEMBERSHIP_BYTES)?;
                 self.groups.add(group, &place);
                 self.groups.add_node(group, node.clone());
             }

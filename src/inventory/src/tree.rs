@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
+use collective_nodes::attributes::plan::TEXT_BYTES_MAX;
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -249,8 +250,8 @@ struct Builder<'a> {
     anchors: BTreeMap<usize, (Tree<'a>, usize)>,
     documents: Vec<Tree<'a>>,
     copies: usize,
-    /// The memory that the readers will need for the values behind aliases.
-    aliased_bytes: usize,
+    /// The bytes of text that aliases have copied.
+    copied_bytes: usize,
     memory: Memory,
 }
 
@@ -288,16 +289,14 @@ impl<'a> Builder<'a> {
                     let size = self.anchors.get(&anchor_id).map_or(1, |(_, size)| *size);
                     self.copy(size, &span)?;
                     let copied = self.anchors.get(&anchor_id).map(|(tree, _)| tree.clone());
-                    let bytes = footprint::of_copies(size, copied.as_ref().map_or(0, text_bytes));
-                    self.memory.spend(bytes)?;
-                    self.aliased_bytes += bytes;
+                    self.copy_text(copied.as_ref().map_or(0, text_bytes), &span)?;
                     self.put(copied.unwrap_or(Tree { mark: mark(&span), value: Value::Nothing }), 0, &span)?;
                 }
                 _ => {}
             }
         }
-        // Most of that memory is not allocated yet, so each alias would fit even if all of them do not.
-        self.memory.spend(self.aliased_bytes)?;
+        // The tree shares most values with their aliases, but the readers will copy them.
+        self.memory.spend(footprint::of_copies(self.copies, self.copied_bytes))?;
 
         self.documents.retain(|document| !matches!(document.value, Value::Nothing));
         Ok(match <[Tree<'a>; 1]>::try_from(self.documents) {
@@ -309,7 +308,18 @@ impl<'a> Builder<'a> {
     fn copy(&mut self, values: usize, span: &Span) -> Result<(), InventoryError> {
         self.copies += values;
         let what = "values copied by YAML aliases";
-        if self.copies > COPIES_MAX { Err(too_many(line(span), what, COPIES_MAX)) } else { Ok(()) }
+        if self.copies > COPIES_MAX {
+            return Err(too_many(line(span), what, COPIES_MAX));
+        }
+        Ok(self.memory.spend(values * size_of::<Tree<'_>>())?)
+    }
+
+    fn copy_text(&mut self, bytes: usize, span: &Span) -> Result<(), InventoryError> {
+        self.copied_bytes += bytes;
+        if self.copied_bytes > TEXT_BYTES_MAX {
+            return Err(too_many(line(span), "MiB of text copied by YAML aliases", TEXT_BYTES_MAX >> 20));
+        }
+        Ok(self.memory.spend(bytes)?)
     }
 
     /// Adds a finished value to the one that contains it.
@@ -423,6 +433,11 @@ mod tests {
             bomb.push_str(&format!("a{n}: &a{n} [{items}]\n"));
         }
         assert!(read_yaml(&bomb).expect_err("a refusal").to_string().contains("more than 1000000 values"));
+
+        let mebibyte = format!("- &a {}\n", "x".repeat(1 << 20));
+        assert!(read_yaml(&format!("{mebibyte}{}", "- *a\n".repeat(128))).is_ok());
+        let too_large = format!("{mebibyte}{}", "- *a\n".repeat(129));
+        assert!(read_yaml(&too_large).expect_err("a refusal").to_string().contains("more than 128 MiB"));
     }
 
     #[test]

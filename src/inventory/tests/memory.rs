@@ -142,6 +142,15 @@ fn the_copies_of_aliases_and_defaults_are_announced() {
 }
 
 #[test]
+fn the_values_of_a_range_are_announced() {
+    check(20, "n[1-20] web|,k#=1|");
+    check(20, "[web]\nn[1:20]| k#=1|");
+    check(20, "all:\n  hosts:\n    n[1:20]:\n|      k#: a\n|");
+    check(20, "NodeName=n[1-20]| K#=1|");
+    check(20, "n[1-20]:\n    objtype=node\n|    k#=a\n|");
+}
+
+#[test]
 fn groups_and_their_members_are_announced() {
     check(1, r#"{|"g#":{"hosts":["n1"]},|"_meta":{}}"#);
     check(0, r#"{|"g#":{"children":["a#","b#","c#","d#","e#","f#"]},|"_meta":{}}"#);
