@@ -118,6 +118,7 @@ impl Collector {
         }
         table.delete_obsolete_values(is_current)?;
         table.renumber();
+        table.drop_idle_authors();
         Some(table)
     }
 }
@@ -193,6 +194,25 @@ impl Operations {
             self.positions[*index as usize] = position;
         }
         self.order = order;
+    }
+
+    /// Drops the authors that have no operation left. Automerge cannot load a document that lists one.
+    fn drop_idle_authors(&mut self) {
+        let mut is_needed: Vec<_> = self.authors.iter().map(|actor| *actor == GENESIS).collect();
+        for index in &self.order {
+            is_needed[self.author(*index) as usize] = true;
+        }
+
+        let mut numbers = vec![UNKNOWN; is_needed.len()];
+        for (old, actor) in std::mem::take(&mut self.authors).into_iter().enumerate() {
+            if is_needed[old] {
+                numbers[old] = self.authors.len() as u32;
+                self.authors.push(actor);
+            }
+        }
+        for change in &mut self.changes {
+            change.author = numbers[change.author as usize];
+        }
     }
 
     /// Returns the original counter and the author of an operation.

@@ -58,6 +58,17 @@ fn a_later_value_stays_whether_it_was_set_cleared_or_confirmed() {
 }
 
 #[test]
+fn a_backup_opens_if_an_author_has_only_cleared_a_value_that_was_not_set() {
+    let mut documents = Documents::new();
+    let n1 = node("n1");
+    write_at(&mut documents, &[put(&n1, PRESENT, "1")], actor(2), 10);
+    for author in [1, 3] {
+        assert_eq!(write_at(&mut documents, &[delete(&n1, "custom.a")], actor(author), 20).len(), 1);
+    }
+    assert_eq!(backup_of(&documents).get(&n1, PRESENT), Some("1"));
+}
+
+#[test]
 fn a_late_definition_adds_nothing_to_a_later_one() {
     let n1 = node("n1");
     let late = [put(&n1, PRESENT, "1"), put(&n1, "id.serial", "late")];
