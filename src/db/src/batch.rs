@@ -44,6 +44,13 @@ pub struct WriteOptions {
     pub rewrites: bool,
 }
 
+impl WriteOptions {
+    /// Returns whether the write may contain tombstones, which document format 1 lacks.
+    fn has_tombstones(self) -> bool {
+        self.time != LogicalTime::NONE && self.leaves_tombstones
+    }
+}
+
 /// A part of a write that becomes one change of one document. Every peer accepts its size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
@@ -110,7 +117,7 @@ impl Values {
         document: impl Fn(ShardId) -> Option<&'a Shard>,
     ) -> Result<VecDeque<Batch>, DocumentError> {
         let mut batches = VecDeque::new();
-        for (shard, mut puts) in self.by_shard(puts)? {
+        for (shard, mut puts) in self.by_shard(puts, options)? {
             // Reversed, because the first of equal puts is kept.
             puts.reverse();
             puts.sort_by(|a, b| position(a).cmp(&position(b)));
@@ -145,7 +152,11 @@ impl Values {
     }
 
     /// Checks puts, translates their names to IDs, and sorts them into their documents.
-    fn by_shard(&self, mut puts: Vec<Put>) -> Result<BTreeMap<ShardId, Vec<PutById>>, DocumentError> {
+    fn by_shard(
+        &self,
+        mut puts: Vec<Put>,
+        options: WriteOptions,
+    ) -> Result<BTreeMap<ShardId, Vec<PutById>>, DocumentError> {
         let mut by_shard: BTreeMap<ShardId, Vec<PutById>> = BTreeMap::new();
         // Puts of one entity usually follow each other, and finding its document is most of the work.
         let mut last: Option<(Entity, Entity, ShardId)> = None;
@@ -188,8 +199,14 @@ impl Values {
                 (GROUPS, Some(list)) if self.has_ids() => *list = self.group_ids(list).into_owned(),
                 _ => {}
             }
-            // A rename also stores the old name, to which the entity returns if it loses the new one.
             if let (NAME, Some(new)) = (&*attribute, &mut value) {
+                // An unconfirmed definition of the new name would otherwise appear as soon as that name is free again.
+                if options.has_tombstones()
+                    && let Some(unused) = self.id_of_definition(&name, new)
+                {
+                    add(unused.shard(), &unused, PRESENT, TOMBSTONE);
+                }
+                // A rename also stores the old name, to which the entity returns if it loses the new one.
                 *new = format!("{new} {}", name.name());
             }
             by_shard.entry(shard).or_default().push(PutById {
@@ -200,6 +217,17 @@ impl Values {
             last = Some((name, id, shard));
         }
         Ok(by_shard)
+    }
+
+    /// Returns the ID that a definition would give to an entity of the same kind as `renamed` that is called `name`;
+    /// none if that name is in use.
+    fn id_of_definition(&self, renamed: &Entity, name: &str) -> Option<Entity> {
+        let entity = match renamed {
+            Entity::Node(_) => Entity::Node(name.parse().ok()?),
+            Entity::Group(_) => Entity::Group(name.parse().ok()?),
+            Entity::Settings => return None,
+        };
+        self.get(&entity, PRESENT).is_none().then(|| self.id(&entity))
     }
 
     /// Returns whether a last holder is stored for a name. Without one, it is the entity that has this name as its ID.
@@ -220,8 +248,7 @@ impl Values {
                 document.add_pending(&mut versions, entity, attribute);
             }
             // The definition of an entity hides all older values, so those need no tombstones of their own.
-            let needs_tombstone =
-                has_time && options.leaves_tombstones && (presence.is_none() || &**attribute == PRESENT);
+            let needs_tombstone = options.has_tombstones() && (presence.is_none() || &**attribute == PRESENT);
             let is_unchanged = match (&versions[..], value.as_deref()) {
                 ([], None) => true,
                 ([only], None) => needs_tombstone && only.value == TOMBSTONE,

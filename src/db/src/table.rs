@@ -1,7 +1,7 @@
 //! The records of all nodes, or of all groups, indexed by their present names and by their stable IDs.
 //!
 //! Documents store an entity under its ID, which is its first name unless another entity has that ID. The value
-//! [`NAME`] holds any other name, so a rename is one put.
+//! [`NAME`] holds any other name, so one put renames an entity.
 //!
 //! Names are unique because renames and definitions hold the write lock. But a rename that was never confirmed may
 //! arrive after its new name was given to another entity. Then the later claim keeps the name, and the other entity

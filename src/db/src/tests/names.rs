@@ -1,5 +1,7 @@
 //! Tests of stable IDs: renames, names that are used again, and names that two entities claim.
 
+use std::collections::BTreeSet;
+
 use super::late_writes::{backup_of, healed, write_at};
 use super::*;
 
@@ -17,11 +19,13 @@ fn definition(name: &str, serial: &str) -> [Put; 2] {
 }
 
 #[test]
-fn a_rename_is_one_operation_and_frees_the_old_name() {
+fn a_rename_is_one_operation_on_its_node_and_frees_the_old_name() {
     let mut documents = Documents::new();
     write_at(&mut documents, &definition("n1", "A"), actor(1), 1);
     let renamed = write_at(&mut documents, &[put(&node("n1"), NAME, "web")], actor(1), 2);
-    assert_eq!(renamed.iter().map(|change| decode::read(&change.bytes).expect("valid").ops.len()).sum::<usize>(), 1);
+    let ops = renamed.iter().flat_map(|change| decode::read(&change.bytes).expect("valid").ops);
+    let written: BTreeSet<_> = ops.map(|op| format!("{} {}", op.entity.name(), op.attribute)).collect();
+    assert_eq!(Vec::from_iter(written), ["n1 !name", "web !present"]);
     write_at(&mut documents, &definition("n1", "B"), actor(1), 3);
 
     assert_eq!(documents.values().id(&node("web")), node("n1"));
@@ -110,11 +114,49 @@ fn a_late_rename_does_not_take_a_name_that_was_given_since() {
 }
 
 #[test]
+fn a_late_definition_does_not_bring_back_a_name_that_a_renamed_entity_has_freed() {
+    for entity in [node, group] {
+        let before = [put(&entity("a"), PRESENT, "1")];
+        let late = [put(&entity("web"), PRESENT, "1")];
+        let taken = [put(&entity("a"), NAME, "web")];
+        for freed in [delete(&entity("web"), PRESENT), put(&entity("web"), NAME, "db")] {
+            for values in healed(&before, &late, &[&taken, std::slice::from_ref(&freed)]) {
+                assert_eq!(values.get(&entity("web"), PRESENT), None, "{freed:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_name_can_be_defined_after_a_renamed_node_has_freed_it() {
+    let mut documents = Documents::new();
+    write_at(&mut documents, &definition("n1", "A"), actor(1), 1);
+    write_at(&mut documents, &[put(&node("n1"), NAME, "web")], actor(1), 2);
+    write_at(&mut documents, &[put(&node("web"), NAME, "db")], actor(1), 3);
+    write_at(&mut documents, &definition("web", "B"), actor(1), 4);
+    for values in [documents.values(), reloaded(&documents).values(), &backup_of(&documents)] {
+        assert_eq!(serials(values), ["db=A", "web=B"]);
+    }
+}
+
+#[test]
+fn a_rename_does_not_remove_a_node_that_has_got_the_new_name_meanwhile() {
+    let mut documents = Documents::new();
+    write_at(&mut documents, &[definition("n1", "A"), definition("n2", "B")].concat(), actor(1), 1);
+    write_at(&mut documents, &[put(&node("n2"), NAME, "web")], actor(1), 2);
+    write_at(&mut documents, &[put(&node("n1"), NAME, "web")], actor(1), 3);
+    assert_eq!(serials(documents.values()), ["n2=B", "web=A"]);
+}
+
+#[test]
 fn nodes_concurrently_renamed_to_the_same_name_are_reported_as_conflicting() {
     let before = [definition("n1", "A"), definition("n2", "B")].concat();
     let (late, taken) = ([put(&node("n1"), NAME, "web")], [put(&node("n2"), NAME, "web")]);
     let (removed, renamed) = ([delete(&node("web"), PRESENT)], [put(&node("web"), NAME, "db")]);
-    let rivals = |values: &Values| values.rivals(&"web".parse().expect("a name")).into_iter().map(Entity::Node);
+    // The ID `web` holds only the tombstone of a rename, and so has no fencing token.
+    let rivals = |values: &Values| {
+        values.rivals(&"web".parse().expect("a name")).into_iter().map(Entity::Node).filter(|id| *id != node("web"))
+    };
     let cases: [(&[&[Put]], _); 4] = [
         (&[], None),
         (&[&taken], Some(node("n1"))),

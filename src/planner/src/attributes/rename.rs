@@ -1,4 +1,4 @@
-//! Plans the rename of a node or group. It is one put, because everything is stored under a stable ID (R19).
+//! Plans the rename of a node or group. It needs only one put, because everything is stored under a stable ID (R19).
 
 use collective_api::{ErrorCode, Refusal, Target};
 use collective_db::{Entity, NAME, PRESENT, Put, RENAMED_FROM};
