@@ -20,6 +20,7 @@ use collective_types::name::NodeName;
 
 use self::boots::address_of;
 pub(crate) use self::fleet::Fleet;
+use super::admin::is_in_site;
 use super::jobs::{AT_REST_WITHIN, report_request};
 use super::run::Run;
 use super::{Platform, Runner, View, WITHIN};
@@ -294,6 +295,7 @@ impl<P: Platform> Runner<P> {
         if plan.change == Change::Deploy {
             self.boot_old_version(plan).await?;
             self.add_profile(plan, Release::Deployed).await?;
+            self.await_version_at_sites(plan).await?;
         }
         if plan.is_staged {
             self.schedule_own_reboots(plan, 1_000);
@@ -333,6 +335,28 @@ impl<P: Platform> Runner<P> {
             self.sleep(POLL).await;
         }
         None
+    }
+
+    /// Waits until the members of sites have the new version. A partitioned site deploys the last one that it received.
+    async fn await_version_at_sites(&self, plan: &Plan) -> Option<()> {
+        let profile = plan.profile(Release::Deployed);
+        let members = self.lock().members();
+        for member in 0..members {
+            while is_in_site(&*self.lock(), member) && !self.has_version(member, &profile).await {
+                if self.is_over() || self.lock().time() >= plan.deadline {
+                    return None;
+                }
+                self.sleep(POLL).await;
+            }
+        }
+        Some(())
+    }
+
+    async fn has_version(&self, member: usize, profile: &OsProfile) -> bool {
+        let Some(Response::Profiles(found)) = self.request(member, Request::Profiles, WITHIN).await else {
+            return false;
+        };
+        found.versions.iter().any(|stored| stored.profile.name == profile.name && stored.version == profile.version())
     }
 
     /// Lets machines reboot by themselves once all members have the job. Any other member serves the current version.
