@@ -21,6 +21,7 @@
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
+//! | [`BOOT_ENDED`] | node | the hash of a boot's ticket |
 //! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
 //! | `!revision-rejected`; `!before-removal` | node; a removed node | JSON |
 //! | `!profile-changes/NAME`, `!profile-changes/NAME/groups/HASH` | settings | JSON |
@@ -82,6 +83,8 @@ pub const DEPLOYMENT_PROGRESS: &str = "!deployment-progress";
 pub const LAST_BOOT: &str = "!last-boot";
 /// When the collective last started a boot of the node. It authorizes only the first host key that the boot reports.
 pub const BOOT_STARTED: &str = "!boot-started";
+/// The last diskless boot that the reset of a job has ended.
+pub const BOOT_ENDED: &str = "!boot-ended";
 /// The last SSH host key that a trusted boot has reported.
 pub const TRUSTED_HOST_KEY: &str = "!trusted-host-key";
 /// The last order about the revision of a node.

@@ -133,8 +133,8 @@ impl Core {
 
     /// Stores that the collective has started a boot of nodes.
     fn record_power_ons(&mut self) {
-        let nodes = self.actions.take_powered_on();
-        let puts = self.view().boot_data().puts_after_power_on(&nodes);
+        let power_ons = self.actions.take_powered_on();
+        let puts = self.view().boot_data().puts_after_power_on(&power_ons);
         if !puts.is_empty() {
             self.data.write_in_background(&mut self.cx, puts);
         }

@@ -14,6 +14,7 @@ mod partial_results;
 mod power_off;
 mod power_on;
 mod reserved;
+mod resets;
 mod routing;
 mod running;
 mod second_opinion;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
 use collective_planner::action_results::ActionResults;
+use collective_planner::deployment::status::PowerOn;
 use collective_planner::jobs::holds::Hold;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -41,6 +43,7 @@ use crate::ownership::actions::attempts::Attempts;
 use crate::ownership::actions::audit::{AuditStage, Begun, Duty, RecordLine};
 use crate::ownership::actions::bmc_survey::BmcSurvey;
 use crate::ownership::actions::partial_results::PartialResults;
+use crate::ownership::actions::resets::Reset;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::second_opinion::SecondOpinions;
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
@@ -81,7 +84,8 @@ pub(crate) struct Actions {
     /// The user who has powered off one of those nodes, by its ID. Its job must not power it on again.
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.
-    powered_on: Vec<NodeName>,
+    powered_on: Vec<PowerOn>,
+    resets: BTreeMap<InvocationId, Reset>,
     /// The deadline for storing the audit records of finished actions.
     ends_due: Option<Instant>,
     /// Whether more actions could have started than one event allows.
@@ -398,6 +402,7 @@ impl Actions {
             return;
         }
         self.lose_silent_managers(cx, inputs);
+        self.withdraw_outdated_resets(cx, inputs.data);
         self.elsewhere.probe(cx);
         self.permissions.probe(cx);
         let batches = self.batches.len();

@@ -69,8 +69,7 @@ fn served_for_ticket(data: BootData<'_>, node: &NodeName, ticket: &str) -> Resul
 
 impl CoreView<'_> {
     pub(crate) fn boot_data(&self) -> BootData<'_> {
-        let generation = self.cx.roster.version.generation;
-        BootData { values: self.data.documents.values(), generation, now: self.cx.now.wall }
+        self.data.boot_data(self.cx)
     }
 
     /// Returns the candidates of a node, or a refusal if this member is not one of them.

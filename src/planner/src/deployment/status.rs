@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use collective_api::{Deployment, DeploymentState, Phase};
 use collective_db::Put;
-use collective_db::internal_keys::BOOT_STARTED;
+use collective_db::internal_keys::{BOOT_ENDED, BOOT_STARTED};
 use collective_nodes::attributes::Source;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
@@ -23,6 +23,14 @@ const WAIT_WITHIN: Duration = Duration::from_secs(24 * 3_600);
 /// How long a node may take from power-on to its network boot, and from there to a running OS.
 const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
 const INSTALL_WITHIN: Duration = Duration::from_secs(2 * 3_600);
+
+/// A power action that has started or restarted a node.
+#[derive(Clone, Debug)]
+pub struct PowerOn {
+    pub node: NodeName,
+    /// For the reset of a job, the hashed ticket of the boot that it has ended.
+    pub ended_boot: Option<String>,
+}
 
 impl BootData<'_> {
     /// Returns the state of a node's last deployment or boot, for users.
@@ -62,11 +70,14 @@ impl BootData<'_> {
     }
 
     /// Returns the puts that record the start of these nodes, and expect a boot of those that have a profile to boot.
-    pub fn puts_after_power_on(self, nodes: &[NodeName]) -> Vec<Put> {
+    pub fn puts_after_power_on(self, power_ons: &[PowerOn]) -> Vec<Put> {
         let mut diskless = BTreeMap::new();
         let mut puts = Vec::new();
-        for node in nodes {
+        for PowerOn { node, ended_boot } in power_ons {
             puts.extend(Marks::put_powered_on(self.values, node));
+            if let Some(ticket) = ended_boot {
+                puts.push(put(node, BOOT_ENDED, Some(ticket)));
+            }
             let profile = value_of(self.values, node, PROFILE);
             let is_diskless = *diskless.entry(profile).or_insert_with_key(|profile| self.is_diskless(profile));
             if is_diskless || self.deployment(node).is_some_and(|found| found.state.is_armed()) {

@@ -2,6 +2,8 @@
 
 use collective_api::text::shell_word;
 use collective_api::{Deployment, DeploymentState, JobSpec, Phase, WARNING_PREFIX, is_same_system, overlay_names};
+use collective_db::internal_keys::BOOT_ENDED;
+use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 use collective_types::safeguards::JOB_KEEPS_VERSION;
 
@@ -96,9 +98,15 @@ impl BootData<'_> {
         ))
     }
 
+    /// Returns whether a boot began before the job reset its node. The driver notes a boot before it sends the reset.
+    /// The node may reboot by itself while that waits in a queue, which only its manager can tell.
+    fn precedes_reset(self, name: &NodeName, boot: &BootRecord, noted: Option<&BootMark>) -> bool {
+        noted == Some(&mark_of(boot)) || self.values.node_attribute(name, BOOT_ENDED) == Some(boot.ticket.as_str())
+    }
+
     /// Returns what a node reports of the boot after this one.
     pub fn report_of_reboot(self, name: &NodeName, old_boot: &BootMark) -> Report {
-        let Some(boot) = self.last_boot(name).filter(|boot| mark_of(boot) != *old_boot) else {
+        let Some(boot) = self.last_boot(name).filter(|boot| !self.precedes_reset(name, boot, Some(old_boot))) else {
             return Report::Pending(BootState::Unseen);
         };
         match self.deployment(name) {
@@ -127,7 +135,7 @@ impl BootData<'_> {
             return Report::Failed(format!("the deployment was replaced by one of {}", found.profile));
         }
         if found.phase() == Phase::Waiting
-            || (old_boot.is_some() && self.last_boot(name).as_ref().map(mark_of).as_ref() == old_boot)
+            || self.last_boot(name).is_some_and(|boot| self.precedes_reset(name, &boot, old_boot))
         {
             return Report::Pending(BootState::Unseen);
         }
@@ -154,4 +162,58 @@ pub fn mark_of(boot: &BootRecord) -> BootMark {
 
 fn failure_of(found: &Deployment) -> Report {
     Report::Failed(format!("the {} failed: {}", if found.diskless { "boot" } else { "installation" }, found.detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_db::internal_keys::LAST_BOOT;
+    use collective_db::{Actor, Documents, PRESENT, Put};
+    use collective_types::time::WallTime;
+
+    use super::*;
+    use crate::deployment::put;
+    use crate::deployment::status::PowerOn;
+
+    fn store(documents: &mut Documents, puts: &[Put]) {
+        for change in documents.write(puts, Actor([1; 16]), WallTime(1_000)).expect("valid puts").changes {
+            drop(documents.durable(&change.id));
+        }
+    }
+
+    fn data_of(documents: &Documents) -> BootData<'_> {
+        BootData { values: documents.values(), generation: 0, now: WallTime(1_000) }
+    }
+
+    fn running_boot(node: &NodeName, ticket: &str) -> Put {
+        let record = serde_json::json!({
+            "profile": "compute", "version": "1", "is_diskless": true, "ticket": ticket, "phase": Phase::Running,
+            "since_ms": 0, "detail": "", "attempts": 1, "is_untrusted": false,
+        });
+        put(node, LAST_BOOT, Some(&record.to_string()))
+    }
+
+    /// Returns whether a reboot and a deployment count the node as up, after their driver has noted the boot `first`.
+    fn are_up(documents: &Documents, node: &NodeName) -> [bool; 2] {
+        let noted = BootMark::Report("first".to_owned());
+        let reboot = data_of(documents).report_of_reboot(node, &noted);
+        let deployment = data_of(documents).report_of_deployment(&JobSpec::default(), None, node, Some(&noted), false);
+        [matches!(reboot, Report::Up), matches!(deployment, Report::Up)]
+    }
+
+    #[test]
+    fn only_a_boot_that_began_after_the_reset_counts() {
+        let node = NodeName::new("n1").expect("a name");
+        let mut documents = Documents::new();
+        store(&mut documents, &[put(&node, PRESENT, Some("1")), running_boot(&node, "first")]);
+        assert_eq!(are_up(&documents, &node), [false, false]);
+
+        store(&mut documents, &[running_boot(&node, "spontaneous")]);
+        let reset = PowerOn { node: node.clone(), ended_boot: Some("spontaneous".to_owned()) };
+        let puts = data_of(&documents).puts_after_power_on(&[reset]);
+        store(&mut documents, &puts);
+        assert_eq!(are_up(&documents, &node), [false, false]);
+
+        store(&mut documents, &[running_boot(&node, "third")]);
+        assert_eq!(are_up(&documents, &node), [true, true]);
+    }
 }

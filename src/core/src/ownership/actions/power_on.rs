@@ -2,7 +2,7 @@
 
 use collective_api::ActionResult;
 use collective_api::operation::{Operation, PowerCommand};
-use collective_types::name::NodeName;
+use collective_planner::deployment::status::PowerOn;
 
 use super::Actions;
 use crate::event::{InvocationId, Work};
@@ -27,12 +27,13 @@ impl Actions {
             result.stderr.retain(|line| *line != notice);
             result.stderr.iter_mut().for_each(|line| *line -= usize::from(*line > notice));
         } else if result.status == Some(0) {
-            self.powered_on.push(invocation.name.clone());
+            let ended_boot = self.resets.remove(&id).and_then(|reset| reset.ended_boot);
+            self.powered_on.push(PowerOn { node: invocation.name.clone(), ended_boot });
         }
     }
 
     /// Returns the nodes that were started since the last call.
-    pub(crate) fn take_powered_on(&mut self) -> Vec<NodeName> {
+    pub(crate) fn take_powered_on(&mut self) -> Vec<PowerOn> {
         std::mem::take(&mut self.powered_on)
     }
 }

@@ -20,6 +20,7 @@ use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::attempts::{AttemptId, withdrawn};
 use crate::ownership::actions::power_on::starts_node;
+use crate::ownership::actions::resets::Reset;
 use crate::ownership::actions::{ActionInputs, Actions, Batch};
 
 /// How many actions of a batch start in one event. More would delay lease renewals.
@@ -267,6 +268,11 @@ impl Actions {
             attributes_for_invocation(inputs.data.documents.values(), &node, || inputs.data.keyring(cx.me));
         let token = inputs.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let starts_node = starts_node(&work);
+        if by.attempt.is_some()
+            && let Some(reset) = Reset::of_step(&work, &node, inputs.data.boot_data(cx))
+        {
+            self.resets.insert(id, reset);
+        }
         let mut invocation = Invocation { token, attributes, node: node.clone(), work };
         // The power-off within a job's reboot does not count as fencing, even with `--anyway`.
         if by.anyway && by.attempt.is_none() {
