@@ -153,20 +153,18 @@ fn nodes_concurrently_renamed_to_the_same_name_are_reported_as_conflicting() {
     let before = [definition("n1", "A"), definition("n2", "B")].concat();
     let (late, taken) = ([put(&node("n1"), NAME, "web")], [put(&node("n2"), NAME, "web")]);
     let (removed, renamed) = ([delete(&node("web"), PRESENT)], [put(&node("web"), NAME, "db")]);
-    // The ID `web` holds only the tombstone of a rename, and so has no fencing token.
-    let rivals = |values: &Values| {
-        values.rivals(&"web".parse().expect("a name")).into_iter().map(Entity::Node).filter(|id| *id != node("web"))
-    };
+    let rivals = |values: &Values| values.rivals(&"web".parse().expect("a name")).into_iter().map(Entity::Node);
+    // The ID `web` holds the tombstone of a rename, and so looks like a removed node without a fencing token.
     let cases: [(&[&[Put]], _); 4] = [
-        (&[], None),
-        (&[&taken], Some(node("n1"))),
-        (&[&taken, &removed], Some(node("n2"))),
-        (&[&taken, &renamed], Some(node("n2"))),
+        (&[], vec![node("web")]),
+        (&[&taken], vec![node("n1"), node("web")]),
+        (&[&taken, &removed], vec![node("n2")]),
+        (&[&taken, &renamed], vec![node("n2")]),
     ];
     for (later, expected) in cases {
         // A backup has no IDs.
         for values in &healed(&before, &late, later)[..3] {
-            assert_eq!(Vec::from_iter(rivals(values)), Vec::from_iter(expected.clone()), "{later:?}");
+            assert_eq!(Vec::from_iter(rivals(values)), expected, "{later:?}");
         }
     }
 
