@@ -15,7 +15,11 @@
 #   +PART       a line with a mode and owner, and then the lines that this part adds
 #   +lines      all added lines; +locked are those that were generated for /etc/shadow
 #   +base       the file without them; +created if there was none, and +link if it was a symbolic link
+#   +kept       the wanted lines include the recorded ones of the parts that this script does not carry
 #   +directory  a wanted directory; the record has the permissions with which it was +made, or its +former ones
+#
+# The directory forwarded-PART of the record has a note on each symbolic link to which that part appends: its +path, the
+# +lines, and the key of the +target that has received them.
 records=/var/lib/collective-node/overlay
 all_parts='network public private'
 line_records="$all_parts lines locked base created link"
@@ -153,7 +157,18 @@ has_carried_lines() {
     for part in $carried locked; do
         [ ! -e "$record+$part" ] || return 0
     done
-    return 1
+    # `recall_lines` may have taken away the last lines of another part.
+    [ -e "$wanted+kept" ] && [ -e "$record+lines" ]
+}
+
+# Declares the recorded lines of the parts that this script does not carry, once for each path.
+keep_other_parts() {
+    [ ! -e "$wanted+kept" ] || return 0
+    for part in $all_parts; do
+        if carries "$part" || [ ! -e "$record+$part" ]; then continue; fi
+        cp "$record+$part" "$wanted+$part"
+        : >"$wanted+kept"
+    done
 }
 
 forget() { # SUFFIX...
@@ -178,9 +193,7 @@ update_file() {
     else
         return 0
     fi
-    for part in $all_parts; do
-        if ! carries "$part" && [ -e "$record+$part" ]; then cp "$record+$part" "$wanted+$part"; fi
-    done
+    keep_other_parts
     if wants_lines; then add_wanted_lines; fi
     [ "$path" != /etc/fstab ] || keep_system_mounts
     commit_draft

@@ -44,18 +44,61 @@ select_link_target() {
     [ $hops != 0 ]
 }
 
-# Declares the lines for each symbolic link as lines for the file behind it.
+# Declares the lines of a part for each symbolic link as lines for the file behind it, and notes where they went.
+forward_lines() { # PART
+    for added in "$work"/*"+$1"; do
+        [ -e "$added" ] || continue
+        select_stored "${added%+*}+path"
+        note=$notes/${record##*/}
+        select_link_target || continue
+
+        mkdir -p "$notes"
+        cp "${added%+*}+path" "$note+path"
+        cp "$added" "$note+lines"
+        echo "${record##*/}" >"$note+target"
+
+        declare_path "$path"
+        keep_other_parts
+        if [ -e "$wanted+$1" ]; then sed 1d "$added" >>"$wanted+$1"; else cp "$added" "$wanted+$1"; fi
+        rm "$added"
+    done
+}
+
+# Returns the lines of a note to the path for which they were declared, if that path is going to lead to another file.
+recall_lines() { # PART NOTE
+    read -r former_target <"$2+target"
+    select_stored "$2+path"
+    # An earlier script has recalled them.
+    [ ! -e "$record+$1" ] || return 0
+    select_link_target || :
+    [ "${record##*/}" != "$former_target" ] && [ -e "$records/$former_target+$1" ] || return 0
+
+    select_stored "$records/$former_target+path"
+    declare_path "$path"
+    keep_other_parts
+    draft=$wanted+$1
+    sed 1d "$2+lines" >"$work/recalled"
+    # A note is outdated after a sync that failed, or that came from release 0.8.
+    [ -e "$draft" ] && find_block "$work/recalled" || return 0
+    edit_draft sed "$position,${last}d"
+    # The first line has only the mode and owner.
+    [ "$(wc -l <"$draft")" -gt 1 ] || rm "$draft"
+
+    select_stored "$2+path"
+    declare_path "$path"
+    cp "$2+lines" "$wanted+$1"
+}
+
+# Sends the lines of all parts through the links as they are going to be, because one part may replace a link to which
+# another one appends. The private files of a boot, for example, arrive after the public lines.
 follow_links() {
-    for part in $carried; do
-        for added in "$work"/*"+$part"; do
-            [ -e "$added" ] || continue
-            select_stored "${added%+*}+path"
-            select_link_target || continue
-            declare_path "$path"
-            moved=$wanted+${added##*+}
-            if [ -e "$moved" ]; then sed 1d "$added" >>"$moved"; else cp "$added" "$moved"; fi
-            rm "$added"
+    for followed_part in $all_parts; do
+        notes=$records/forwarded-$followed_part
+        if carries "$followed_part" && [ -d "$notes" ]; then rm -r "$notes"; fi
+        for noted in "$notes"/*+target; do
+            if [ -s "$noted" ]; then recall_lines "$followed_part" "${noted%+*}"; fi
         done
+        forward_lines "$followed_part"
     done
 }
 

@@ -360,6 +360,56 @@ fn appending_to_a_symlink_writes_to_its_target() {
 }
 
 #[test]
+fn public_lines_move_to_the_private_file_that_replaces_their_link() {
+    if !can_run() {
+        return;
+    }
+    let overlay = files(&[("!/etc/issue", "secret\n"), ("/etc/issue.append", "more"), ("/etc/release.append", "more")]);
+    let node = Node::boot(&overlay);
+    assert_eq!(node.text("etc/issue"), "secret\nmore\n");
+    assert_eq!(node.text("etc/release"), "Tiny\nmore\n");
+    assert_eq!(node.compare(&overlay), "");
+
+    // A second delivery does not take the target's own line for the one that has moved.
+    let before = node.run(LIST);
+    node.deliver(Delivery { public: None, ..delivery(&overlay, false) });
+    assert_eq!(node.run(LIST), before);
+}
+
+#[test]
+fn lines_follow_a_chain_of_links_that_another_part_changes() {
+    if !can_run() {
+        return;
+    }
+    let link = |target: &str| Entry { content: Content::Link(target.to_owned()), ..Entry::file(String::new()) };
+    let mut overlay = files(&[("!/etc/issue", "secret\n"), ("/etc/banner.append", "more"), ("!/opt/a.append", "hush")]);
+    overlay.insert("/etc/banner".to_owned(), link("issue"));
+    overlay.insert("/opt/a".to_owned(), link("b"));
+    let node = Node::boot(&overlay);
+    assert_eq!(node.run("cat /etc/banner /etc/release /opt/b"), "secret\nmore\nTiny\nhush\n");
+
+    overlay.insert("/opt/a".to_owned(), link("c"));
+    node.deliver(Delivery { private: None, ..delivery(&overlay, false) });
+    assert_eq!(node.run("ls /opt; cat /opt/c; stat -c %a /opt/c"), "a\nc\nhush\n600\n");
+    assert_eq!(node.compare(&overlay), "");
+}
+
+#[test]
+fn an_outdated_note_on_a_link_brings_back_no_withdrawn_line() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::boot(&files(&[("/etc/issue.append", "old")]));
+    // Release 0.8 changes the lines, and leaves the notes as they are.
+    node.run("cp -a /var/lib/collective-node/overlay/forwarded-public /run");
+    node.sync(&files(&[("/etc/issue.append", "new")]));
+    node.run("cp -a /run/forwarded-public /var/lib/collective-node/overlay");
+
+    node.deliver(Delivery { private: Some(files(&[("!/etc/issue", "secret\n")])), ..Delivery::default() });
+    assert_eq!(node.run("cat /etc/issue /etc/release"), "secret\nTiny\nnew\n");
+}
+
+#[test]
 fn a_conflict_shows_in_the_dry_run_and_changes_no_file() {
     if !can_run() {
         return;
