@@ -113,6 +113,26 @@ fn names_and_values_that_an_import_would_skip_are_restored() {
 }
 
 #[test]
+fn an_undo_by_a_name_that_an_undo_has_freed_leads_to_a_command_that_works() {
+    let member = TestMember::on_loopback("mgt1");
+    let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());
+    let refusal = |name: &str| member.refuses(&["attrib", "undo", name], 105);
+    for line in ["node define old,spare", "node remove old", "node rename spare old", "attrib undo old"] {
+        ok(line);
+    }
+    let text = refusal("old");
+    assert!(text.contains("old is now called spare") && text.contains("collective attrib undo spare;"), "{text}");
+
+    let defined = member.run(&["node", "define", "n[1-2]"]).stderr;
+    let undo_definition = defined.lines().find_map(|line| line.strip_prefix("to undo it: collective "));
+    ok("attrib n1 custom.x=1");
+    ok(&format!("{} --yes", undo_definition.expect("two nodes were defined").trim_end_matches(" --yes")));
+    let text = refusal("n1");
+    ok(text.lines().find_map(|line| line.strip_prefix("hint: undo the removal first: collective ")).expect("a hint"));
+    assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some("1"));
+}
+
+#[test]
 fn a_restore_and_past_values_follow_renames() {
     let member = TestMember::on_loopback("mgt1");
     let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());

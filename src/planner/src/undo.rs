@@ -207,6 +207,9 @@ impl Undo<'_> {
             return Ok(self.takeback(&all, &command, None)?.into_plan(&command, None));
         }
         let presence = of_change().find(|writing| writing.attribute == PRESENT).map(|writing| writing.value.is_some());
+        if !is_there && presence != Some(false) {
+            return Err(self.refuse_absent(&history));
+        }
         let mut plan = UndoPlan {
             node: name.to_owned(),
             change: of_change().next().map_or_else(|| label(entity, wanted), label_of),
@@ -233,11 +236,6 @@ impl Undo<'_> {
                 _ => Request::RemoveNodes { nodes: removed, dry_run: false, yes: false },
             });
             return Ok(plan);
-        }
-        if presence.is_none() && !is_there {
-            let message = format!("{name} was removed after this change");
-            let hint = format!("undo the removal first: collective attrib undo {}", as_typed(entity));
-            return Err(Refusal::new(ErrorCode::NotFound, message, hint));
         }
 
         let mut back = Restoration::default();
@@ -277,6 +275,32 @@ impl Undo<'_> {
         });
         plan.requests.extend(lists);
         Ok(plan)
+    }
+
+    /// Returns the refusal for a change that was made before a node or group gave up its name.
+    fn refuse_absent(&self, history: &EntityHistory) -> Refusal {
+        let entity = &history.entity;
+        let name = entity.name();
+        let current = self.now.name(&self.now.last_holder(entity));
+        if self.now.entity(&current).is_some() {
+            let hint = format!(
+                "use its current name: collective attrib undo {}; to restore an earlier {name} that was removed, pass \
+                 --change with the ID of that removal from collective log",
+                as_typed(&current)
+            );
+            return Refusal::new(ErrorCode::NotFound, format!("{name} is now called {}", current.name()), hint);
+        }
+
+        // The removal may have been an undo, which another undo skips unless it is named.
+        let mut writings = history.entries.iter().map(|entry| &entry.writing);
+        let removal = writings.rfind(|it| it.attribute == PRESENT && it.is_in_force && it.value.is_none());
+        let hint = match removal.map(label_of) {
+            Some(change) => {
+                format!("undo the removal first: collective attrib undo {} --change {change}", as_typed(entity))
+            }
+            None => history_of(entity),
+        };
+        Refusal::new(ErrorCode::NotFound, format!("{name} was removed after this change"), hint)
     }
 
     /// Returns the node or group to rename, and what it was called, if the change was a renaming.
