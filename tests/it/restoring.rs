@@ -113,6 +113,29 @@ fn names_and_values_that_an_import_would_skip_are_restored() {
 }
 
 #[test]
+fn a_restore_into_another_collective_warns_of_names_that_were_renamed_there() {
+    let [old, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
+    old.ok(&["group", "define", "rack"]);
+    old.ok(&["node", "define", "n[1-3]", "groups=rack"]);
+    let file = old.home().join("all.tar").display().to_string();
+    old.ok(&["backup", &file]);
+    let warning = || {
+        let restored = new.run(&["restore", &file]);
+        assert_eq!(restored.code, 0, "{restored:?}");
+        restored.stderr.lines().find(|line| line.contains("under the former name")).map(str::to_owned)
+    };
+    assert_eq!(warning(), None);
+
+    for line in ["node rename n1 web", "group rename rack row", "node rename n2 db", "node rename db n2"] {
+        new.ok(&line.split(' ').collect::<Vec<_>>());
+    }
+    let line = warning().expect("two names are defined again");
+    assert!(line.starts_with("warning: ") && line.ends_with(": n1,rack"), "{line}");
+    assert_eq!(new.ok(&["node", "list"]), "n1\nn2\nn3\nweb\n");
+    assert_eq!(warning(), None, "both names are in use now");
+}
+
+#[test]
 fn an_undo_by_a_name_that_an_undo_has_freed_leads_to_a_command_that_works() {
     let member = TestMember::on_loopback("mgt1");
     let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());

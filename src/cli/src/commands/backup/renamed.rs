@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Renames, call};
+use collective_api::{ErrorCode, Renames, WARNING_PREFIX, call};
 
 use crate::commands::export::formats::Fleet;
 use crate::context::{Context, Failure, refuse};
@@ -26,6 +26,30 @@ pub(super) fn follow_renames(
         }
         _ => Ok(notes),
     }
+}
+
+/// Returns a warning for the nodes and groups of another collective's backup whose names this collective has renamed.
+///
+/// Those may stem from an earlier restore, or be unrelated. The IDs of two collectives cannot tell, so the restore must
+/// not overwrite them.
+pub(super) fn warn_of_duplicates(cx: &mut Context<'_, '_>, fleet: &Fleet) -> Result<Vec<String>, Failure> {
+    let now = cx.call(call::Renames, MANY_TIMEOUT)?;
+    let mut names = renamed_away(fleet.nodes.iter().map(|node| &node.name), &now.nodes);
+    names.extend(renamed_away(fleet.groups.keys(), &now.groups));
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![format!(
+        "{WARNING_PREFIX}renamed in this collective, and also restored under the former name, because the backup is \
+         from another collective: {}",
+        fold_for_people(names)
+    )])
+}
+
+/// Returns those of the names that a node or group has given up by a rename, and that none has now.
+fn renamed_away<'a>(names: impl Iterator<Item = &'a String>, renames: &BTreeMap<String, String>) -> Vec<&'a str> {
+    let taken: BTreeSet<_> = renames.values().collect();
+    names.filter(|name| renames.contains_key(*name) && !taken.contains(name)).map(String::as_str).collect()
 }
 
 fn apply(nodes: &Names<'_>, groups: &Names<'_>, fleet: &mut Fleet) -> Vec<String> {

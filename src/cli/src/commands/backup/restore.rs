@@ -196,10 +196,11 @@ fn send(
         Done { message: "nothing changed".to_owned(), dry_run, changed: Some(false), ..Done::default() }
     } else {
         let mut fleet = backup.fleet(noderange)?;
-        let mut notes = Vec::new();
-        if here.collective == backup.about.collective {
-            notes = renamed::follow_renames(cx, &backup.about.renames, &mut fleet)?;
-        }
+        let notes = if here.collective == backup.about.collective {
+            renamed::follow_renames(cx, &backup.about.renames, &mut fleet)?
+        } else {
+            renamed::warn_of_duplicates(cx, &fleet)?
+        };
         let mut done = Done::try_from(cx.request(&import_of(&fleet, noderange, dry_run), RESTORE_TIMEOUT)?)?;
         done.notes.extend(notes);
         done
