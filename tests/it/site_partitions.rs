@@ -325,6 +325,8 @@ fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
             let switch = |member: &TestMember| {
                 let took = prints(member, &format!("power {name} off"), &format!("{name}: off"));
                 eprintln!("site {name}: power control on {} after {took:.1?}", member.name());
+                // If the node were still off next time, `bmc` would spend 1.5 s on confirming that it stays off.
+                prints(member, &format!("power {name} on"), &format!("{name}: on"));
                 took
             };
             let first = numbers[0] - 1;
