@@ -8,6 +8,7 @@ mod families;
 mod firmware;
 mod images;
 mod interfaces;
+mod lost_sessions;
 mod notes;
 mod overlays;
 mod pool;
@@ -569,6 +570,10 @@ fn deploying_needs_its_own_right_for_each_node() {
     }
 }
 
+fn can_start_sshd() -> bool {
+    nix::unistd::geteuid().is_root() && Path::new("/usr/sbin/sshd").exists() && fs::create_dir_all("/run/sshd").is_ok()
+}
+
 /// Starts an SSH server for n1 with a new host key, which trusts only the authority. Returns the public host key.
 fn start_sshd(dir: &Path, port: u16) -> (Process, String) {
     let key = dir.join("host_key");
@@ -588,10 +593,7 @@ fn start_sshd(dir: &Path, port: u16) -> (Process, String) {
 
 #[test]
 fn a_member_that_joins_later_logs_in_to_an_installed_node_and_checks_its_host_key() {
-    if !nix::unistd::geteuid().is_root()
-        || !Path::new("/usr/sbin/sshd").exists()
-        || fs::create_dir_all("/run/sshd").is_err()
-    {
+    if !can_start_sshd() {
         return test_support::skip("sshd needs root and the package openssh-server");
     }
     let (first, service) = one_member();
