@@ -321,7 +321,7 @@ esac"#;
     let ssh = concat!(
         r#"for last; do :; done"#,
         "\n",
-        r#"if [ "$1" != -G ]; then shift 12; echo "$*"; elif [ $last = n2 ]; then echo hostname gate; "#,
+        r#"if [ "$1" != -G ]; then shift 8; echo "$*"; elif [ $last = n2 ]; then echo hostname gate; "#,
         r#"else echo hostname $last; fi"#,
     );
     script(&member.home().join("bin/ssh"), ssh);

@@ -1,4 +1,4 @@
-//! Tests `shell` with a real SSH server whose node is reset during the session.
+//! Tests the keepalive messages with which `shell` notices that a node was reset during the session.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -57,4 +57,23 @@ fn a_silent_command_finishes_unless_its_node_is_reset() {
 
     let output = member.run(&["shell", "n1", &command]);
     assert!(output.code != 0 && output.stderr.contains("Connection to 127.0.0.1 closed"), "{output:?}");
+}
+
+#[test]
+fn a_configured_keepalive_interval_replaces_the_default_limit() {
+    if !Path::new("/usr/bin/ssh").exists() {
+        return test_support::skip("the test needs the package openssh-client");
+    }
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-2]"]);
+    let dir = member.home();
+    let config = dir.join("ssh_config");
+    fs::write(&config, "Host n2\nServerAliveInterval 60\nServerAliveCountMax 45\n").expect("our directory");
+
+    // With -G, ssh prints the settings in effect instead of connecting.
+    fs::create_dir_all(dir.join("bin")).expect("our directory");
+    script(&dir.join("bin/ssh"), &format!("/usr/bin/ssh -G -F {} \"$@\" | grep ^serveralive | sort", config.display()));
+
+    assert_eq!(member.ok(&["shell", "n1", "id"]), "n1: serveralivecountmax 30\nn1: serveraliveinterval 10\n");
+    assert_eq!(member.ok(&["shell", "n2", "id"]), "n2: serveralivecountmax 45\nn2: serveraliveinterval 60\n");
 }
