@@ -156,6 +156,32 @@ fn an_undo_by_a_name_that_an_undo_has_freed_leads_to_a_command_that_works() {
 }
 
 #[test]
+fn the_hint_for_a_former_name_undoes_the_selected_change_and_keeps_the_rename() {
+    let member = TestMember::on_loopback("mgt1");
+    let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());
+    let follow_hint = |line: &str| {
+        let text = member.refuses(&line.split(' ').collect::<Vec<_>>(), 105);
+        let hint = text.lines().find_map(|line| line.strip_prefix("hint: use its current name: collective "));
+        ok(hint.and_then(|hint| hint.split(';').next()).expect("a hint"));
+    };
+
+    for line in ["node define n[1-2] custom.a=1", "attrib n1 custom.a=2", "node rename n1 web"] {
+        ok(line);
+    }
+    let text = member.refuses(&["attrib", "undo", "n[1-2]"], 65);
+    assert!(text.contains("whose current names are not selected"), "{text}");
+    follow_hint("attrib undo n1 custom.a");
+    assert_eq!(member.attribute("web", "custom.a").as_deref(), Some("1"));
+
+    ok("group define rack nodes=web custom.b=1");
+    let done = member.json(&["attrib", "--group", "rack", "custom.b=2"]);
+    ok("group rename rack row");
+    follow_hint(&format!("attrib undo --group rack --change {}", done["change"].as_str().expect("an ID")));
+    assert_eq!(ok("node list row"), "web\n");
+    assert_eq!(member.attribute("web", "custom.b").as_deref(), Some("1"));
+}
+
+#[test]
 fn a_restore_and_past_values_follow_renames() {
     let member = TestMember::on_loopback("mgt1");
     let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());

@@ -10,6 +10,7 @@ pub mod whole_command;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::text::shell_word;
 use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
 use collective_db::{
     ChangeHistory, ChangeId, Entity, PRESENT, Precondition, RENAMED_FROM, RENAMED_TO, Values, Writing,
@@ -208,7 +209,7 @@ impl Undo<'_> {
         }
         let presence = of_change().find(|writing| writing.attribute == PRESENT).map(|writing| writing.value.is_some());
         if !is_there && presence != Some(false) {
-            return Err(self.refuse_absent(&history));
+            return Err(self.refuse_absent(&history, names, change));
         }
         let mut plan = UndoPlan {
             node: name.to_owned(),
@@ -278,15 +279,19 @@ impl Undo<'_> {
     }
 
     /// Returns the refusal for a change that was made before a node or group gave up its name.
-    fn refuse_absent(&self, history: &EntityHistory) -> Refusal {
+    fn refuse_absent(&self, history: &EntityHistory, names: &[String], change: Option<&str>) -> Refusal {
         let entity = &history.entity;
         let name = entity.name();
         let current = self.now.name(&self.now.last_holder(entity));
         if self.now.entity(&current).is_some() {
+            // Without the same selection, the suggested command would undo the rename instead.
+            let mut arguments = vec![as_typed(&current)];
+            arguments.extend(names.iter().map(|name| shell_word(name)));
+            arguments.extend(change.map(|change| format!("--change {change}")));
             let hint = format!(
                 "use its current name: collective attrib undo {}; to restore an earlier {name} that was removed, pass \
                  --change with the ID of that removal from collective log",
-                as_typed(&current)
+                arguments.join(" ")
             );
             return Refusal::new(ErrorCode::NotFound, format!("{name} is now called {}", current.name()), hint);
         }

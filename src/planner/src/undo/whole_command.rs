@@ -155,7 +155,11 @@ impl Undo<'_> {
         }
         let CommandUndo { defined: (nodes, groups), restored, label, notes, .. } = &takeback;
         if restored.is_empty() && nodes.is_empty() && groups.is_empty() {
-            let why = notes.first().map_or_else(|| "nothing that it changed still exists".to_owned(), Clone::clone);
+            let why = match notes.first() {
+                Some(note) => note,
+                None if takeback.is_partial => "it affects nodes or groups whose current names are not selected",
+                None => "nothing that it changed still exists",
+            };
             let message = format!("nothing is left to undo of change {label}: {why}");
             return Err(Refusal::new(ErrorCode::BadData, message, "list the changes: collective attrib history NODE"));
         }
