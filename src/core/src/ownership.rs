@@ -33,7 +33,7 @@ use collective_api::Standing;
 use collective_nodes::attributes::Source;
 use collective_planner::placement::coverage::{Allowed, Coverage};
 use collective_planner::placement::election::{Candidates, Expressions};
-use collective_planner::placement::impairments::Impairments;
+use collective_planner::placement::election::impairments::Impairments;
 use collective_planner::placement::manager_records::{lease_id, leased_node, record_of};
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};

@@ -1,4 +1,4 @@
-//! Which member manages a node and which members vote: the election, its stored records, and forecasts.
+//! Which member manages a node and which members vote: the inputs and stored records of the [`election`], and forecasts.
 
 pub mod assignment_records;
 pub mod assignments;
@@ -8,10 +8,8 @@ pub mod candidates;
 pub mod coverage;
 pub mod drain;
 pub mod elastic;
-pub mod election;
 pub mod eligibility;
 pub mod forecast;
-pub mod impairments;
 pub mod manager_records;
 pub mod managers;
 pub mod member_name;
@@ -23,3 +21,5 @@ pub mod voters;
 
 #[cfg(test)]
 mod tests;
+
+pub use collective_protocols::election;

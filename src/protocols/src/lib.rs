@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`swim`] | failure detection |
 //! | [`lease`] | leases for quorum and for the right to manage a node |
+//! | [`election`] | the choice of a manager for each node, which every member computes for itself, without messages |
 //! | [`epoch`] | consensus on the next roster (member list) |
 //! | [`invite`] | authentication of joining servers |
 //! | [`sync`] | anti-entropy replication of the database |
@@ -13,6 +14,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+pub mod election;
 pub mod epoch;
 pub mod facts;
 #[doc(hidden)]

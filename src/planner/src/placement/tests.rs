@@ -13,8 +13,8 @@ use collective_types::roster::{Change, Role, Roster};
 use collective_types::time::WallTime;
 
 use super::candidates::ElectionSnapshot;
+use super::election::impairments::Impairments;
 use super::election::{Candidate, Candidates, Expressions};
-use super::impairments::Impairments;
 use super::manager_records::{keep_newest_records, raised, token_of};
 use super::reach::tests::{id, ids};
 

@@ -7,11 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_protocols::fitness::Fitness;
 use collective_types::identity::MemberId;
 use collective_types::name::SiteName;
 
-use crate::placement::election::{Candidates, ElectionResult};
+use crate::election::{Candidates, ElectionResult};
+use crate::fitness::Fitness;
 
 /// The live members that are not fit, as an input of elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,13 +42,13 @@ impl Impairments {
     }
 
     /// Returns whether fitness matters for the nodes of a site, or of the collective.
-    pub(super) fn apply_to(&self, site: Option<&SiteName>) -> bool {
+    pub fn apply_to(&self, site: Option<&SiteName>) -> bool {
         !self.members.is_empty() && !self.without_storage.contains(&site.cloned())
     }
 }
 
 /// Returns the electorate without the members that are passed over for one node. `election` must have its ranking.
-pub(super) fn fittest(electorate: &Candidates, election: &ElectionResult, has_candidates: bool) -> Candidates {
+pub fn fittest(electorate: &Candidates, election: &ElectionResult, has_candidates: bool) -> Candidates {
     let impairments = electorate.impairments();
     let mut usable = Vec::new();
     for ranked in election.ranked.iter().filter(|ranked| ranked.ruled_out.is_none()) {

@@ -25,6 +25,10 @@
 //!
 //! Nodes behind one BMC are ranked by the name of that BMC (`elect_as`), so they get the same manager.
 
+#[doc(hidden)]
+pub mod eligibility;
+#[doc(hidden)]
+pub mod impairments;
 #[cfg(test)]
 mod tests;
 
@@ -33,7 +37,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use collective_nodes::noderange;
-use collective_protocols::fitness::Fitness;
 use collective_types::identity::{ClusterId, MemberId, RosterHash};
 pub use collective_types::manager_record::{By, FencingToken, ManagerRecord, RecordError, highest};
 use collective_types::name::{MemberName, NodeName, SiteName};
@@ -41,8 +44,9 @@ use collective_types::roster::{Role, Roster, Site};
 use collective_types::safeguards::SKIP_UNKNOWN_CANDIDATES;
 use ring::digest;
 
-use crate::placement::eligibility::narrow;
-use crate::placement::impairments::Impairments;
+use crate::election::eligibility::narrow;
+use crate::election::impairments::Impairments;
+use crate::fitness::Fitness;
 
 /// How candidates are ranked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -172,7 +176,8 @@ impl Candidates {
         Self { impairments, ..self }
     }
 
-    pub(crate) fn impairments(&self) -> &Impairments {
+    #[doc(hidden)]
+    pub fn impairments(&self) -> &Impairments {
         &self.impairments
     }
 
@@ -214,7 +219,8 @@ pub struct Expressions {
 }
 
 /// Returns members as a list of candidates; none if there are none.
-pub(crate) fn list_of(members: &[MemberName]) -> Option<String> {
+#[doc(hidden)]
+pub fn list_of(members: &[MemberName]) -> Option<String> {
     let names: Vec<_> = members.iter().map(MemberName::as_str).collect();
     (!names.is_empty()).then(|| names.join(","))
 }
@@ -241,7 +247,8 @@ impl Expressions {
 
     /// Returns a list of candidates without the members that may not manage a node of this owner; none if nobody is
     /// left.
-    pub(crate) fn for_owner(
+    #[doc(hidden)]
+    pub fn for_owner(
         &mut self,
         text: &str,
         electorate: &Candidates,
@@ -496,7 +503,8 @@ pub fn elect(input: &ElectionInput<'_>, electorate: &Candidates, expressions: &m
 
 /// Whether a node must have the same manager as others. `ElectionInput::node` is then a name that all of them share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Grouping {
+#[doc(hidden)]
+pub enum Grouping {
     Alone,
     /// It was placed together with the others.
     Together,
@@ -505,7 +513,8 @@ pub(crate) enum Grouping {
 }
 
 /// Elects the manager of one node that may belong with others.
-pub(crate) fn elect_as(
+#[doc(hidden)]
+pub fn elect_as(
     input: &ElectionInput<'_>,
     electorate: &Candidates,
     expressions: &mut Expressions,
