@@ -87,6 +87,7 @@ use crate::membership::Membership;
 use crate::membership::joining::JoinConnection;
 use crate::ownership::Ownership;
 use crate::ownership::actions::Actions;
+use crate::ownership::services::Services;
 use crate::ownership::states::States;
 use crate::peers::Peers;
 pub use crate::queries::status::duplicate_addresses::AddressScan;
@@ -110,6 +111,7 @@ pub struct Core {
     pub(super) membership: Membership,
     pub(super) ownership: Ownership,
     pub(super) actions: Actions,
+    pub(super) services: Services,
     pub(super) states: States,
     /// Requests that arrived while this member waits for its first grants under a new roster.
     pub(super) deferred: Vec<Deferred>,
@@ -163,6 +165,7 @@ impl Core {
             ),
             ownership: Ownership::new(rng),
             actions: Actions::default(),
+            services: Services::default(),
             states: States::default(),
             questions: MemberQueries::default(),
             sync_evidence: SyncEvidence::default(),
@@ -325,7 +328,7 @@ impl Core {
                     self.actions.on_invocation_done(&mut self.cx, id, result, &mut self.states);
                 }
             }
-            Event::Service { id, news } => self.ownership.on_service(&self.cx, id, news, &mut self.states),
+            Event::Service { id, news } => self.services.on_news(&self.cx, id, news, &mut self.states),
             Event::IdentityInUse { fingerprint } => self.membership.fingerprint = fingerprint,
             Event::Rotate { id, fingerprint } => self.on_rotate(id, fingerprint),
             Event::Stop => self.on_stop(),

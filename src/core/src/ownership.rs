@@ -16,14 +16,16 @@ pub(crate) mod candidates;
 mod claim_expiry;
 mod claims;
 pub(crate) mod failback;
+pub(crate) mod failure_history;
 mod giving_way;
 pub(crate) mod managers;
 mod name_check;
 mod quorum_regained;
 mod service_failover;
-mod services;
+pub(crate) mod services;
 pub(crate) mod states;
 mod virtual_ips;
+pub(crate) mod workload;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,9 +34,9 @@ use std::time::Duration;
 use collective_api::Standing;
 use collective_nodes::attributes::Source;
 use collective_planner::placement::coverage::{Allowed, Coverage};
-use collective_planner::placement::election::{Candidates, Expressions};
-use collective_planner::placement::election::impairments::Impairments;
 use collective_planner::placement::manager_records::{lease_id, leased_node, record_of};
+use collective_protocols::election::impairments::Impairments;
+use collective_protocols::election::{Candidates, ElectionResult, Expressions};
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::NodeName;
@@ -51,11 +53,11 @@ use crate::ownership::failback::FailBacks;
 use crate::ownership::giving_way::GivingWay;
 use crate::ownership::name_check::NameCheck;
 use crate::ownership::quorum_regained::{Due, QuorumRecovery};
-use crate::ownership::services::Services;
+use crate::ownership::workload::Workload;
 use crate::peers::Peers;
 
 /// The number of nodes that are reviewed in one chunk, so that nothing waits long when there are tens of thousands.
-const CHUNK_NODES: usize = 500;
+pub(crate) const CHUNK_NODES: usize = 500;
 /// How long queued events may delay the next chunk, counted from the end of the last one.
 const BETWEEN_CHUNKS: Duration = Duration::from_millis(100);
 
@@ -96,7 +98,6 @@ pub(crate) struct Ownership {
     fail_backs: FailBacks,
     cover: Coverage,
     returning: QuorumRecovery,
-    services: Services,
     expressions: Expressions,
     /// The random source for back-off times.
     rng: ChaCha8Rng,
@@ -134,7 +135,6 @@ impl Ownership {
             fail_backs: FailBacks::default(),
             cover: Coverage::default(),
             returning: QuorumRecovery::default(),
-            services: Services::default(),
             expressions: Expressions::default(),
             rng,
             last_chunk: Instant::ZERO,
@@ -178,9 +178,14 @@ impl Ownership {
         matches!(self.claims.get(node), Some(ClaimState::Claiming { .. } | ClaimState::Recording { .. }))
     }
 
+    /// Returns whether the name of a node is still being checked (R19), so that nothing may begin on it.
+    pub(crate) fn awaits_name_check(&self, node: &NodeName) -> bool {
+        self.names.holds_back(node)
+    }
+
     /// Returns whether nothing may begin on a node yet, because its name is being checked or it needs a higher token.
     pub(crate) fn awaits_token(&self, cx: &Context, data: &Data, node: &NodeName) -> bool {
-        self.names.holds_back(node) || self.token(node).is_some_and(|token| is_overtaken(cx, data, node, token))
+        self.awaits_name_check(node) || self.token(node).is_some_and(|token| is_overtaken(cx, data, node, token))
     }
 
     pub(crate) fn acting(&self) -> impl Iterator<Item = &NodeName> {
@@ -222,7 +227,14 @@ impl Ownership {
     }
 
     /// Updates this member's claims to match the election.
-    pub(crate) fn update(&mut self, cx: &mut Context, peers: &Peers, leases: &mut Leases, data: &mut Data) {
+    pub(crate) fn update(
+        &mut self,
+        cx: &mut Context,
+        peers: &Peers,
+        leases: &mut Leases,
+        data: &mut Data,
+        workload: &mut impl Workload,
+    ) {
         add_all(&mut self.dirty, std::mem::take(&mut cx.changed.nodes));
         let released = std::mem::take(&mut cx.changed.released).into_iter();
         self.dirty.extend(released.filter_map(|id| leased_node(data.documents.values(), &id).cloned()));
@@ -259,13 +271,13 @@ impl Ownership {
                 self.dirty.insert(node);
             }
         }
-        self.advance_awaited(cx, peers, leases, data);
+        self.advance_awaited(cx, peers, leases, data, workload);
         let dirty = take_chunk(&mut self.dirty);
-        self.review_all(cx, leases, data, dirty);
+        self.review_all(cx, leases, data, workload, dirty);
         if self.dirty.is_empty() && self.returning.next_due().is_none() {
             self.cover.on_whole();
         }
-        self.give_up_lapsed(cx, leases);
+        self.give_up_lapsed(cx, leases, workload);
         self.write_assignments(cx, leases, data);
         self.fail_back(cx, data);
         self.request_releases(cx, leases);
@@ -296,33 +308,50 @@ impl Ownership {
         !is_above && !is_conditional && self.fail_backs.expects(node, &record.value)
     }
 
-    fn review_all(&mut self, cx: &mut Context, leases: &mut Leases, data: &Data, nodes: BTreeSet<NodeName>) {
+    /// Repeats the election for some nodes, and updates everything that depends on its result.
+    fn review_all(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        data: &Data,
+        workload: &mut impl Workload,
+        nodes: BTreeSet<NodeName>,
+    ) {
         if nodes.is_empty() {
             return;
         }
         let electorate = self.electorate.take().unwrap_or_else(|| self.electorate(cx, data));
         let mut expressions = std::mem::take(&mut self.expressions);
         for node in nodes {
-            self.review(cx, leases, data, &node, &electorate, &mut expressions);
+            let exists = data.documents.node_exists(&node);
+            let election = exists.then(|| self.outcome(cx, leases, data, &node, &electorate, &mut expressions));
+            self.elections += 1 + election.as_ref().map_or(0, |election| election.ranked.len() as u64);
+
+            self.review(cx, leases, data, workload, &node, election.as_ref());
+
+            // The health checks need to know which members could take the node over.
+            let mut cover = std::mem::take(&mut self.cover);
+            let ranked = || self.verdict(cx, leases, data, &node, &electorate, &mut expressions);
+            let values = data.documents.values();
+            let allowed = election.map(|election| cover.read(&election, ranked, (&electorate, values, &node)));
+            cover.set(&node, allowed);
+            self.cover = cover;
         }
         self.expressions = expressions;
         self.electorate = Some(electorate);
     }
 
-    /// Repeats the election for one node, and begins or ends this member's claim accordingly.
+    /// Begins or ends this member's claim on a node according to its election, which is `None` if the node is gone.
     fn review(
         &mut self,
         cx: &mut Context,
         leases: &mut Leases,
         data: &Data,
+        workload: &mut impl Workload,
         node: &NodeName,
-        electorate: &Candidates,
-        expressions: &mut Expressions,
+        election: Option<&ElectionResult>,
     ) {
-        let exists = data.documents.node_exists(node);
-        let verdict = exists.then(|| self.outcome(cx, leases, data, node, electorate, expressions));
-        self.elections += 1 + verdict.as_ref().map_or(0, |verdict| verdict.ranked.len() as u64);
-        let desired = verdict.as_ref().and_then(|verdict| verdict.desired.as_ref());
+        let desired = election.and_then(|election| election.desired.as_ref());
         let id = lease_id(data.documents.values(), node);
         let is_seated = leases.standing_for(cx, id) == Standing::Seated;
         if is_seated {
@@ -333,7 +362,7 @@ impl Ownership {
         match (here, self.claims.get(node)) {
             (Some(me), None) => {
                 // R10: the k-th ranked member waits k x T/8.
-                let position = verdict.as_ref().and_then(|verdict| verdict.position(me)).unwrap_or(0);
+                let position = election.and_then(|election| election.position(me)).unwrap_or(0);
                 let position = BACK_OFF.prefers(position, || 0);
                 let wait = cx.roster.timing.lease() / 8 * u32::try_from(position).unwrap_or(u32::MAX);
                 let since = cx.now.boot;
@@ -343,26 +372,21 @@ impl Ownership {
             (Some(_), Some(ClaimState::Acting { token }))
                 if !self.busy.contains(node) && is_overtaken(cx, data, node, token) =>
             {
-                self.claim_above(cx, leases, data, node, token);
+                self.claim_above(cx, leases, data, workload, node, token);
             }
             // A running action finishes before its node is handed over.
-            (None, Some(_)) if exists && self.busy.contains(node) => {}
+            (None, Some(_)) if election.is_some() && self.busy.contains(node) => {}
             // Break before make: the node stays until its services have stopped.
-            (None, Some(ClaimState::Acting { .. })) if self.services.leave(cx, node) => {}
-            (None, Some(_)) => self.give_up(cx, leases, node),
+            (None, Some(ClaimState::Acting { .. })) if workload.leave(cx, node) => {}
+            (None, Some(_)) => self.give_up(cx, leases, workload, node),
             _ => {}
         }
-        self.review_services(cx, data, node);
+        workload.review(cx, data, node, self.token(node));
         self.review_assignment(cx, data, node);
-        self.fail_backs.on_review(node, verdict.as_ref(), here.is_some(), cx.now.boot);
-        let mut cover = std::mem::take(&mut self.cover);
-        let ranked = || self.verdict(cx, leases, data, node, electorate, expressions);
-        let allowed = verdict.map(|verdict| cover.read(&verdict, ranked, (electorate, data.documents.values(), node)));
-        cover.set(node, allowed);
-        self.cover = cover;
+        self.fail_backs.on_review(node, election, here.is_some(), cx.now.boot);
     }
 
-    pub(crate) fn next_due(&self, cx: &Context) -> Option<Instant> {
+    pub(crate) fn next_due(&self, cx: &Context, workload: &impl Workload) -> Option<Instant> {
         if let Some(until) = self.returning.rests_until(cx.now.boot) {
             return self.available_until.into_iter().chain([until]).min();
         }
@@ -372,8 +396,8 @@ impl Ownership {
             return Some(cx.now.boot);
         }
         let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx), self.giving_way.next_due()];
-        let services = self.services.next_due(cx.now.boot);
-        let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), services];
+        let workload = workload.next_due(cx.now.boot);
+        let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), workload];
         claims.into_iter().chain(due).flatten().chain(self.assignments.next_due(cx.now.boot)).min()
     }
 }

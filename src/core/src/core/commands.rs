@@ -206,8 +206,8 @@ impl Core {
 
     /// Sends an order to the managers of its nodes.
     pub(super) fn begin(&mut self, id: RequestId, request: ActionRequest) {
-        let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
-        self.actions.run(&mut self.cx, ActionInputs { peers, leases, data, ownership }, id, request);
+        let Self { cx, peers, leases, data, ownership, services, actions, .. } = self;
+        actions.run(cx, ActionInputs { peers, leases, data, ownership, services }, id, request);
     }
 
     /// Handles the requests that arrived while the first grants under a new roster were on their way.
@@ -252,7 +252,7 @@ impl Core {
         if self.leave_site_first(id, self.cx.me, Request::Leave, within)? {
             return Ok(None);
         }
-        self.ownership.stop_all(&mut self.cx);
+        self.ownership.stop_all(&mut self.cx, &mut self.services);
         self.leases.holder.release_all(self.cx.now.boot);
         let change = Change::Remove { id: self.cx.me };
         let me = self.cx.name_of(self.cx.me);

@@ -70,12 +70,18 @@ impl Core {
                         }
                         ClaimEvent::Refused { node: id, reason, .. } => {
                             let node = self.ownership.claimed_as(&id);
-                            self.ownership.on_claim_refused(&mut self.cx, &mut self.leases, &node, &reason);
+                            self.ownership.on_claim_refused(
+                                &mut self.cx,
+                                &mut self.leases,
+                                &mut self.services,
+                                &node,
+                                &reason,
+                            );
                         }
                     }
                 }
                 self.actions.extend(&mut self.cx, &self.leases, &self.ownership);
-                self.ownership.extend_services(&mut self.cx, &self.leases);
+                self.services.extend(&mut self.cx, &self.leases, &self.ownership);
                 return needs_update;
             }
             Message::LeaseRelease(release) => self.leases.on_release(&mut self.cx, from, &release),

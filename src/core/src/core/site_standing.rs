@@ -58,9 +58,9 @@ impl Core {
     /// Aborts the work that depends on a quorum which this member has lost.
     pub(super) fn give_up_unseated(&mut self) {
         if self.leases.has_any_seat() {
-            self.ownership.give_up_unseated(&mut self.cx, &mut self.leases);
+            self.ownership.give_up_unseated(&mut self.cx, &mut self.leases, &mut self.services);
         } else {
-            self.ownership.stop_all(&mut self.cx);
+            self.ownership.stop_all(&mut self.cx, &mut self.services);
             self.leases.holder.release_all(self.cx.now.boot);
         }
     }
@@ -92,6 +92,6 @@ impl Core {
             self.on_new_site();
         }
         self.data.reconfirm_writes(&mut self.cx);
-        self.ownership.give_up_unseated(&mut self.cx, &mut self.leases);
+        self.ownership.give_up_unseated(&mut self.cx, &mut self.leases, &mut self.services);
     }
 }

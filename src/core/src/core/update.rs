@@ -33,8 +33,8 @@ impl Core {
             self.ownership.on_new_names();
         }
         // This comes first, so that the nodes of the jobs that it ends are no longer busy below.
-        let Self { cx, leases, data, ownership, states, actions, .. } = self;
-        actions.update_second_opinions(cx, leases, data, ownership, states);
+        let Self { cx, leases, data, ownership, services, states, actions, .. } = self;
+        actions.update_second_opinions(cx, leases, data, ownership, services, states);
         actions.probe_unreached_bmcs(cx, leases, data, ownership);
         actions.survey_bmcs(cx, leases, data, ownership);
         self.update_fitness();
@@ -58,7 +58,8 @@ impl Core {
             if is_first && !self.cx.is_autonomous {
                 self.data.acknowledge_revocations(&mut self.cx);
             }
-            let renamed = self.ownership.follow_renames(&mut self.cx, &mut self.leases, &mut self.data);
+            let renamed =
+                self.ownership.follow_renames(&mut self.cx, &mut self.leases, &mut self.data, &mut self.services);
             self.actions.follow_renames(&mut self.cx, &renamed);
             if self.view().may_manage() {
                 let mut busy = self.actions.busy_nodes();
@@ -66,7 +67,7 @@ impl Core {
                     busy.clear();
                 }
                 self.ownership.keep_busy(busy);
-                self.ownership.update(&mut self.cx, &self.peers, &mut self.leases, &mut self.data);
+                self.ownership.update(&mut self.cx, &self.peers, &mut self.leases, &mut self.data, &mut self.services);
                 self.states.update(&mut self.cx, &mut self.data, &self.ownership);
                 self.record_power_ons();
             }
@@ -80,11 +81,16 @@ impl Core {
         self.update_jobs();
         self.update_data();
         self.data.compact(&mut self.cx);
-        self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
+        self.services.update(&mut self.cx, &mut self.leases, &mut self.data, &mut self.ownership, &mut self.states);
         self.actions.hand_over(&mut self.cx, &self.leases, &mut self.data, &mut self.ownership);
         self.update_job_holds();
-        let inputs =
-            ActionInputs { peers: &self.peers, leases: &self.leases, data: &self.data, ownership: &self.ownership };
+        let inputs = ActionInputs {
+            peers: &self.peers,
+            leases: &self.leases,
+            data: &self.data,
+            ownership: &self.ownership,
+            services: &self.services,
+        };
         self.actions.update(&mut self.cx, inputs);
         if self.actions.awaits_barrier(self.data.barrier.next_round()) {
             self.data.barrier.begin();
@@ -111,7 +117,7 @@ impl Core {
         let cx = &mut self.cx;
         cx.fitness.set(Fault::BmcsUnreachable, self.actions.unreached_bmcs());
         cx.fitness.set(Fault::BmcsSilent, self.actions.silent_bmcs());
-        cx.fitness.set(Fault::ServiceStuck, self.ownership.stuck_services());
+        cx.fitness.set(Fault::ServiceStuck, self.services.stuck_nodes());
 
         let is_dispensable = cx.fitness.condition().has_disk_fault()
             && self.peers.have_quorum(cx, &cx.local_scope(), Condition::has_sound_disk);
@@ -247,7 +253,7 @@ impl Core {
         self.resign_jobs();
         self.actions.stop(&mut self.cx);
         self.questions.stop(&mut self.cx);
-        self.ownership.stop_all(&mut self.cx);
+        self.ownership.stop_all(&mut self.cx, &mut self.services);
         self.leases.holder.release_all(self.cx.now.boot);
         let release = LeaseRelease { session: self.cx.session };
         for voter in self.cx.roster.grantors(self.cx.me) {
@@ -260,7 +266,7 @@ impl Core {
     /// Continues all work on documents. Each step of a name check may begin a write or a read barrier.
     fn update_data(&mut self) {
         self.continue_data();
-        while self.ownership.check_names(&mut self.cx, &mut self.leases, &mut self.data) {
+        while self.ownership.check_names(&mut self.cx, &mut self.leases, &mut self.data, &mut self.services) {
             self.continue_data();
         }
     }
@@ -304,7 +310,7 @@ impl Core {
             (OnConfirmed::Continue(id), outcome) => self.on_plain_write_ended(id, outcome),
             (OnConfirmed::Turn(turn), outcome) => self.on_turn_written(turn, outcome),
             (OnConfirmed::Act(nodes), Ok(())) => {
-                self.ownership.on_recorded(&mut self.cx, &mut self.leases, &mut self.data, &nodes);
+                self.ownership.on_recorded(&mut self.cx, &mut self.leases, &mut self.data, &mut self.services, &nodes);
             }
             (OnConfirmed::CheckNames, outcome) => self.ownership.on_names_stored(outcome.is_ok()),
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),

@@ -50,7 +50,7 @@ impl Core {
             self.jobs.next_due(&self.cx),
             self.leases.locks_due(&self.cx),
             self.data.next_due(&self.cx),
-            self.view().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
+            self.view().may_manage().then(|| self.ownership.next_due(&self.cx, &self.services)).flatten(),
             if self.view().may_manage() { self.states.next_due() } else { None },
             self.actions.next_due(self.cx.now.boot),
             self.questions.next_due(),

@@ -48,6 +48,7 @@ use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::second_opinion::SecondOpinions;
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
 use crate::ownership::actions::unreached_bmcs::UnreachedBmcs;
+use crate::ownership::services::Services;
 use crate::ownership::states::{Found, States};
 use crate::peers::Peers;
 
@@ -101,6 +102,13 @@ pub(crate) struct ActionInputs<'a> {
     pub(crate) leases: &'a Leases,
     pub(crate) data: &'a Data,
     pub(crate) ownership: &'a Ownership,
+    pub(crate) services: &'a Services,
+}
+
+/// Returns whether this member manages a node that it is about to release. No action may start on such a node, because
+/// it would be ended at once.
+fn is_leaving(ownership: &Ownership, services: &Services, node: &NodeName) -> bool {
+    ownership.is_handing_over(node) || (services.is_leaving(node) && ownership.is_acting(node))
 }
 
 /// One request to run an action on nodes.

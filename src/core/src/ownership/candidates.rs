@@ -1,4 +1,4 @@
-//! Tracks which members are available to manage nodes, and runs the manager election (`election.rs`) with that input.
+//! Tracks which members are available to manage nodes, and runs the manager [`election`] with that input.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +7,8 @@ use collective_api::Standing;
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Documents, Entity};
 use collective_planner::placement::candidates::{DRAIN_NOW, ElectionSnapshot, verdict};
-use collective_planner::placement::election::{self, Candidate, Candidates, ElectionResult, Expressions};
 use collective_planner::placement::manager_records::lease_id;
+use collective_protocols::election::{self, Candidate, Candidates, ElectionResult, Expressions};
 use collective_protocols::fitness::Fitness;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::MemberId;

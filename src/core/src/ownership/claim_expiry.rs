@@ -12,6 +12,7 @@ use crate::event::{EVERY_HOOK, Effect};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::claims::ClaimState;
+use crate::ownership::workload::Workload;
 
 impl Ownership {
     /// Returns whether this member acts for a node at this moment (R5). The result is never cached.
@@ -73,7 +74,7 @@ impl Ownership {
     /// A voter that knows a higher term from the other side of a partition refuses a claim permanently. If one of the
     /// voters that confirmed the claim then fails, it has no majority left. Claims are given one more round, because
     /// grants may be on their way.
-    pub(crate) fn give_up_lapsed(&mut self, cx: &mut Context, leases: &mut Leases) {
+    pub(crate) fn give_up_lapsed(&mut self, cx: &mut Context, leases: &mut Leases, workload: &mut impl Workload) {
         let now = cx.now.boot;
         if now < self.lapse_check_at {
             return;
@@ -113,7 +114,7 @@ impl Ownership {
         let before = std::mem::replace(&mut self.lapsed, lapsed);
         let twice: Vec<_> = before.intersection(&self.lapsed).cloned().collect();
         for node in twice {
-            self.give_up(cx, leases, &node);
+            self.give_up(cx, leases, workload, &node);
             cx.changed.nodes.insert(node);
         }
     }

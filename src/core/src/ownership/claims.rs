@@ -26,6 +26,7 @@ use crate::data::writes::OnConfirmed;
 use crate::event::Effect;
 use crate::leases::Leases;
 use crate::ownership::assignments::puts_of_claim;
+use crate::ownership::workload::Workload;
 use crate::ownership::{CHUNK_NODES, Ownership};
 use crate::peers::Peers;
 
@@ -166,6 +167,7 @@ impl Ownership {
         cx: &mut Context,
         leases: &mut Leases,
         data: &mut Data,
+        workload: &mut impl Workload,
     ) -> BTreeMap<NodeName, NodeName> {
         let values = data.documents.values();
         if !values.has_ids() || self.claims.by_node.is_empty() {
@@ -180,12 +182,12 @@ impl Ownership {
                     moved.push((self.claims.id(&old).clone(), old, new, token));
                 }
                 // The next review claims whichever node has the name now.
-                _ => self.give_up(cx, leases, &old),
+                _ => self.give_up(cx, leases, workload, &old),
             }
         }
         for (_, old, _, token) in &moved {
             self.claims.remove(old);
-            self.on_ceased(cx, old, *token);
+            self.on_ceased(cx, workload, old, *token);
         }
         let names: BTreeMap<_, _> = moved.iter().map(|(_, old, new, _)| (old.clone(), new.clone())).collect();
         if !names.is_empty() {
@@ -193,7 +195,7 @@ impl Ownership {
         }
         for (id, _, new, token) in moved {
             self.claims.begin(new.clone(), id, ClaimState::Acting { token });
-            self.announce_when_checked(cx, leases, data, &new);
+            self.announce_when_checked(cx, leases, data, workload, &new);
         }
         names
     }
@@ -295,10 +297,11 @@ impl Ownership {
         cx: &mut Context,
         leases: &mut Leases,
         data: &Data,
+        workload: &mut impl Workload,
         node: &NodeName,
         token: FencingToken,
     ) {
-        self.cease(cx, node, token);
+        self.cease(cx, workload, node, token);
         let id = self.claims.id(node);
         let last = recorded(&data.documents, &cx.roster, id).term.max(leases.voter.highest_term(id));
         self.claim(cx, leases, node, 1 + last.max(token.term));
@@ -318,6 +321,7 @@ impl Ownership {
         &mut self,
         cx: &mut Context,
         leases: &mut Leases,
+        workload: &mut impl Workload,
         node: &NodeName,
         reason: &RefusalReason,
     ) {
@@ -340,7 +344,7 @@ impl Ownership {
             }
             (Some(ClaimState::Recording { .. } | ClaimState::Acting { .. }), _) => {
                 // Another member holds the node: a voter lost its memory, or this member's lease lapsed unnoticed.
-                self.give_up(cx, leases, node);
+                self.give_up(cx, leases, workload, node);
                 cx.changed.nodes.insert(node.clone());
             }
             _ => {}
@@ -415,9 +419,10 @@ impl Ownership {
         cx: &mut Context,
         leases: &mut Leases,
         data: &mut Data,
+        workload: &mut impl Workload,
         nodes: &[(NodeName, FencingToken)],
     ) {
-        self.services.last_acquired_at = cx.now.boot;
+        workload.on_acquired(cx.now.boot);
         for (node, token) in nodes {
             // The claim was given up or replaced while its record was being written.
             if self.claims.get(node) != Some(ClaimState::Recording { term: token.term }) {
@@ -425,9 +430,9 @@ impl Ownership {
             }
             self.returning.on_acting(node);
             self.claims.insert(node.clone(), ClaimState::Acting { token: *token });
-            self.review_services(cx, data, node);
+            workload.review(cx, data, node, Some(*token));
             self.review_assignment(cx, data, node);
-            self.announce_when_checked(cx, leases, data, node);
+            self.announce_when_checked(cx, leases, data, workload, node);
         }
     }
 
@@ -447,23 +452,29 @@ impl Ownership {
     }
 
     /// Stops acting for a node, then releases it: break before make.
-    pub(crate) fn give_up(&mut self, cx: &mut Context, leases: &mut Leases, node: &NodeName) {
+    pub(crate) fn give_up(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        workload: &mut impl Workload,
+        node: &NodeName,
+    ) {
         let id = self.claims.id(node).clone();
         let Some(state) = self.claims.remove(node) else { return };
         if let ClaimState::Acting { token } = state {
-            self.cease(cx, node, token);
+            self.cease(cx, workload, node, token);
         }
         leases.holder.release(&id, cx.now.boot);
     }
 
     /// Stops everything that runs for a node, and raises the event for that.
-    fn cease(&mut self, cx: &mut Context, node: &NodeName, token: FencingToken) {
+    fn cease(&mut self, cx: &mut Context, workload: &mut impl Workload, node: &NodeName, token: FencingToken) {
         cx.out.push(Effect::Cease { node: node.clone() });
-        self.on_ceased(cx, node, token);
+        self.on_ceased(cx, workload, node, token);
     }
 
-    fn on_ceased(&mut self, cx: &mut Context, node: &NodeName, token: FencingToken) {
-        self.services.on_ceased(node);
+    fn on_ceased(&mut self, cx: &mut Context, workload: &mut impl Workload, node: &NodeName, token: FencingToken) {
+        workload.on_ceased(node);
         // The start was never announced, so the end is not either.
         if self.names.forget(node) {
             return;
@@ -475,20 +486,20 @@ impl Ownership {
     }
 
     /// R20: gives up the nodes for which this member has no standing, while it keeps others.
-    pub(crate) fn give_up_unseated(&mut self, cx: &mut Context, leases: &mut Leases) {
+    pub(crate) fn give_up_unseated(&mut self, cx: &mut Context, leases: &mut Leases, workload: &mut impl Workload) {
         let is_lost = |node: &&NodeName| leases.standing_for(cx, self.claims.id(node)) != Standing::Seated;
         for node in self.claims.by_node.keys().filter(is_lost).cloned().collect::<Vec<_>>() {
-            self.give_up(cx, leases, &node);
+            self.give_up(cx, leases, workload, &node);
         }
         cx.changed.all = true;
     }
 
     /// Drops all claims at once, because quorum is lost or the daemon stops.
-    pub(crate) fn stop_all(&mut self, cx: &mut Context) {
+    pub(crate) fn stop_all(&mut self, cx: &mut Context, workload: &mut impl Workload) {
         let states = std::mem::take(&mut self.claims).by_node.into_iter();
         let acting = |(node, state)| if let ClaimState::Acting { token } = state { Some((node, token)) } else { None };
         let managed: Vec<_> = states.filter_map(acting).collect();
-        managed.iter().for_each(|(node, token)| self.cease(cx, node, *token));
+        managed.iter().for_each(|(node, token)| self.cease(cx, workload, node, *token));
         let managed = managed.into_iter().map(|(node, _)| node);
         self.returning.on_loss(managed, cx.roster.timing.lease(), cx.now.boot);
         self.confirmed.clear();

@@ -12,8 +12,8 @@ use collective_db::{Entity, Put};
 use collective_nodes::attributes;
 use collective_nodes::schema::MANAGER;
 use collective_planner::placement::balance::{BalancePlan, Place, Places};
-use collective_planner::placement::election::{Candidates, ElectionResult, Expressions, Reason};
 use collective_planner::placement::manager_records::record_ahead;
+use collective_protocols::election::{Candidates, ElectionResult, Expressions, Reason};
 use collective_types::identity::MemberId;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{MemberName, NodeName};
@@ -22,7 +22,7 @@ use collective_types::time::Instant;
 use crate::context::Context;
 use crate::data::Data;
 use crate::ownership::Ownership;
-use crate::ownership::service_failover::FailureHistory;
+use crate::ownership::failure_history::FailureHistory;
 
 /// How long this member must have had quorum, and the next manager been available, before a node moves by itself.
 pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);
@@ -214,7 +214,7 @@ impl Ownership {
     }
 
     /// Returns the record with which this member hands a node over.
-    pub(super) fn handing_over(&mut self, cx: &Context, data: &Data, node: &NodeName, to: &MemberName) -> Option<Put> {
+    pub(crate) fn handing_over(&mut self, cx: &Context, data: &Data, node: &NodeName, to: &MemberName) -> Option<Put> {
         let entity = Entity::Node(node.clone());
         let record = record_ahead(&data.documents, &entity)?;
         let pinned = attributes::effective(&data.documents, node, MANAGER).map(|found| found.value);
@@ -231,10 +231,9 @@ impl Ownership {
         Some(Put { entity, attribute: ManagerRecord::ATTRIBUTE.into(), value: Some(record.to_string()) })
     }
 
-    /// Returns whether this member manages a node that it has just handed over. No action may start on such a node,
-    /// because it would be ended at once.
-    pub(crate) fn is_leaving(&self, node: &NodeName) -> bool {
-        (self.fail_backs.leaving.contains(node) || self.services.is_leaving(node)) && self.is_acting(node)
+    /// Returns whether this member manages a node that it has just handed over.
+    pub(crate) fn is_handing_over(&self, node: &NodeName) -> bool {
+        self.fail_backs.leaving.contains(node) && self.is_acting(node)
     }
 
     /// Returns when the placement of a node, the members or the groups last changed.

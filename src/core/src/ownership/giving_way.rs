@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use collective_planner::placement::election::impairments::Impairments;
 use collective_planner::placement::manager_records::leased_node;
+use collective_protocols::election::impairments::Impairments;
 use collective_protocols::facts::Capability;
 use collective_protocols::fitness::{Condition, Fitness};
 use collective_types::identity::MemberId;

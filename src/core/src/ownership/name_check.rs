@@ -22,6 +22,7 @@ use crate::data::Data;
 use crate::data::read_barrier::Round;
 use crate::data::writes::OnConfirmed;
 use crate::leases::Leases;
+use crate::ownership::workload::Workload;
 use crate::ownership::{Ownership, is_overtaken};
 
 /// For how many leases a check may run before it is repeated for the nodes that still wait.
@@ -99,26 +100,33 @@ impl Ownership {
         cx: &mut Context,
         leases: &mut Leases,
         data: &mut Data,
+        workload: &mut impl Workload,
         node: &NodeName,
     ) {
         // In document format 1, two nodes never compete for a name.
         let is_checked = !NAME_IS_CHECKED.forbids(data.documents.has_logical_times());
         if is_checked || (self.names.is_current && self.names.running.is_none()) {
-            return self.on_name_checked(cx, leases, data, node);
+            return self.on_name_checked(cx, leases, data, workload, node);
         }
         let awaited = if self.names.is_current { Awaited::RunningCheck } else { Awaited::NextCheck };
         self.names.waiting.insert(node.clone(), awaited);
     }
 
     /// Takes the next step of the check. Returns whether there was one.
-    pub(crate) fn check_names(&mut self, cx: &mut Context, leases: &mut Leases, data: &mut Data) -> bool {
+    pub(crate) fn check_names(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        data: &mut Data,
+        workload: &mut impl Workload,
+    ) -> bool {
         let Some(check) = &mut self.names.running else { return self.begin_name_check(cx, data) };
         match check.stage {
             Stage::Stored => check.stage = Stage::Reading(data.barrier.begin()),
             Stage::Reading(round) if data.has_passed(cx, round, &check.scope) => {
                 self.names.running = None;
                 for node in self.names.nodes(Awaited::RunningCheck) {
-                    self.on_name_checked(cx, leases, data, &node);
+                    self.on_name_checked(cx, leases, data, workload, &node);
                 }
             }
             Stage::Reading(_) if check.until <= cx.now.boot => self.names.fail(),
@@ -153,7 +161,14 @@ impl Ownership {
         }
     }
 
-    fn on_name_checked(&mut self, cx: &mut Context, leases: &mut Leases, data: &mut Data, node: &NodeName) {
+    fn on_name_checked(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        data: &mut Data,
+        workload: &mut impl Workload,
+        node: &NodeName,
+    ) {
         self.names.waiting.remove(node);
         let Some(token) = self.token(node) else { return };
         let raise = record_above_rivals(data, node, token);
@@ -164,13 +179,13 @@ impl Ownership {
         self.names.waiting.insert(node.clone(), Awaited::HigherToken);
         cx.changed.nodes.insert(node.clone());
         if self.busy.contains(node) {
-            self.services.refuse_all(data, node, "waiting for an action to end, because the node needs a new token");
+            workload.on_token_delayed(data, node);
         }
         let Some(record) = raise else { return };
         let puts = vec![put_record(&Entity::Node(node.clone()), &record)];
         let within = cx.roster.timing.lease();
         if data.write(cx, puts, Wait::Majority, within, OnConfirmed::Nothing).is_err() {
-            self.give_up(cx, leases, node);
+            self.give_up(cx, leases, workload, node);
         }
     }
 }

@@ -29,8 +29,10 @@ use crate::data::Data;
 use crate::event::{Effect, InvocationId, Service, ServiceNews};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
+use crate::ownership::service_failover::{fail_over, reset_backoff};
 use crate::ownership::states::{Found, States};
 use crate::ownership::virtual_ips::{Contention, VirtualIps};
+use crate::ownership::workload::Workload;
 
 /// Maximum number of nodes for which a member runs services. All of them must stop quickly when it is partitioned.
 const NODES_MAX: usize = 64;
@@ -43,10 +45,10 @@ const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The services of the nodes that this member manages, or has just managed.
 #[derive(Debug, Default)]
-pub(super) struct Services {
+pub(crate) struct Services {
     by_node: BTreeMap<NodeName, NodeServices>,
     /// When this member last began to manage any node.
-    pub(super) last_acquired_at: Instant,
+    last_acquired_at: Instant,
     /// The services that may not run, each with the reason, until that is stored as their state.
     refused: Vec<(NodeName, String, String)>,
     /// The virtual IPs of all nodes; `None` until this member manages a service.
@@ -141,38 +143,9 @@ struct Running {
 }
 
 impl Services {
-    /// Begins to stop the services of a node that goes to another member. Returns false if none runs.
-    pub(super) fn leave(&mut self, cx: &Context, node: &NodeName) -> bool {
-        let Some(of_node) = self.by_node.get_mut(node) else { return false };
-        of_node.needs_confirmed_stop |= cx.fitness.is_disabled();
-        of_node.is_leaving |= !of_node.running.is_empty() || of_node.must_retry_stop();
-        of_node.is_leaving
-    }
-
-    pub(super) fn is_leaving(&self, node: &NodeName) -> bool {
+    /// Returns whether a node is released as soon as its services have stopped.
+    pub(crate) fn is_leaving(&self, node: &NodeName) -> bool {
         self.by_node.get(node).is_some_and(|of_node| of_node.is_leaving)
-    }
-
-    /// Reports why none of a node's services may run.
-    pub(super) fn refuse_all(&mut self, data: &Data, node: &NodeName, why: &str) {
-        let names = family(data.documents.values(), node, SERVICE).into_keys();
-        self.refused.extend(names.map(|name| (node.clone(), name.to_owned(), why.to_owned())));
-    }
-
-    /// Records that this member does not manage a node any more. [`Effect::Cease`] stops its services.
-    pub(super) fn on_ceased(&mut self, node: &NodeName) {
-        let Some(NodeServices { mut running, .. }) = self.by_node.remove(node) else { return };
-        running.values_mut().for_each(|running| running.until = None);
-        self.by_node.insert(node.clone(), NodeServices { running, ..NodeServices::default() });
-    }
-
-    /// Returns when the next waiting service may start.
-    pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
-        let of = |of_node: &NodeServices| {
-            let times = of_node.again_at.values().copied().chain([of_node.free_at, of_node.uncontested_at]);
-            times.filter(|at| *at > now).min()
-        };
-        self.by_node.values().filter_map(of).min()
     }
 
     /// Removes the services whose virtual IP belongs to another node from `wanted`. Returns the remaining ones that
@@ -214,20 +187,24 @@ impl Services {
     }
 }
 
-impl Ownership {
+impl Workload for Services {
+    fn on_acquired(&mut self, now: Instant) {
+        self.last_acquired_at = now;
+    }
+
     /// Reads which services a node should have, if this member manages it.
-    pub(super) fn review_services(&mut self, cx: &Context, data: &Data, node: &NodeName) {
+    fn review(&mut self, cx: &Context, data: &Data, node: &NodeName, token: Option<FencingToken>) {
         let values = data.documents.values();
-        if let Some(vips) = &mut self.services.vips {
+        if let Some(vips) = &mut self.vips {
             vips.update(values, &cx.roster, node);
         }
-        let Some(token) = self.token(node) else {
-            self.services.blocked.remove(node);
+        let Some(token) = token else {
+            self.blocked.remove(node);
             return;
         };
         let mut wanted = family(values, node, SERVICE);
-        let contested = self.services.resolve_contention(cx, values, node, &mut wanted);
-        let Services { by_node, last_acquired_at, refused, recovered, .. } = &mut self.services;
+        let contested = self.resolve_contention(cx, values, node, &mut wanted);
+        let Services { by_node, last_acquired_at, refused, recovered, .. } = self;
         if !by_node.contains_key(node) && (wanted.is_empty() || by_node.len() >= NODES_MAX) {
             let why = || format!("a member can run services for at most {NODES_MAX} nodes");
             return refused.extend(wanted.into_keys().map(|name| (node.clone(), name.to_owned(), why())));
@@ -260,26 +237,60 @@ impl Ownership {
         }
     }
 
+    /// Reports why none of a node's services may run.
+    fn on_token_delayed(&mut self, data: &Data, node: &NodeName) {
+        let why = "waiting for an action to end, because the node needs a new token";
+        let names = family(data.documents.values(), node, SERVICE).into_keys();
+        self.refused.extend(names.map(|name| (node.clone(), name.to_owned(), why.to_owned())));
+    }
+
+    /// Begins to stop the services of a node that goes to another member. Returns false if none runs.
+    fn leave(&mut self, cx: &Context, node: &NodeName) -> bool {
+        let Some(of_node) = self.by_node.get_mut(node) else { return false };
+        of_node.needs_confirmed_stop |= cx.fitness.is_disabled();
+        of_node.is_leaving |= !of_node.running.is_empty() || of_node.must_retry_stop();
+        of_node.is_leaving
+    }
+
+    /// Records that this member does not manage a node any more. [`Effect::Cease`] stops its services.
+    fn on_ceased(&mut self, node: &NodeName) {
+        let Some(NodeServices { mut running, .. }) = self.by_node.remove(node) else { return };
+        running.values_mut().for_each(|running| running.until = None);
+        self.by_node.insert(node.clone(), NodeServices { running, ..NodeServices::default() });
+    }
+
+    /// Returns when the next waiting service may start.
+    fn next_due(&self, now: Instant) -> Option<Instant> {
+        let of = |of_node: &NodeServices| {
+            let times = of_node.again_at.values().copied().chain([of_node.free_at, of_node.uncontested_at]);
+            times.filter(|at| *at > now).min()
+        };
+        self.by_node.values().filter_map(of).min()
+    }
+}
+
+impl Services {
     /// Stops the services that are not wanted, starts those that are, and releases the nodes that waited for a stop.
-    pub(crate) fn update_services(
+    pub(crate) fn update(
         &mut self,
         cx: &mut Context,
         leases: &mut Leases,
         data: &mut Data,
+        ownership: &mut Ownership,
         states: &mut States,
     ) {
-        self.services.review_rivals(cx);
-        for (node, name, why) in std::mem::take(&mut self.services.refused) {
+        self.review_rivals(cx);
+        for (node, name, why) in std::mem::take(&mut self.refused) {
             states.note(cx, node, format!("{SERVICE_STATE}{name}"), Some(Found::new("failed", &why)));
         }
-        for node in std::mem::take(&mut self.services.recovered) {
-            self.reset_backoff(cx, data, &node);
+        for node in std::mem::take(&mut self.recovered) {
+            reset_backoff(cx, data, ownership, &node);
         }
-        for node in std::mem::take(&mut self.services.failing) {
-            self.fail_over(cx, leases, data, &node);
+        for node in std::mem::take(&mut self.failing) {
+            fail_over(cx, leases, data, ownership, &node);
         }
-        for node in self.services.by_node.keys().cloned().collect::<Vec<_>>() {
-            let Some(mut of_node) = self.services.by_node.remove(&node) else { continue };
+        for node in self.by_node.keys().cloned().collect::<Vec<_>>() {
+            let Some(mut of_node) = self.by_node.remove(&node) else { continue };
             let NodeServices { wanted, running, is_leaving, .. } = &mut of_node;
             for (name, running) in running {
                 if (*is_leaving || wanted.get(name) != Some(&running.value)) && running.until.take().is_some() {
@@ -290,53 +301,43 @@ impl Ownership {
             let is_in_doubt = !of_node.unstopped.is_empty();
             let is_reported = !is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
             if of_node.is_leaving && of_node.must_retry_stop() {
-                self.retry_stops(cx, &node, &mut of_node);
-                self.services.by_node.insert(node, of_node);
+                retry_stops(cx, ownership, &node, &mut of_node);
+                self.by_node.insert(node, of_node);
             } else if of_node.is_leaving && of_node.running.is_empty() && is_reported {
-                self.release_stopped(cx, leases, data, &node, is_in_doubt);
+                self.release_stopped(cx, leases, data, ownership, &node, is_in_doubt);
             } else if of_node.is_leaving || !(of_node.wanted.is_empty() && of_node.running.is_empty()) {
-                self.start_services(cx, leases, &node, &mut of_node);
-                self.services.by_node.insert(node, of_node);
+                self.start(cx, leases, ownership, &node, &mut of_node);
+                self.by_node.insert(node, of_node);
             }
-        }
-    }
-
-    /// Runs the stop hooks that have failed again. A service whose deadline has passed is only stopped.
-    fn retry_stops(&self, cx: &mut Context, node: &NodeName, of_node: &mut NodeServices) {
-        of_node.is_stuck = true;
-        let token = self.token(node).map(|token| token.to_string()).unwrap_or_default();
-        for (name, value) in &of_node.unstopped {
-            if of_node.running.contains_key(name) || of_node.again_at.get(name).is_some_and(|at| *at > cx.now.boot) {
-                continue;
-            }
-            let id = InvocationId(cx.next_number());
-            of_node
-                .running
-                .insert(name.clone(), Running { id, value: value.clone(), until: None, phase: Phase::Started });
-            let service =
-                Service { node: node.clone(), name: name.clone(), value: value.clone(), token: token.clone() };
-            cx.out.push(Effect::Serve { id, service, until: cx.now.boot });
         }
     }
 
     /// Returns whether a node stays here only because its service cannot be stopped.
     pub(crate) fn is_stuck(&self, node: &NodeName) -> bool {
-        self.services.by_node.get(node).is_some_and(|of_node| of_node.is_stuck)
+        self.by_node.get(node).is_some_and(|of_node| of_node.is_stuck)
     }
 
     /// Names those nodes; none if there are none.
-    pub(crate) fn stuck_services(&self) -> Option<String> {
-        let stuck = self.services.by_node.iter().filter(|(_, of_node)| of_node.is_stuck);
+    pub(crate) fn stuck_nodes(&self) -> Option<String> {
+        let stuck = self.by_node.iter().filter(|(_, of_node)| of_node.is_stuck);
         let nodes: Vec<_> = stuck.map(|(node, _)| node.clone()).collect();
         (!nodes.is_empty()).then(|| some_of(&nodes))
     }
 
-    fn start_services(&self, cx: &mut Context, leases: &Leases, node: &NodeName, of_node: &mut NodeServices) {
+    fn start(
+        &self,
+        cx: &mut Context,
+        leases: &Leases,
+        ownership: &Ownership,
+        node: &NodeName,
+        of_node: &mut NodeServices,
+    ) {
         let now = cx.now.boot;
         // R5: checked at the moment of the start.
-        let until = self.acts_until(cx, leases, node).filter(|until| Self::is_renewed(cx, *until));
-        let (Some(until), Some(token)) = (until, self.token(node)) else { return };
-        if of_node.is_leaving || self.names.holds_back(node) || of_node.free_at.max(of_node.uncontested_at) > now {
+        let until = ownership.acts_until(cx, leases, node).filter(|until| Ownership::is_renewed(cx, *until));
+        let (Some(until), Some(token)) = (until, ownership.token(node)) else { return };
+        if of_node.is_leaving || ownership.awaits_name_check(node) || of_node.free_at.max(of_node.uncontested_at) > now
+        {
             return;
         }
         for (name, value) in &of_node.wanted {
@@ -345,7 +346,7 @@ impl Ownership {
             }
             // It may still be stopping under the former name of the node.
             let is_stopping = |other: &Running| other.value == *value && other.until.is_none();
-            if self.services.by_node.values().any(|other| other.running.get(name).is_some_and(is_stopping)) {
+            if self.by_node.values().any(|other| other.running.get(name).is_some_and(is_stopping)) {
                 continue;
             }
             let id = InvocationId(cx.next_number());
@@ -364,26 +365,27 @@ impl Ownership {
         cx: &mut Context,
         leases: &mut Leases,
         data: &mut Data,
+        ownership: &mut Ownership,
         node: &NodeName,
         is_in_doubt: bool,
     ) {
         let entity = Entity::Node(node.clone());
-        if let Some(token) = self.token(node)
+        if let Some(token) = ownership.token(node)
             && !is_in_doubt
             && data.documents.entity(&entity).is_some()
         {
             let put = Put { entity, attribute: SERVICES_STOPPED.into(), value: Some(token.term.to_string()) };
             data.write_in_background(cx, vec![put]);
         }
-        self.give_up(cx, leases, node);
+        ownership.give_up(cx, leases, self, node);
         // The election may name this member again by now.
         cx.changed.nodes.insert(node.clone());
     }
 
     /// Moves the deadlines of services after the lease was renewed.
-    pub(crate) fn extend_services(&mut self, cx: &mut Context, leases: &Leases) {
-        let renewed: Vec<_> = self.services.by_node.keys().map(|node| self.acts_until(cx, leases, node)).collect();
-        for (of_node, until) in self.services.by_node.values_mut().zip(renewed) {
+    pub(crate) fn extend(&mut self, cx: &mut Context, leases: &Leases, ownership: &Ownership) {
+        let renewed: Vec<_> = self.by_node.keys().map(|node| ownership.acts_until(cx, leases, node)).collect();
+        for (of_node, until) in self.by_node.values_mut().zip(renewed) {
             let Some(until) = until.filter(|until| *until > cx.now.boot) else { continue };
             for running in of_node.running.values_mut().filter(|running| running.until.is_some_and(|it| it < until)) {
                 running.until = Some(until);
@@ -393,8 +395,8 @@ impl Ownership {
     }
 
     /// Handles a report from the runner of a service.
-    pub(crate) fn on_service(&mut self, cx: &Context, id: InvocationId, news: ServiceNews, states: &mut States) {
-        let mut all = self.services.by_node.iter_mut();
+    pub(crate) fn on_news(&mut self, cx: &Context, id: InvocationId, news: ServiceNews, states: &mut States) {
+        let mut all = self.by_node.iter_mut();
         let found = all.find_map(|(node, of_node)| {
             let name = of_node.running.iter().find(|(_, running)| running.id == id)?.0.clone();
             Some((node, of_node, name))
@@ -417,7 +419,7 @@ impl Ownership {
                 running.phase = Phase::Stable;
                 of_node.failures.remove(&name);
                 if of_node.is_healthy() {
-                    self.services.recovered.insert(node.clone());
+                    self.recovered.insert(node.clone());
                 }
             }
             // The daemon cannot start the stop hook, and keeps trying.
@@ -433,17 +435,32 @@ impl Ownership {
             }
             ServiceNews::Ended(outcome) => {
                 of_node.on_ended(&name, outcome.is_ok(), now);
-                let is_blocked = self.services.blocked.get(node).is_some_and(|blocked| blocked.contains(&name));
+                let is_blocked = self.blocked.get(node).is_some_and(|blocked| blocked.contains(&name));
                 match outcome {
                     Ok(()) if is_blocked || of_node.wanted.contains_key(&name) => {}
                     Ok(()) => note(None),
                     Err(why) => note(Some(Found::new("failed", &why))),
                 }
                 if of_node.needs_failover(&name) {
-                    self.services.failing.insert(node.clone());
+                    self.failing.insert(node.clone());
                 }
             }
         }
+    }
+}
+
+/// Runs the stop hooks that have failed again. A service whose deadline has passed is only stopped.
+fn retry_stops(cx: &mut Context, ownership: &Ownership, node: &NodeName, of_node: &mut NodeServices) {
+    of_node.is_stuck = true;
+    let token = ownership.token(node).map(|token| token.to_string()).unwrap_or_default();
+    for (name, value) in &of_node.unstopped {
+        if of_node.running.contains_key(name) || of_node.again_at.get(name).is_some_and(|at| *at > cx.now.boot) {
+            continue;
+        }
+        let id = InvocationId(cx.next_number());
+        of_node.running.insert(name.clone(), Running { id, value: value.clone(), until: None, phase: Phase::Started });
+        let service = Service { node: node.clone(), name: name.clone(), value: value.clone(), token: token.clone() };
+        cx.out.push(Effect::Serve { id, service, until: cx.now.boot });
     }
 }
 

@@ -67,7 +67,7 @@ fn clearing_the_mark_of_a_failover_is_retried_once_in_a_lease() {
     lone.finish_saves();
     lone.pass_seconds(1);
     assert_eq!(record(&lone).despite, Some(name(2)));
-    assert!(lone.core.ownership.next_due(&lone.core.cx) > Some(lone.now.boot));
+    assert!(lone.core.ownership.next_due(&lone.core.cx, &lone.core.services) > Some(lone.now.boot));
     lone.core.cx.fitness.set(Fault::DiskFull, None);
     lone.pass_seconds(3);
     assert_eq!(record(&lone).despite, None);

@@ -2,7 +2,7 @@
 //! knows whether an action is running on it.
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
-use collective_planner::placement::election::Expressions;
+use collective_protocols::election::Expressions;
 use collective_types::name::NodeName;
 
 use crate::calls::encoding::Task;

@@ -24,9 +24,11 @@ use crate::data::Data;
 use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
-use crate::ownership::actions::Actions;
 use crate::ownership::actions::audit::Duty;
-use crate::ownership::service_failover::Standbys;
+use crate::ownership::actions::{Actions, is_leaving};
+use crate::ownership::failure_history::Standbys;
+use crate::ownership::service_failover::failing_over;
+use crate::ownership::services::Services;
 use crate::ownership::states::States;
 
 /// How many standbys are asked.
@@ -124,6 +126,7 @@ impl Actions {
         leases: &Leases,
         data: &mut Data,
         ownership: &mut Ownership,
+        services: &Services,
         states: &mut States,
     ) {
         let mut puts = Vec::new();
@@ -137,7 +140,8 @@ impl Actions {
             // The invocation is gone if its client is.
             let Some(node) = self.invocations.get(&id).map(|invocation| invocation.name.clone()) else { continue };
             // Another invocation on the node may have found out first.
-            let standbys = if ownership.is_leaving(&node) { None } else { ownership.standbys(cx, leases, data, &node) };
+            let standbys =
+                if is_leaving(ownership, services, &node) { None } else { ownership.standbys(cx, leases, data, &node) };
             let Some(standbys) = standbys else {
                 self.finish_invocation(cx, id, for_next_manager(inquiry.result), states);
                 continue;
@@ -160,7 +164,7 @@ impl Actions {
             let mut result = inquiry.result;
             match decide(&cx.name_of(cx.me), &inquiry.findings, &standbys) {
                 Verdict::MoveTo(successor) => {
-                    puts.extend(ownership.failing_over(cx, data, &node, &successor));
+                    puts.extend(failing_over(cx, data, ownership, &node, &successor));
                     result = for_next_manager(result);
                 }
                 Verdict::Stay(Some(remark)) => add_to_error(&mut result, &remark),

@@ -21,7 +21,7 @@ use crate::ownership::Ownership;
 use crate::ownership::actions::attempts::{AttemptId, withdrawn};
 use crate::ownership::actions::power_on::starts_node;
 use crate::ownership::actions::resets::Reset;
-use crate::ownership::actions::{ActionInputs, Actions, Batch};
+use crate::ownership::actions::{ActionInputs, Actions, Batch, is_leaving};
 
 /// How many actions of a batch start in one event. More would delay lease renewals.
 const STARTS_PER_EVENT: usize = 16;
@@ -229,12 +229,12 @@ impl Actions {
             }
         }
         let ownership = inputs.ownership;
-        if ownership.is_stuck(node) {
+        if inputs.services.is_stuck(node) {
             let message =
                 format!("{} cannot hand {node} over, because its service cannot be stopped", cx.name_of(cx.me));
             return Readiness::Refused(Refusal::new(ErrorCode::TryAgain, message, "for the cause: collective status"));
         }
-        if inputs.expects_token(cx, node) || ownership.is_leaving(node) {
+        if inputs.expects_token(cx, node) || is_leaving(ownership, inputs.services, node) {
             return Readiness::Changing;
         }
         let until = match ownership.claim_valid_until(cx, inputs.leases, node) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use collective_api::ActionResult;
 use collective_nodes::attributes::Source;
 use collective_planner::lookups::some_of;
-use collective_planner::placement::election::{ElectionResult, Expressions, Ranked};
+use collective_protocols::election::{ElectionResult, Expressions, Ranked};
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;

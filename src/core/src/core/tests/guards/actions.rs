@@ -32,8 +32,8 @@ pub(crate) fn on_nodes(nodes: &[&str], order: ActionRequest) -> ActionRequest {
 impl Lone {
     pub(crate) fn begin_order(&mut self, order: ActionRequest) -> RequestId {
         self.requests += 1;
-        let Core { cx, peers, leases, data, ownership, actions, .. } = &mut self.core;
-        actions.run(cx, ActionInputs { peers, leases, data, ownership }, RequestId(self.requests), order);
+        let Core { cx, peers, leases, data, ownership, services, actions, .. } = &mut self.core;
+        actions.run(cx, ActionInputs { peers, leases, data, ownership, services }, RequestId(self.requests), order);
         self.core.update();
         self.handle(Event::Wake);
         RequestId(self.requests)
@@ -306,8 +306,8 @@ fn every_try_of_an_action_has_its_own_audit_records_even_if_it_never_starts() {
 #[test]
 fn every_node_of_a_large_request_gets_a_result_over_several_events() {
     let mut lone = Lone::start();
-    let Core { cx, peers, leases, data, ownership, actions, .. } = &mut lone.core;
-    let inputs = ActionInputs { peers, leases, data, ownership };
+    let Core { cx, peers, leases, data, ownership, services, actions, .. } = &mut lone.core;
+    let inputs = ActionInputs { peers, leases, data, ownership, services };
     let nodes = (0..10_001).map(|number| node(&format!("n{number}"))).collect();
     actions.run(cx, inputs, RequestId(1), ActionRequest { nodes, ..order("tick") });
     for _ in 0..2 {

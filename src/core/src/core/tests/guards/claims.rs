@@ -47,7 +47,7 @@ pub(super) fn store_record(core: &mut Core, manager: &str, term: u64) {
 
 /// Updates the claims, and returns the term of the one on n1.
 pub(super) fn update_claim(core: &mut Core) -> Option<u64> {
-    core.ownership.update(&mut core.cx, &core.peers, &mut core.leases, &mut core.data);
+    core.ownership.update(&mut core.cx, &core.peers, &mut core.leases, &mut core.data, &mut core.services);
     core.leases.holder.claims().find(|claim| claim.node.as_str() == "n1").map(|claim| claim.term)
 }
 
@@ -65,7 +65,7 @@ pub(super) fn acquire(core: &mut Core) {
     update_claim(core);
     core.granted_by(&[1, 2, 4]);
     let records = write_records(core);
-    core.ownership.on_recorded(&mut core.cx, &mut core.leases, &mut core.data, &records);
+    core.ownership.on_recorded(&mut core.cx, &mut core.leases, &mut core.data, &mut core.services, &records);
 }
 
 /// Returns the next request of a seated member that has these claims.
@@ -95,13 +95,13 @@ pub(super) fn has_ceased(core: &mut Core, name: &str) -> bool {
 }
 
 fn refuse(core: &mut Core, reason: RefusalReason) {
-    core.ownership.on_claim_refused(&mut core.cx, &mut core.leases, &node("n1"), &reason);
+    core.ownership.on_claim_refused(&mut core.cx, &mut core.leases, &mut core.services, &node("n1"), &reason);
 }
 
 #[track_caller]
 fn assert_claims_after(core: &mut Core, wait: Duration) {
     assert_eq!(update_claim(core), None);
-    assert_eq!(core.ownership.next_due(&core.cx), Some(core.cx.now.boot + wait));
+    assert_eq!(core.ownership.next_due(&core.cx, &core.services), Some(core.cx.now.boot + wait));
     core.assert_lasts(wait, |core| update_claim(core).is_none());
 }
 
@@ -129,7 +129,7 @@ fn a_node_is_claimed_soon_after_its_holder_releases_it() {
     hear_claims(&mut core, 2, &[("n1", 1)]);
     assert_eq!(update_claim(&mut core), None);
     hear_claims(&mut core, 2, &[]);
-    assert_eq!(core.ownership.next_due(&core.cx), Some(core.cx.now.boot));
+    assert_eq!(core.ownership.next_due(&core.cx, &core.services), Some(core.cx.now.boot));
     assert_claims_after(&mut core, LEASE / 24);
 }
 
@@ -182,7 +182,7 @@ fn an_unanswered_claim_is_released_after_half_a_lease_and_repeated_after_a_rando
     let mut waits = Vec::new();
     for _ in 0..10 {
         core.assert_lasts(LEASE / 2, |core| update_claim(core).is_some());
-        let wait = core.ownership.next_due(&core.cx).expect("a retry").since(core.cx.now.boot);
+        let wait = core.ownership.next_due(&core.cx, &core.services).expect("a retry").since(core.cx.now.boot);
         assert!((LEASE / 20..LEASE / 4).contains(&wait) && !waits.contains(&wait), "{wait:?}");
         assert_claims_after(&mut core, wait);
         waits.push(wait);
@@ -232,7 +232,7 @@ fn only_the_confirmation_and_the_record_of_the_current_term_count() {
         let records = [(node("n1"), FencingToken::new(core.cx.roster.version, term))];
         core.ownership.on_not_recorded(&records);
         assert_eq!(write_records(&mut core).len(), usize::from(is_current), "a failed write is repeated");
-        core.ownership.on_recorded(&mut core.cx, &mut core.leases, &mut core.data, &records);
+        core.ownership.on_recorded(&mut core.cx, &mut core.leases, &mut core.data, &mut core.services, &records);
         assert_eq!(core.ownership.acting_count(), usize::from(is_current));
     }
 }
@@ -248,7 +248,7 @@ fn a_record_waits_for_other_claims_for_at_most_half_a_lease() {
     let stale = RefusalReason::StaleTerm { at_least: 2 };
     core.ownership.on_confirmed(node("n1"), 1);
     let is_waiting = |core: &mut Core| {
-        core.ownership.on_claim_refused(&mut core.cx, &mut core.leases, &node("n2"), &stale);
+        core.ownership.on_claim_refused(&mut core.cx, &mut core.leases, &mut core.services, &node("n2"), &stale);
         update_claim(core);
         core.cx.out.saves.is_empty()
     };
@@ -279,7 +279,7 @@ fn an_idle_manager_claims_above_a_competing_record_at_once() {
         let mut core = manager(voters(3));
         update_claim(&mut core);
         store_record(&mut core, recorded, term);
-        assert_eq!(core.ownership.next_due(&core.cx), Some(core.cx.now.boot));
+        assert_eq!(core.ownership.next_due(&core.cx, &core.services), Some(core.cx.now.boot));
         assert_eq!(update_claim(&mut core), Some(term + 1));
     }
 }
@@ -289,7 +289,7 @@ fn a_member_keeps_and_claims_only_the_nodes_for_which_it_is_seated() {
     let mut core = manager(with_site(&[1, 4], Active));
     for (standing, term) in [(Standing::Seated, Some(1)), (Standing::Rejoining, None), (Standing::Seated, Some(2))] {
         core.leases.site.standing = standing;
-        core.ownership.give_up_unseated(&mut core.cx, &mut core.leases);
+        core.ownership.give_up_unseated(&mut core.cx, &mut core.leases, &mut core.services);
         assert_eq!(has_ceased(&mut core, "n1"), term.is_none());
         assert_eq!(update_claim(&mut core), term);
     }
@@ -302,7 +302,7 @@ fn after_a_loss_of_quorum_a_member_claims_its_own_nodes_first_and_later_if_quoru
     store(&mut core, "n2", CANDIDATES, "m1");
     update_claim(&mut core);
     for is_flapping in [false, true] {
-        core.ownership.stop_all(&mut core.cx);
+        core.ownership.stop_all(&mut core.cx, &mut core.services);
         core.leases.holder.release_all(core.cx.now.boot);
         assert!(has_ceased(&mut core, "n1") && core.ownership.is_behind());
         if is_flapping {
@@ -334,7 +334,7 @@ fn a_renamed_node_is_released_under_its_id() {
     assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
     let core = &mut lone.core;
     assert!(core.leases.holder.claims().any(|claim| claim.node.as_str() == "n1"));
-    core.ownership.give_up(&mut core.cx, &mut core.leases, &node("web"));
+    core.ownership.give_up(&mut core.cx, &mut core.leases, &mut core.services, &node("web"));
     assert!(core.leases.holder.claims().all(|claim| claim.node.as_str() != "n1"));
 }
 

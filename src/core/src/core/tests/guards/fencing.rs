@@ -31,12 +31,12 @@ fn deadlines(core: &mut Core) -> Vec<Instant> {
 }
 
 fn call_from_m2(core: &mut Core, order: ActionRequest) {
-    let Core { cx, peers, leases, data, ownership, actions, .. } = core;
+    let Core { cx, peers, leases, data, ownership, services, actions, .. } = core;
     cx.out.take();
     let number = cx.next_number();
     actions.on_run_call(cx, id(2), number, order);
     actions.hand_over(cx, leases, data, ownership);
-    actions.update(cx, ActionInputs { peers, leases, data, ownership });
+    actions.update(cx, ActionInputs { peers, leases, data, ownership, services });
 }
 
 /// Returns the error with which a call is answered at once.
@@ -115,7 +115,7 @@ fn a_service_starts_only_under_a_fresh_lease_and_its_deadline_follows_each_renew
         core.cx.out.take();
         core.pass(LEASE / 2);
         core.granted_by(grantors);
-        core.ownership.update_services(&mut core.cx, &mut core.leases, &mut core.data, &mut core.states);
+        core.services.update(&mut core.cx, &mut core.leases, &mut core.data, &mut core.ownership, &mut core.states);
         assert_eq!(deadlines(&mut core), Vec::from_iter(has_deadline.then_some(core.cx.now.boot + USABLE)));
     }
 }
@@ -243,7 +243,7 @@ fn take_over(core: &mut Core, name: &str) {
 
 /// Advances the name check, and returns the nodes for which a change of manager was announced.
 fn check_names(core: &mut Core) -> Vec<String> {
-    while core.ownership.check_names(&mut core.cx, &mut core.leases, &mut core.data) {}
+    while core.ownership.check_names(&mut core.cx, &mut core.leases, &mut core.data, &mut core.services) {}
     let announced = core.cx.out.take().into_iter().filter_map(|effect| match effect {
         Effect::Happened { event, .. } if event.token.is_some() => event.node.map(|node| node.to_string()),
         _ => None,
@@ -291,7 +291,7 @@ fn a_token_that_is_overtaken_during_the_name_check_is_never_announced() {
     assert_eq!(update_claim(&mut core), Some(6));
     acquire(&mut core);
     assert_eq!(check_names(&mut core), ["n1"]);
-    core.ownership.give_up(&mut core.cx, &mut core.leases, &node("n1"));
+    core.ownership.give_up(&mut core.cx, &mut core.leases, &mut core.services, &node("n1"));
     assert_eq!(check_names(&mut core), ["n1"]);
 }
 
@@ -319,16 +319,16 @@ fn a_renamed_node_keeps_its_claim_and_starts_no_service_until_the_new_name_is_ch
     store(&mut core, "n1", "collective.service.web", "on");
     store(&mut core, "n1", NAME, "web");
     core.ownership.on_new_names();
-    core.ownership.follow_renames(&mut core.cx, &mut core.leases, &mut core.data);
+    core.ownership.follow_renames(&mut core.cx, &mut core.leases, &mut core.data, &mut core.services);
     assert!(core.cx.out.take().contains(&Effect::Rename { names: [(node("n1"), node("web"))].into() }));
     core.pass(LEASE / 2);
     core.granted_by(&[1, 2]);
     assert_eq!(update_claim(&mut core), Some(1));
     check_names(&mut core);
-    core.ownership.update_services(&mut core.cx, &mut core.leases, &mut core.data, &mut core.states);
+    core.services.update(&mut core.cx, &mut core.leases, &mut core.data, &mut core.ownership, &mut core.states);
     assert_eq!(deadlines(&mut core), []);
     assert_eq!(finish_name_check(&mut core), ["web"]);
-    core.ownership.update_services(&mut core.cx, &mut core.leases, &mut core.data, &mut core.states);
+    core.services.update(&mut core.cx, &mut core.leases, &mut core.data, &mut core.ownership, &mut core.states);
     assert_eq!(deadlines(&mut core).len(), 1);
 }
 

@@ -80,7 +80,7 @@ fn standing_in(count: usize, policy: &str, failback: &str) -> Core {
 }
 
 fn leaving(core: &Core) -> usize {
-    core.ownership.acting().filter(|node| core.ownership.is_leaving(node)).count()
+    core.ownership.acting().filter(|node| core.ownership.is_handing_over(node)).count()
 }
 
 /// Asserts after how many seconds a failback and a rebalancing begin, if something happens after 30 seconds.

@@ -37,7 +37,7 @@ fn a_better_candidate_is_elected_until_its_lease_expires() {
     assert!(is_available(&mut core, "m2"));
     core.assert_lasts(LEASE, |core| is_available(core, "m2"));
     core.assert_lasts(LEASE / 8, |core| update_claim(core).is_none());
-    assert!(core.ownership.next_due(&core.cx) > Some(core.cx.now.boot));
+    assert!(core.ownership.next_due(&core.cx, &core.services) > Some(core.cx.now.boot));
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_member_without_a_vote_reads_the_manager_from_its_record() {
     assert_eq!(manager_of_n1(&core), Some(id(2)));
     gossip(&mut core, 2, seated());
     assert!(is_available(&mut core, "m2"));
-    assert!(core.ownership.next_due(&core.cx) > Some(core.cx.now.boot));
+    assert!(core.ownership.next_due(&core.cx, &core.services) > Some(core.cx.now.boot));
 }
 
 #[test]
@@ -169,8 +169,8 @@ fn the_former_name_of_a_node_has_no_manager() {
 
 /// Requests an action on n1, and returns its error if it fails at once.
 fn refusal_of_action(core: &mut Core) -> Option<ErrorCode> {
-    let Core { cx, peers, leases, data, ownership, actions, .. } = core;
-    let inputs = ActionInputs { peers, leases, data, ownership };
+    let Core { cx, peers, leases, data, ownership, services, actions, .. } = core;
+    let inputs = ActionInputs { peers, leases, data, ownership, services };
     actions.run(cx, inputs, RequestId(1), order("tick"));
     actions.update(cx, inputs);
     cx.out.take().into_iter().find_map(|effect| match effect {

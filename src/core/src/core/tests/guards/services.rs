@@ -31,7 +31,7 @@ fn update(core: &mut Core) -> Option<InvocationId> {
     core.granted_by(&[1, 2]);
     hear_claims(core, 2, &[]);
     update_claim(core);
-    core.ownership.update_services(&mut core.cx, &mut core.leases, &mut core.data, &mut core.states);
+    core.services.update(&mut core.cx, &mut core.leases, &mut core.data, &mut core.ownership, &mut core.states);
     core.complete_saves();
     core.cx.out.take().into_iter().find_map(|it| if let Effect::Serve { id, .. } = it { Some(id) } else { None })
 }
@@ -42,11 +42,11 @@ fn starts_after(core: &mut Core, wait: Duration) -> InvocationId {
         assert_eq!(update(core), None);
         core.pass(wait - NANOSECOND);
         assert_eq!(update(core), None);
-        assert_eq!(core.ownership.next_due(&core.cx), Some(core.cx.now.boot + NANOSECOND));
+        assert_eq!(core.ownership.next_due(&core.cx, &core.services), Some(core.cx.now.boot + NANOSECOND));
         core.pass(NANOSECOND);
     }
     let service = update(core).expect("a start");
-    assert!(core.ownership.next_due(&core.cx) > Some(core.cx.now.boot));
+    assert!(core.ownership.next_due(&core.cx, &core.services) > Some(core.cx.now.boot));
     service
 }
 
@@ -58,7 +58,7 @@ fn serving() -> (Core, InvocationId) {
 }
 
 fn report(core: &mut Core, service: InvocationId, news: &[ServiceNews]) {
-    news.iter().for_each(|news| core.ownership.on_service(&core.cx, service, news.clone(), &mut core.states));
+    news.iter().for_each(|news| core.services.on_news(&core.cx, service, news.clone(), &mut core.states));
 }
 
 fn has_value(core: &Core, attribute: &str) -> bool {
@@ -147,13 +147,13 @@ fn earlier_failovers_are_forgotten_once_all_services_are_stable_or_one_has_anoth
 fn a_node_is_released_after_its_service_has_ended_and_only_a_successful_stop_is_published() {
     for (end, has_stopped) in [(STOPPED, true), (not_stopped(), false)] {
         let (mut core, service) = serving();
-        assert!(!core.ownership.is_leaving(&node("n1")));
+        assert!(!core.services.is_leaving(&node("n1")));
         store(&mut core, "n1", CANDIDATES, "m2");
         let keeps_node = |core: &mut Core| {
             assert_eq!(update(core), None);
             core.leases.holder.is_claimed(&node("n1"))
         };
-        assert!(keeps_node(&mut core) && core.ownership.is_leaving(&node("n1")));
+        assert!(keeps_node(&mut core) && core.services.is_leaving(&node("n1")));
         store(&mut core, "n1", "collective.service.mail", "on");
         store(&mut core, "n1", CANDIDATES, "m1");
         assert!(keeps_node(&mut core));
@@ -222,10 +222,10 @@ fn actions_are_refused_on_a_node_whose_service_cannot_be_stopped() {
     put(&mut lone, "n1", CANDIDATES, None);
     lone.begin_order(order("console"));
     lone.pass_seconds(1);
-    assert_eq!((lone.take_action_outcomes(), lone.core.ownership.stuck_services()), (Vec::new(), None));
+    assert_eq!((lone.take_action_outcomes(), lone.core.services.stuck_nodes()), (Vec::new(), None));
     report_last(&mut lone, failed());
     assert_eq!(lone.take_action_outcomes(), [Err(ErrorCode::TryAgain)]);
-    assert_eq!(lone.core.ownership.stuck_services().as_deref(), Some("n1"));
+    assert_eq!(lone.core.services.stuck_nodes().as_deref(), Some("n1"));
 }
 
 #[test]

@@ -108,9 +108,9 @@ fn a_confirmed_claim_is_not_recorded_if_it_was_given_up_meanwhile() {
         for ack in std::mem::take(&mut mesh.intercepted) {
             mesh.member(2).core.on_message(id(1), ack);
         }
-        let Core { cx, leases, data, ownership, .. } = &mut mesh.member(2).core;
+        let Core { cx, leases, data, ownership, services, .. } = &mut mesh.member(2).core;
         if is_given_up {
-            ownership.give_up(cx, leases, &node);
+            ownership.give_up(cx, leases, services, &node);
         }
         ownership.record_confirmed(cx, leases, data);
         mesh.pass(TICK);
