@@ -9,9 +9,8 @@
 //! - The election only decides who tries to claim a node. Exclusion comes from the leases, so members with different
 //!   views are safe.
 
-pub(crate) mod actions;
 mod assignments;
-mod awaited;
+pub(crate) mod awaited;
 pub(crate) mod candidates;
 mod claim_expiry;
 mod claims;
@@ -21,10 +20,6 @@ mod giving_way;
 pub(crate) mod managers;
 mod name_check;
 mod quorum_regained;
-mod service_failover;
-pub(crate) mod services;
-pub(crate) mod states;
-mod virtual_ips;
 pub(crate) mod workload;
 
 use std::collections::BTreeSet;

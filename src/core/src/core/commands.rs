@@ -27,7 +27,7 @@ use crate::calls::encoding::{ActionRequest, RequestedBy, Task};
 use crate::core::Core;
 use crate::event::RequestId;
 use crate::membership::changes::Origin;
-use crate::ownership::actions::ActionInputs;
+use crate::operations::actions::ActionInputs;
 
 /// A request that may have to wait.
 #[derive(Debug)]

@@ -32,9 +32,9 @@ use crate::core::jobs::tasks::Pending;
 use crate::data::read_barrier::Round;
 use crate::data::writes::{NewWrite, OnConfirmed, requested_by};
 use crate::event::RequestId;
-use crate::jobs::lease::JobLease;
-use crate::jobs::output::OutputQueue;
-use crate::ownership::actions::Actions;
+use crate::operations::actions::Actions;
+use crate::operations::jobs::lease::JobLease;
+use crate::operations::jobs::output::OutputQueue;
 use crate::view::CoreView;
 
 /// The jobs that need a driver, as far as this member is concerned.

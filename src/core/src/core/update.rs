@@ -15,7 +15,7 @@ use crate::context::{About, Context};
 use crate::core::Core;
 use crate::data::writes::OnConfirmed;
 use crate::event::Effect;
-use crate::ownership::actions::ActionInputs;
+use crate::operations::actions::ActionInputs;
 use crate::ownership::candidates::ends_actions;
 use crate::peers::Peers;
 

@@ -222,7 +222,7 @@ pub(crate) enum OnConfirmed {
     Act(Vec<(NodeName, FencingToken)>),
     /// Continue the check of the nodes' names (`ownership/name_check.rs`).
     CheckNames,
-    /// Announce the node states that were written, which are queued under this number (`ownership/states.rs`).
+    /// Announce the node states that were written, which are queued under this number (`operations/states.rs`).
     Announce(u64),
     /// Note that the collective has the changes of this member's site (`data/site_merge.rs`).
     Merged,

@@ -7,7 +7,7 @@ use collective_planner::jobs::rollout::reboots::Rebooted;
 use super::*;
 use crate::calls::encoding::{ActionRequest, RequestedBy, Task};
 use crate::core::tests::conflicting_actions::with_managed_nodes;
-use crate::ownership::actions::ActionInputs;
+use crate::operations::actions::ActionInputs;
 
 /// Returns the request for a task on n1.
 pub(crate) fn task(task: Task) -> ActionRequest {

@@ -10,7 +10,7 @@ use super::claims::{RENEWAL, acquire, candidate, has_ceased, hear_claims, manage
 use super::*;
 use crate::calls::encoding::{ActionRequest, Task};
 use crate::event::EVERY_HOOK;
-use crate::ownership::actions::ActionInputs;
+use crate::operations::actions::ActionInputs;
 
 fn acts(core: &mut Core) -> bool {
     core.ownership.acts(&core.cx, &core.leases, &node("n1"), core.cx.now.boot)

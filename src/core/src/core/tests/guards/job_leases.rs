@@ -4,7 +4,7 @@ use collective_planner::jobs::record::JobName;
 
 use super::claims::hear_claims;
 use super::*;
-use crate::jobs::lease::JobLease;
+use crate::operations::jobs::lease::JobLease;
 
 const DELAY: Duration = Duration::from_millis(300);
 

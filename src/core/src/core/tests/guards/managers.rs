@@ -10,7 +10,7 @@ use super::claims::{
 };
 use super::leases::{facts, gossip, key};
 use super::*;
-use crate::ownership::actions::ActionInputs;
+use crate::operations::actions::ActionInputs;
 
 fn is_available(core: &mut Core, member: &str) -> bool {
     update_claim(core);

@@ -28,10 +28,10 @@ use crate::context::Context;
 use crate::data::Data;
 use crate::event::{Effect, InvocationId, Service, ServiceNews};
 use crate::leases::Leases;
+use crate::operations::service_failover::{fail_over, reset_backoff};
+use crate::operations::states::{Found, States};
+use crate::operations::virtual_ips::{Contention, VirtualIps};
 use crate::ownership::Ownership;
-use crate::ownership::service_failover::{fail_over, reset_backoff};
-use crate::ownership::states::{Found, States};
-use crate::ownership::virtual_ips::{Contention, VirtualIps};
 use crate::ownership::workload::Workload;
 
 /// Maximum number of nodes for which a member runs services. All of them must stop quickly when it is partitioned.

@@ -5,7 +5,7 @@
 //!                                                           └─ otherwise ─> the failure, with what was found
 //! ```
 //! A ping needs no login and changes nothing, so it needs no claim. This member pings too, because the BMC may only
-//! have been restarting. The move is a [failover](crate::ownership::service_failover), whose backoff prevents flapping.
+//! have been restarting. The move is a [failover](crate::operations::service_failover), whose backoff prevents flapping.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +23,13 @@ use crate::context::Context;
 use crate::data::Data;
 use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
+use crate::operations::actions::audit::Duty;
+use crate::operations::actions::{Actions, is_leaving};
+use crate::operations::service_failover::failing_over;
+use crate::operations::services::Services;
+use crate::operations::states::States;
 use crate::ownership::Ownership;
-use crate::ownership::actions::audit::Duty;
-use crate::ownership::actions::{Actions, is_leaving};
 use crate::ownership::failure_history::Standbys;
-use crate::ownership::service_failover::failing_over;
-use crate::ownership::services::Services;
-use crate::ownership::states::States;
 
 /// How many standbys are asked.
 const ASKED_MAX: usize = 5;

@@ -14,8 +14,8 @@ use crate::calls::Asker;
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::event::{Effect, RequestId};
-use crate::ownership::actions::starting::not_managed;
-use crate::ownership::actions::{ActionInputs, Actions, Batch};
+use crate::operations::actions::starting::not_managed;
+use crate::operations::actions::{ActionInputs, Actions, Batch};
 
 /// How many attempts are remembered. A job has at most 500 in progress.
 const ATTEMPTS_MAX: usize = 4_096;

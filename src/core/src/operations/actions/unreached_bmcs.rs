@@ -21,10 +21,10 @@ use crate::calls::{Arrived, Calls};
 use crate::context::Context;
 use crate::data::Data;
 use crate::leases::Leases;
+use crate::operations::actions::Actions;
+use crate::operations::actions::audit::Duty;
+use crate::operations::actions::second_opinion::{NO_ANSWER, PING_WITHIN};
 use crate::ownership::Ownership;
-use crate::ownership::actions::Actions;
-use crate::ownership::actions::audit::Duty;
-use crate::ownership::actions::second_opinion::{NO_ANSWER, PING_WITHIN};
 
 const SAMPLE_MAX: usize = 8;
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);

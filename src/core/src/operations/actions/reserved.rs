@@ -18,7 +18,7 @@ use collective_types::safeguards::ONE_CHANGE;
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
-use crate::ownership::actions::{Actions, AuditStage, Batch, Lane};
+use crate::operations::actions::{Actions, AuditStage, Batch, Lane};
 
 impl Batch {
     /// Returns the operation of a batch that runs an action.

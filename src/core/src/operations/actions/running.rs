@@ -9,7 +9,7 @@ use collective_types::name::NodeName;
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::event::Effect;
-use crate::ownership::actions::{Actions, Lane};
+use crate::operations::actions::{Actions, Lane};
 
 impl Actions {
     /// Returns the nodes on which an action runs here that should end before another member takes them.

@@ -17,11 +17,11 @@ use crate::calls::{Arrived, Asker};
 use crate::context::Context;
 use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
+use crate::operations::actions::attempts::{AttemptId, withdrawn};
+use crate::operations::actions::power_on::starts_node;
+use crate::operations::actions::resets::Reset;
+use crate::operations::actions::{ActionInputs, Actions, Batch, is_leaving};
 use crate::ownership::Ownership;
-use crate::ownership::actions::attempts::{AttemptId, withdrawn};
-use crate::ownership::actions::power_on::starts_node;
-use crate::ownership::actions::resets::Reset;
-use crate::ownership::actions::{ActionInputs, Actions, Batch, is_leaving};
 
 /// How many actions of a batch start in one event. More would delay lease renewals.
 const STARTS_PER_EVENT: usize = 16;

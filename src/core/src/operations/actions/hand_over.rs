@@ -9,8 +9,8 @@ use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
 use crate::leases::Leases;
+use crate::operations::actions::Actions;
 use crate::ownership::Ownership;
-use crate::ownership::actions::Actions;
 
 /// The reason given when a running action prevents a handover.
 pub(super) const BUSY: &str = "an action is running";

@@ -19,8 +19,8 @@ use collective_types::time::Instant;
 use crate::calls::encoding::{ActionRequest, Task, claim_first};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
-use crate::ownership::actions::starting::vacated;
-use crate::ownership::actions::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
+use crate::operations::actions::starting::vacated;
+use crate::operations::actions::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
 use crate::ownership::awaited::AWAITED_MAX;
 
 /// The maximum number of manager lookups for one batch in one event.
