@@ -1,5 +1,5 @@
-//! Checks the import order of the core's components, and the links between the pages of the manual. The compiler
-//! enforces the layers between crates.
+//! Checks the layers of the core, the import order of its components, and the links between the pages of the manual.
+//! The compiler enforces the layers between crates.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,11 +14,16 @@ const PARTS: &[&str] = &[
     "data",
     "membership",
     "ownership",
-    "jobs",
+    "operations",
+    "hooks",
     "view",
     "queries",
     "core",
 ];
+/// The parts that form the mesh. Their place in [`PARTS`] keeps them from naming the core's operations.
+const MESH: &[&str] = &["peers", "leases", "data", "membership", "ownership"];
+/// The modules of the planner that belong to operations.
+const PLANNED_OPERATIONS: &[&str] = &["action_results", "actions", "deployment", "discovery", "jobs"];
 /// The sources of the core.
 const CORE: &str = "src/core/src/";
 
@@ -27,8 +32,9 @@ fn each_part_of_the_core_imports_only_the_parts_below_it() {
     let mut wrong = Vec::new();
     for (path, text) in sources() {
         let Some(file) = path.strip_prefix(CORE) else { continue };
-        let code: String = code_lines(&text).map(|(_, line)| format!("{line}\n")).collect();
-        wrong.extend(upward_imports(file, &code).into_iter().map(|part| format!("{path} may not name {part}")));
+        wrong.extend(
+            upward_imports(file, &code_of(&text)).into_iter().map(|part| format!("{path} may not name {part}")),
+        );
     }
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
 }
@@ -40,10 +46,36 @@ fn an_upward_import_is_found() {
         ("leases.rs", "use crate::{\n    event::Event,\n    ownership::{self, claims},\n};", &["ownership"; 2]),
         ("leases/quorum.rs", "fn f(of: &super::super::core::Core) {}", &["core"]),
         ("leases.rs", "use super::{core as all, event};", &["core"]),
+        ("ownership/claims.rs", "use crate::operations::services::Services;", &["operations"]),
+        ("operations/services.rs", "use crate::ownership::workload::Workload;", &[]),
         ("ownership/claims.rs", "use crate::leases::Leases;", &[]),
         ("ownership/claims.rs", "use super::{Ownership, failback::FailBacks};", &[]),
     ] {
         assert_eq!(upward_imports(file, code), expected, "{file}: {code}");
+    }
+}
+
+#[test]
+fn the_mesh_imports_no_operations_from_the_planner() {
+    let mut wrong = Vec::new();
+    for (path, text) in sources() {
+        let Some(file) = path.strip_prefix(CORE) else { continue };
+        if MESH.contains(&part_of(file)) {
+            let modules = planned_operations(&code_of(&text));
+            wrong.extend(modules.into_iter().map(|module| format!("{path} may not name the planner's {module}")));
+        }
+    }
+    assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
+}
+
+#[test]
+fn an_import_of_the_planners_operations_is_found() {
+    for (code, expected) in [
+        ("use collective_planner::deployment::BootData;", &["deployment"][..]),
+        ("use collective_planner::{actions, jobs::record::JobName, sites};", &["actions", "jobs"]),
+        ("use collective_planner::placement::manager_records::record_of;", &[]),
+    ] {
+        assert_eq!(planned_operations(code), expected, "{code}");
     }
 }
 
@@ -80,9 +112,24 @@ fn every_link_between_pages_leads_somewhere() {
 /// Returns the parts above its own that a file of the core names.
 fn upward_imports(file: &str, code: &str) -> Vec<String> {
     let level = |part: &str| PARTS.iter().position(|known| *known == part);
-    let Some(own) = file.split(['/', '.']).next().and_then(level) else { return Vec::new() };
+    let Some(own) = level(part_of(file)) else { return Vec::new() };
     let parts = named_in(file, code).into_iter().filter_map(|item| item.into_iter().next());
     parts.filter(|part| level(part).is_some_and(|other| other > own)).collect()
+}
+
+/// Returns the part of the core to which one of its files belongs.
+fn part_of(file: &str) -> &str {
+    file.split(['/', '.']).next().unwrap_or(file)
+}
+
+/// Returns the planner's modules of operations that a source names.
+fn planned_operations(code: &str) -> Vec<String> {
+    let mut items = Vec::new();
+    for path in code.split("collective_planner::").skip(1) {
+        expand(&[], path, &mut items);
+    }
+    let modules = items.into_iter().filter_map(|item| item.into_iter().next());
+    modules.filter(|module| PLANNED_OPERATIONS.contains(&module.as_str())).collect()
 }
 
 /// Returns the items of this crate that a source names, each as its path from the root.
@@ -148,6 +195,11 @@ fn shipped_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 /// Returns the numbered lines of a source before its tests, without comments.
 fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     shipped_lines(text).filter(|(_, line)| !line.trim_start().starts_with("//"))
+}
+
+/// Returns the text of [`code_lines`].
+fn code_of(text: &str) -> String {
+    code_lines(text).map(|(_, line)| format!("{line}\n")).collect()
 }
 
 fn root() -> PathBuf {

@@ -8,15 +8,17 @@
 //! An event changes state, and may reply and send messages; `update` derives the rest. The state is divided into
 //! components. Each modifies only its own fields, reads the `Context`, and may call the components listed above it:
 //!
-//! | component | responsibility |
-//! |---|---|
-//! | `peers` | which members are up, their addresses, and what this member publishes about itself |
-//! | `calls` | remote calls to other members, and their outstanding responses |
-//! | `leases` | whether this member has quorum, and its grants to others |
-//! | `data` | the replicated database: writes and their acknowledgement |
-//! | `membership` | roster changes: joins and votes |
-//! | `ownership` | which nodes this member manages, and actions on them |
-//! | `jobs` | stored jobs: their leases, and the decisions of their drivers |
+//! | layer | component | responsibility |
+//! |---|---|---|
+//! | mesh | `peers` | which members are up, their addresses, and what this member publishes about itself |
+//! | both | `calls` | remote calls to other members, and their outstanding responses |
+//! | mesh | `leases` | whether this member has quorum, and its grants to others |
+//! | mesh | `data` | the replicated database: writes and their acknowledgement |
+//! | mesh | `membership` | roster changes: joins and votes |
+//! | mesh | `ownership` | which nodes this member manages |
+//! | operations | `operations` | what a manager does with its nodes: actions, services, node states and jobs |
+//!
+//! The mesh imports nothing from operations, so it can be read on its own. Start at `core/update.rs`.
 //!
 //! Queries are separate from commands. `queries` answers reads and plans writes from read-only views and snapshots.
 //! Requests that change state are executed in `core/commands.rs`.

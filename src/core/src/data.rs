@@ -26,7 +26,6 @@ use collective_db::{Actor, ChangeId, Documents, Entity, JOB_PREFIX, NewChange, P
 use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
 use collective_nodes::schema::CONTROLLER;
 use collective_planner::attributes::address_cache::AddressCache;
-use collective_planner::deployment::BootData;
 use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
@@ -107,10 +106,6 @@ impl Data {
             keys,
             compaction: Compaction::default(),
         }
-    }
-
-    pub(crate) fn boot_data(&self, cx: &Context) -> BootData<'_> {
-        BootData { values: self.documents.values(), generation: cx.roster.version.generation, now: cx.now.wall }
     }
 
     /// Returns whether this member holds everything that a linked member had when their documents were compared.

@@ -16,3 +16,13 @@ mod service_failover;
 pub(crate) mod services;
 pub(crate) mod states;
 mod virtual_ips;
+
+use collective_planner::deployment::BootData;
+
+use crate::context::Context;
+use crate::data::Data;
+
+/// Returns the stored OS deployments and boots, as of this moment.
+pub(crate) fn boot_data<'a>(cx: &Context, data: &'a Data) -> BootData<'a> {
+    BootData { values: data.documents.values(), generation: cx.roster.version.generation, now: cx.now.wall }
+}

@@ -8,6 +8,7 @@ use collective_planner::deployment::reads::{Served, template_values};
 use collective_types::name::{MemberName, NodeName};
 use data_encoding::HEXLOWER;
 
+use crate::operations::boot_data;
 use crate::view::CoreView;
 
 impl CoreView<'_> {
@@ -69,7 +70,7 @@ fn served_for_ticket(data: BootData<'_>, node: &NodeName, ticket: &str) -> Resul
 
 impl CoreView<'_> {
     pub(crate) fn boot_data(&self) -> BootData<'_> {
-        self.data.boot_data(self.cx)
+        boot_data(self.cx, self.data)
     }
 
     /// Returns the candidates of a node, or a refusal if this member is not one of them.

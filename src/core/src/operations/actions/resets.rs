@@ -13,6 +13,7 @@ use super::Actions;
 use crate::context::Context;
 use crate::data::Data;
 use crate::event::{Effect, Work};
+use crate::operations::boot_data;
 
 /// The reset of a job that was handed to the daemon.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ impl Actions {
     pub(super) fn withdraw_outdated_resets(&mut self, cx: &mut Context, data: &Data) {
         self.resets.retain(|id, _| self.invocations.contains_key(id));
 
-        let data = data.boot_data(cx);
+        let data = boot_data(cx, data);
         for (id, reset) in &mut self.resets {
             let node = &self.invocations[id].name;
             let time = record_time(node, data);

@@ -21,6 +21,7 @@ use crate::operations::actions::attempts::{AttemptId, withdrawn};
 use crate::operations::actions::power_on::starts_node;
 use crate::operations::actions::resets::Reset;
 use crate::operations::actions::{ActionInputs, Actions, Batch, is_leaving};
+use crate::operations::boot_data;
 use crate::ownership::Ownership;
 
 /// How many actions of a batch start in one event. More would delay lease renewals.
@@ -269,7 +270,7 @@ impl Actions {
         let token = inputs.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let starts_node = starts_node(&work);
         if by.attempt.is_some()
-            && let Some(reset) = Reset::of_step(&work, &node, inputs.data.boot_data(cx))
+            && let Some(reset) = Reset::of_step(&work, &node, boot_data(cx, inputs.data))
         {
             self.resets.insert(id, reset);
         }
