@@ -40,6 +40,7 @@ mod planted_bugs;
 mod receive;
 mod shorthands;
 mod site_standing;
+mod standing;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

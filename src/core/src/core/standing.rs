@@ -1,0 +1,118 @@
+//! This member's standing in the collective (R12), and what it does when it loses or regains quorum.
+//!
+//! ```text
+//!   Isolated ─(grants from a majority)─> Rejoining ─(resynced with a majority)─> Seated
+//!       ^──────────────────── the grants expire ┴────────────────────────────────────┘
+//! ```
+
+use std::time::Duration;
+
+use collective_api::{EventKind, Standing};
+use collective_types::safeguards::RESYNC_FIRST;
+
+use crate::context::About;
+use crate::core::Core;
+
+/// An upper bound on the restarts and votes that a rolled-back disk has lost. If it is too low, the counters jump
+/// again.
+const FORGOTTEN_MAX: u64 = 1 << 16;
+
+impl Core {
+    /// R12: a session is isolated, then rejoining, then seated.
+    pub(super) fn update_standing(&mut self) {
+        let quorate = self.view().is_quorate(self.cx.now.boot);
+        if quorate {
+            self.leases.tenure.on_quorum(self.cx.now.boot);
+        }
+        let has_site_quorum = self.leases.has_site_quorum(&self.cx, self.cx.now.boot);
+        let is_renewed = (quorate || self.leases.standing == Standing::Isolated)
+            && (has_site_quorum || self.leases.site.standing == Standing::Isolated);
+        if is_renewed || self.leases.changing_over.is_some_and(|until| until <= self.cx.now.boot) {
+            self.leases.changing_over = None;
+        }
+        let before = self.leases.standing;
+        let is_renewing = self.leases.changing_over.is_some() && before != Standing::Isolated;
+        self.leases.standing = match (quorate || is_renewing, before) {
+            (false, _) => Standing::Isolated,
+            (true, Standing::Isolated) => Standing::Rejoining,
+            (true, standing) => standing,
+        };
+        match (before, self.leases.standing) {
+            (Standing::Isolated, Standing::Rejoining) => self.on_quorum_regained(),
+            (Standing::Rejoining | Standing::Seated, Standing::Isolated) => self.on_quorum_lost(),
+            _ => {}
+        }
+        if self.leases.standing == Standing::Rejoining {
+            if RESYNC_FIRST.requires(self.data.has_resynced(&self.cx)) {
+                self.leases.standing = Standing::Seated;
+                self.cx.changed.all = true;
+                self.leases.holder.renew_now();
+            } else {
+                self.data.compare_with_new_voters(&mut self.cx);
+            }
+        }
+        self.update_site_standing(has_site_quorum);
+        self.expire_deferred();
+        if self.leases.changing_over.is_none() {
+            self.answer_deferred();
+        }
+    }
+
+    /// R9: if others have seen a later run of this member, its disk is an old copy. Its vote does not count from then
+    /// on.
+    ///
+    /// Its counters jump beyond all that it may have sent. Otherwise other members would reject all its messages as
+    /// outdated.
+    pub(super) fn detect_rollback(&mut self) {
+        let is_known = [self.peers.swim.take_later_run(), self.leases.holder.take_later_run()];
+        if !is_known.contains(&true) {
+            return;
+        }
+        if self.leases.on_old_disk(&mut self.cx) {
+            self.data.on_old_disk(&self.cx);
+        }
+        let outs = self.peers.swim.leap(FORGOTTEN_MAX);
+        if !outs.is_empty() {
+            self.peers.on_swim(&mut self.cx, outs);
+            self.membership.leap(&mut self.cx, FORGOTTEN_MAX);
+        }
+    }
+
+    fn on_quorum_regained(&mut self) {
+        let quorum = self.leases.holder.quorum(&self.cx.roster, self.cx.now.boot);
+        self.leases.regained_at = self.cx.now.boot;
+        let after = self.leases.isolated_since.take().map(|since| self.cx.now.boot.since(since)).unwrap_or_default();
+        let mut message = format!("quorum is held with {} of {} votes", quorum.granted, quorum.voters);
+        // A member that is alone has quorum from its start.
+        if after >= Duration::from_millis(50) {
+            message.push_str(&format!(", after {:.1} s without", after.as_secs_f64()));
+        }
+        self.cx.log(EventKind::QuorumRegained, About::nothing(), message);
+        self.data.resynced.clear();
+        let outs = self.peers.swim.reconsider(self.cx.now.boot);
+        self.peers.on_swim(&mut self.cx, outs);
+        // R12 requires only the voters. Changes that only other members hold show in the roots that those publish.
+        let linked: Vec<_> =
+            self.cx.roster.voters().iter().copied().filter(|id| self.cx.links.contains_key(id)).collect();
+        linked.into_iter().for_each(|id| self.data.compare_with(&mut self.cx, id));
+    }
+
+    fn on_quorum_lost(&mut self) {
+        let quorum = self.leases.holder.quorum(&self.cx.roster, self.cx.now.boot);
+        self.leases.isolated_since = Some(self.cx.now.boot);
+        self.data.resynced.clear();
+        let votes = match self.cx.removed {
+            Some(_) => "removed members have no vote".to_owned(),
+            None if self.cx.life.is_waiting => "this server waits to join a collective".to_owned(),
+            None => format!("{} of {} votes, {} needed", quorum.granted, quorum.voters, quorum.needed()),
+        };
+        let except =
+            self.cx.site().map(|site| format!(", except on the nodes of site {}", site.name)).unwrap_or_default();
+        let message = format!("quorum is lost: {votes}; writes and actions are refused{except}");
+        self.cx.log(EventKind::QuorumLost, About::nothing(), message);
+        self.give_up_unseated();
+        self.leases.release_collective_locks(&self.cx);
+        self.data.writes.abort_if(&self.cx, |scope| !scope.is_local);
+        self.membership.forget_written_intent();
+    }
+}
