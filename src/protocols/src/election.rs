@@ -212,7 +212,7 @@ impl Candidates {
 #[derive(Debug, Default)]
 pub struct Expressions {
     names: Arc<BTreeSet<MemberName>>,
-    read: BTreeMap<String, Arc<ExpandedCandidates>>,
+    expanded: BTreeMap<String, Arc<ExpandedCandidates>>,
     /// The results of [`Self::for_owner`] by site and text, and the roster for which they hold.
     narrowed: BTreeMap<(Option<SiteName>, String), Option<String>>,
     narrowed_under: Option<RosterHash>,
@@ -271,15 +271,20 @@ impl Expressions {
         narrowed
     }
 
+    /// Returns the expansion of a candidate expression, from the cache if possible.
     fn candidates(&mut self, text: &str, electorate: &Candidates) -> Arc<ExpandedCandidates> {
+        // An expression selects from the names of the members, so other names invalidate the cache.
         if !Arc::ptr_eq(&self.names, &electorate.names) && self.names != electorate.names {
-            self.read.clear();
+            self.expanded.clear();
         }
         // Also for an equal set, so that the next comparison only compares pointers.
         self.names = Arc::clone(&electorate.names);
-        if let Some(known) = self.read.get(text) {
+
+        if let Some(known) = self.expanded.get(text) {
             return Arc::clone(known);
         }
+
+        // An error is cached too: thousands of nodes may share an invalid expression.
         let expansion =
             noderange::parse(text).and_then(|parsed| noderange::expand_lenient(&parsed, electorate.names()));
         let candidates = Arc::new(match expansion {
@@ -295,10 +300,11 @@ impl Expressions {
                 ..ExpandedCandidates::default()
             },
         });
-        if self.read.len() == EXPRESSIONS_MAX {
-            self.read.clear();
+
+        if self.expanded.len() == EXPRESSIONS_MAX {
+            self.expanded.clear();
         }
-        self.read.insert(text.to_owned(), Arc::clone(&candidates));
+        self.expanded.insert(text.to_owned(), Arc::clone(&candidates));
         candidates
     }
 }
@@ -474,13 +480,17 @@ fn keep_holder(
     electorate: &Candidates,
     expressions: &mut Expressions,
 ) -> Option<ElectionResult> {
+    // In these cases the ranking determines the manager or the home of the node.
     let is_pinned = input.pinned.is_some_and(|name| !name.is_empty());
     if is_pinned || input.policy != Policy::Spread || input.fail_back == FailBack::Prefer {
         return None;
     }
+
+    // Unknown names need the full election, which reports them.
     let holder = electorate.ids.get(&input.holder?).filter(|holder| electorate.exclusion(holder).is_none())?;
     let candidates = expressions.candidates(input.candidates.filter(|text| !text.is_empty())?, electorate);
     let is_candidate = candidates.unknown.is_empty() && candidates.members.contains(holder);
+
     is_candidate.then(|| ElectionResult {
         desired: Some(holder.clone()),
         preferred: None,
@@ -520,96 +530,157 @@ pub fn elect_as(
     expressions: &mut Expressions,
     grouping: Grouping,
 ) -> ElectionResult {
-    let pinned = input.pinned.filter(|name| !name.is_empty());
+    // Resolve the inputs to members. A blank attribute counts as unset.
+    let pin_text = input.pinned.filter(|name| !name.is_empty());
+    let pin = pin_text.and_then(|name| MemberName::new(name).ok()).filter(|pin| electorate.candidate(pin).is_some());
     let candidates = input.candidates.filter(|text| !text.is_empty());
     let candidates = candidates.map(|text| expressions.candidates(text, electorate));
+    let holder = input.holder.and_then(|id| electorate.ids.get(&id));
+
+    // Names of no member are reported and skipped, so that one typo does not leave a node without a manager.
     let mut unknown = Vec::new();
-    let pin = pinned.and_then(|name| {
-        let member = MemberName::new(name).ok().filter(|member| electorate.candidate(member).is_some());
-        if member.is_none() {
-            unknown.push(name.to_owned());
-        }
-        member
-    });
+    if pin.is_none() {
+        unknown.extend(pin_text.map(str::to_owned));
+    }
     unknown.extend(candidates.iter().flat_map(|candidates| candidates.unknown.iter().cloned()));
     let members = candidates.as_ref().map_or(&[][..], |candidates| &candidates.members);
     let members = SKIP_UNKNOWN_CANDIDATES.prefers(members, || if unknown.is_empty() { members } else { &[] });
-    let holder = input.holder.and_then(|id| electorate.ids.get(&id)).cloned();
+
+    // Choose the member that should manage the node now.
     let ranked = rank(input, electorate, pin.as_ref(), members);
+    let candidates = candidates.as_deref();
+    let election = Election { input, electorate, grouping, pin_text, pin, candidates, members, ranked, holder };
+    let (desired, reason) = election.winner();
+    debug_assert!(
+        desired.is_none_or(|member| electorate.exclusion(member).is_none()),
+        "an elected member must be able to manage nodes"
+    );
 
-    let holder_keeps = holder.as_ref().filter(|holder| electorate.exclusion(holder).is_none());
-    // An unreadable candidate expression takes no node away from its holder.
-    let is_unreadable = candidates.as_ref().is_some_and(|candidates| candidates.error.is_some());
-    let is_candidate = holder_keeps.is_some_and(|holder| is_unreadable || members.contains(holder));
-    let was_overruled = pinned.is_some() && pinned == input.despite && is_candidate;
-    let pin_exclusion = pin.as_ref().and_then(|pin| electorate.exclusion(pin));
-    let standby = ranked.iter().filter(|ranked| !ranked.pinned).position(|ranked| ranked.ruled_out.is_none());
-    let first = standby.and_then(|at| ranked.iter().filter(|ranked| !ranked.pinned).nth(at));
-
-    let must_join = grouping == Grouping::Joining && first.is_some_and(|first| Some(&first.member) != holder_keeps);
-
-    let (desired, reason) = match (&pin, pin_exclusion, holder_keeps) {
-        (Some(pin), None, Some(holder)) if was_overruled && holder != pin => {
-            (Some(holder.clone()), Reason::HoldsAfterFailover(pin.clone()))
-        }
-        (Some(pin), None, _) => (Some(pin.clone()), Reason::Pinned),
-        (Some(pin), Some(why), Some(holder)) if was_overruled => {
-            (Some(holder.clone()), Reason::HoldsDuringFailover(pin.clone(), why))
-        }
-        // Without candidates, the holder keeps a node that is pinned to another member until that member can claim it.
-        (Some(pin), Some(why), Some(holder)) if is_candidate || candidates.is_none() => {
-            (Some(holder.clone()), Reason::HoldsUntilPinned(pin.clone(), why))
-        }
-        (None, _, Some(holder)) if is_candidate && !must_join => (Some(holder.clone()), Reason::Holds),
-        (pin, why, _) => match (first, &candidates) {
-            (Some(first), _) => {
-                let reason = match (pin, why) {
-                    (Some(pin), Some(why)) => Reason::StandsIn(pin.clone(), why),
-                    _ if standby == Some(0) => Reason::First,
-                    _ => Reason::FirstAvailable,
-                };
-                (Some(first.member.clone()), reason)
-            }
-            (None, Some(candidates)) => {
-                (None, candidates.error.clone().map_or(Reason::NoneAvailable, Reason::Unreadable))
-            }
-            (None, None) => (None, nobody(pinned, pin.as_ref().zip(why))),
-        },
-    };
-    let preferred = ranked.iter().find(|ranked| matches!(ranked.ruled_out, None | Some(Exclusion::Unavailable)));
-    let preferred = preferred.map(|ranked| ranked.member.clone());
-    let returns_to = preferred.clone().filter(|preferred| {
-        input.fail_back == FailBack::Prefer
-            && electorate.exclusion(preferred).is_none()
-            && desired.as_ref().is_some_and(|desired| desired != preferred)
-    });
-    let first = ranked.iter().find(|ranked| ranked.ruled_out.is_none());
-    let home = match (first, &desired, &candidates) {
-        // Only candidates that are spread have a score.
-        (Some(first), ..) if first.score.is_none() || grouping != Grouping::Alone => {
-            Some(Home::One(first.member.clone()))
-        }
-        (Some(_), Some(desired), Some(candidates))
-            if input.fail_back != FailBack::Prefer && members.contains(desired) =>
-        {
-            Some(Home::Any(Arc::clone(&candidates.text)))
-        }
-        _ => returns_to.as_ref().or(desired.as_ref()).cloned().map(Home::One),
-    };
+    // Determine where the node belongs in the long run, for failback and rebalancing.
+    let preferred = election.preferred();
+    let returns_to = election.returns_to(desired);
+    let home = election.home(desired, returns_to);
     let fail_back_to = match (input.fail_back, &home) {
-        (FailBack::Balance, Some(Home::One(home))) => Some(home.clone()).filter(|home| Some(home) != desired.as_ref()),
+        (FailBack::Balance, Some(Home::One(home))) => Some(home).filter(|home| Some(*home) != desired),
         _ => returns_to,
     };
-    let fail_back = input.fail_back;
-    ElectionResult { desired, preferred, fail_back_to, home, fail_back, ranked, unknown, reason, holder }
+
+    ElectionResult {
+        desired: desired.cloned(),
+        preferred: preferred.cloned(),
+        fail_back_to: fail_back_to.cloned(),
+        home,
+        fail_back: input.fail_back,
+        ranked: election.ranked,
+        unknown,
+        reason,
+        holder: holder.cloned(),
+    }
 }
 
-/// Returns why no manager is desired when there are no candidates at all.
-fn nobody(pinned: Option<&str>, away: Option<(&MemberName, Exclusion)>) -> Reason {
-    match (pinned, away) {
-        (None, _) => Reason::Unmanaged,
-        (Some(_), Some((member, why))) => Reason::PinnedAway(member.clone(), why),
-        (Some(name), None) => Reason::PinnedUnknown(name.chars().take(80).collect()),
+/// One node's election, with its inputs resolved to members.
+struct Election<'a> {
+    input: &'a ElectionInput<'a>,
+    electorate: &'a Candidates,
+    grouping: Grouping,
+    /// The value of `collective.manager`, and the member that it names.
+    pin_text: Option<&'a str>,
+    pin: Option<MemberName>,
+    /// The expansion of `collective.managercandidates`, and the members in it.
+    candidates: Option<&'a ExpandedCandidates>,
+    members: &'a [MemberName],
+    ranked: Vec<Ranked>,
+    /// The current or last holder, whether it is available or not.
+    holder: Option<&'a MemberName>,
+}
+
+impl Election<'_> {
+    /// Returns the member that should manage the node now, by the rules in the module's documentation.
+    fn winner(&self) -> (Option<&MemberName>, Reason) {
+        let holder = self.holder.filter(|holder| self.electorate.exclusion(holder).is_none());
+        // An unreadable candidate expression takes no node away from its holder.
+        let is_unreadable = self.candidates.is_some_and(|candidates| candidates.error.is_some());
+        let is_candidate = holder.is_some_and(|holder| is_unreadable || self.members.contains(holder));
+
+        // Rule 2: without a pin, the holder keeps the node, unless the node must join others behind the same BMC.
+        let Some(pin) = &self.pin else {
+            let must_join = self.grouping == Grouping::Joining
+                && self.first_standby().is_some_and(|(_, first)| Some(first) != holder);
+            return if is_candidate && !must_join { (holder, Reason::Holds) } else { self.next_in_rank(None) };
+        };
+
+        let has_failed_over = is_candidate && self.pin_text == self.input.despite;
+        match self.electorate.exclusion(pin) {
+            // The pinned member has returned after a failover. Only failback moves the node, and at its own pace.
+            None if has_failed_over && holder != Some(pin) => (holder, Reason::HoldsAfterFailover(pin.clone())),
+            // Rule 1.
+            None => (Some(pin), Reason::Pinned),
+            // Rule 2, while the pinned member cannot manage the node. Without candidates, any holder keeps it.
+            Some(why) if has_failed_over => (holder, Reason::HoldsDuringFailover(pin.clone(), why)),
+            Some(why) if is_candidate || (holder.is_some() && self.candidates.is_none()) => {
+                (holder, Reason::HoldsUntilPinned(pin.clone(), why))
+            }
+            Some(why) => self.next_in_rank(Some((pin, why))),
+        }
+    }
+
+    /// Applies rules 3 and 4. `excluded_pin` is the pinned member, and why it cannot manage the node.
+    fn next_in_rank(&self, excluded_pin: Option<(&MemberName, Exclusion)>) -> (Option<&MemberName>, Reason) {
+        if let Some((position, member)) = self.first_standby() {
+            let reason = match excluded_pin {
+                Some((pin, why)) => Reason::StandsIn(pin.clone(), why),
+                None if position == 0 => Reason::First,
+                None => Reason::FirstAvailable,
+            };
+            return (Some(member), reason);
+        }
+
+        let reason = match (self.candidates, excluded_pin, self.pin_text) {
+            (Some(candidates), ..) => candidates.error.clone().map_or(Reason::NoneAvailable, Reason::Unreadable),
+            (None, Some((pin, why)), _) => Reason::PinnedAway(pin.clone(), why),
+            (None, None, Some(text)) => Reason::PinnedUnknown(text.chars().take(80).collect()),
+            (None, None, None) => Reason::Unmanaged,
+        };
+        (None, reason)
+    }
+
+    /// Returns the best available candidate apart from the pinned member, and its position among those candidates.
+    fn first_standby(&self) -> Option<(usize, &MemberName)> {
+        let mut standbys = self.ranked.iter().filter(|ranked| !ranked.pinned).enumerate();
+        standbys.find(|(_, ranked)| ranked.ruled_out.is_none()).map(|(position, ranked)| (position, &ranked.member))
+    }
+
+    /// Returns the member that would manage the node if all members were available.
+    fn preferred(&self) -> Option<&MemberName> {
+        let first = self.ranked.iter().find(|ranked| matches!(ranked.ruled_out, None | Some(Exclusion::Unavailable)));
+        first.map(|ranked| &ranked.member)
+    }
+
+    /// Returns the preferred member if it is available, and is to take the node back from the `desired` one.
+    fn returns_to(&self, desired: Option<&MemberName>) -> Option<&MemberName> {
+        self.preferred().filter(|preferred| {
+            self.input.fail_back == FailBack::Prefer
+                && self.electorate.exclusion(preferred).is_none()
+                && desired.is_some_and(|desired| desired != *preferred)
+        })
+    }
+
+    /// Returns the members that may manage the node when the nodes are spread evenly.
+    fn home(&self, desired: Option<&MemberName>, returns_to: Option<&MemberName>) -> Option<Home> {
+        let first = self.ranked.iter().find(|ranked| ranked.ruled_out.is_none());
+        match (first, desired, self.candidates) {
+            // A pin or a given order, which have no score, leave no choice. Nor does a shared BMC.
+            (Some(first), ..) if first.score.is_none() || self.grouping != Grouping::Alone => {
+                Some(Home::One(first.member.clone()))
+            }
+            // Any candidate will do, unless failback insists on the preferred one.
+            (Some(_), Some(desired), Some(candidates))
+                if self.input.fail_back != FailBack::Prefer && self.members.contains(desired) =>
+            {
+                Some(Home::Any(Arc::clone(&candidates.text)))
+            }
+            _ => returns_to.or(desired).cloned().map(Home::One),
+        }
     }
 }
 
@@ -626,12 +697,14 @@ fn rank(
         pinned,
         ruled_out: electorate.exclusion(member),
     };
+
     let mut ranked: Vec<Ranked> = pin.map(|pin| of(pin, None, true)).into_iter().collect();
     let others = candidates.iter().filter(|member| Some(*member) != pin);
     match input.policy {
         Policy::Ordered => ranked.extend(others.map(|member| of(member, None, false))),
         Policy::Spread => {
             let mut spread: Vec<_> = others.map(|member| (score(input.cluster, input.node, member), member)).collect();
+            // The highest score comes first, and the lower name breaks a tie.
             spread.sort_unstable_by(|(a, x), (b, y)| b.cmp(a).then_with(|| x.cmp(y)));
             ranked.extend(spread.into_iter().map(|(score, member)| of(member, Some(score), false)));
         }

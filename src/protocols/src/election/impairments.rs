@@ -54,12 +54,17 @@ pub fn fittest(electorate: &Candidates, election: &ElectionResult, has_candidate
     for ranked in election.ranked.iter().filter(|ranked| ranked.ruled_out.is_none()) {
         usable.extend(electorate.candidate(&ranked.member).map(|candidate| (ranked, candidate.id)));
     }
-    let mut narrowed = electorate.clone();
-    // Without candidates, the holder is not ranked, but may keep the node until the pinned member can take it.
-    let keeper =
+
+    // Find the best fitness among the members that could manage the node. Without candidates, the holder is not
+    // ranked, but may keep the node until the pinned member can take it.
+    let unranked_holder =
         if has_candidates { None } else { electorate.available().find(|name| election.holder.as_ref() == Some(*name)) };
-    let options = usable.iter().map(|(_, id)| *id).chain(keeper.and_then(|name| Some(electorate.candidate(name)?.id)));
-    let Some(best) = options.map(|id| impairments.agreed_fitness(id)).min() else { return narrowed };
+    let options =
+        usable.iter().map(|(_, id)| *id).chain(unranked_holder.and_then(|name| Some(electorate.candidate(name)?.id)));
+    let Some(best) = options.map(|id| impairments.agreed_fitness(id)).min() else { return electorate.clone() };
+
+    // Pass over the members that are worse. Moving a node or overruling a pin needs a stronger reason than that.
+    let mut narrowed = electorate.clone();
     for (ranked, id) in usable {
         let fitness = impairments.agreed_fitness(id);
         let is_passed_over = if election.holder.as_ref() == Some(&ranked.member) {

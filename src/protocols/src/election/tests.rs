@@ -269,7 +269,7 @@ fn cached_expressions_are_cleared_when_the_members_change() {
     assert_eq!(elect_among("124").desired, Some(name("mgt4")));
     assert_eq!(elect_among("1234").desired, Some(name("mgt3")));
     assert_eq!(elect_among("123-4").desired, Some(name("mgt4")), "being away is no change of names");
-    assert_eq!(expressions.read.len(), 1);
+    assert_eq!(expressions.expanded.len(), 1);
 }
 
 #[test]
