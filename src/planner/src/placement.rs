@@ -1,4 +1,4 @@
-//! Which member manages a node and which members vote: the inputs and stored records of the [`election`], and forecasts.
+//! Which member manages a node and which members vote: the inputs and records of the [`election`], and forecasts.
 
 pub mod assignment_records;
 pub mod assignments;

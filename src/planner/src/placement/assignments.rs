@@ -29,6 +29,8 @@ impl Planner {
         if plan.stored_as.is_some() {
             return Ok(());
         }
+
+        // Each assignment gets a new label, which is pending until the assigned member has taken the node.
         let mut assigned: BTreeMap<MemberName, BTreeSet<NodeName>> = BTreeMap::new();
         let mut repeated = Vec::new();
         let mut reported = Vec::new();
@@ -38,6 +40,7 @@ impl Planner {
             if is_repeated && !is_typed {
                 continue;
             }
+
             let nodes = self.present_nodes_of(&put.entity);
             if is_repeated {
                 repeated.extend(nodes.iter().cloned());
@@ -53,6 +56,7 @@ impl Planner {
             }
             assigned.entry(member).or_default().extend(nodes);
         }
+
         // The review has only seen the values that change.
         if let Some(person) = self.person()
             && !repeated.is_empty()
@@ -60,6 +64,8 @@ impl Planner {
             check_may_move(&self.values, person, &repeated)?;
         }
         plan.puts.extend(reported);
+
+        // End the failovers from the assigned members, and explain why nodes do not move at once.
         for (name, nodes) in assigned {
             for put in nodes.iter().filter_map(|node| self.end_failover(node, &name)) {
                 plan.changes.push(format!("{}: returns to {name}", put.entity));
@@ -98,6 +104,8 @@ impl Planner {
         if !member.role.manages() {
             return vec![format!("{name} is a witness, and takes no nodes until: collective member role {name} voter")];
         }
+
+        // These obstacles remain until an administrator acts.
         let mut notes = Vec::new();
         let is_foreign = |node: &NodeName| self.site_of(node).is_some_and(|site| !site.members.contains(id));
         let foreign: Vec<_> = nodes.into_iter().filter(is_foreign).collect();
@@ -107,6 +115,8 @@ impl Planner {
         if self.values.get(&Entity::Settings, &format!("{DRAIN_PREFIX}{id}")).is_some() {
             notes.push(format!("{name} is draining, and takes no nodes until: collective member undrain {name}"));
         }
+
+        // These end when the member recovers. Only the first one that applies is named.
         let nodes_move = if dry_run { "the nodes would move" } else { "its nodes move" };
         if let Some(site) = self.roster.sites().of_member(*id)
             && self.sites.unreachable.contains_key(&site.name)

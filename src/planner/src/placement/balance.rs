@@ -87,6 +87,8 @@ impl Places {
         if old.as_ref().map(|old| &***old) == place.as_ref() {
             return false;
         }
+
+        // Count the node at its new place. Nodes with equal places share one allocation.
         let shared = place.map(|place| {
             let shared = self.counts.get_key_value(&place).map(|(shared, _)| Arc::clone(shared));
             let shared = shared.unwrap_or_else(|| Arc::new(place));
@@ -94,11 +96,14 @@ impl Places {
             *self.counts.entry(Arc::clone(&shared)).or_default() += 1;
             shared
         });
+
         let old = match (old, shared) {
             (Some(old), Some(shared)) => Some(std::mem::replace(old, shared)),
             (None, Some(shared)) => self.by_node.insert(node.clone(), shared),
             (_, None) => self.by_node.remove(node),
         };
+
+        // Stop counting it at its former place.
         if let Some(old) = old {
             self.balanced -= usize::from(old.is_balanced());
             if let Some(count) = self.counts.get_mut(&old) {
@@ -164,43 +169,57 @@ impl Places {
     ) -> BalancePlan {
         let names: Vec<MemberName> = electorate.available().cloned().collect();
         let index = |name: &MemberName| names.binary_search(name).ok();
-        let (mut now, mut then) = (vec![0; names.len()], vec![0; names.len()]);
+
+        // Count each member's nodes, and group those that have a choice by their candidates.
+        let mut now = vec![0; names.len()];
+        let mut planned = vec![0; names.len()];
         let mut plan = BalancePlan::default();
         let mut kinds: BTreeMap<(&str, bool), Kind> = BTreeMap::new();
         for (place, count) in &self.counts {
             let Some(manager) = index(&place.manager) else { continue };
             now[manager] += count;
             match &place.home {
+                // A node with a single home goes there, whatever the loads are.
                 Home::One(home) if may_move(place) && *home != place.manager && index(home).is_some() => {
-                    then[index(home).unwrap_or(manager)] += count;
+                    planned[index(home).unwrap_or(manager)] += count;
                     plan.moves.insert(Arc::clone(place), vec![(home.clone(), *count)]);
                 }
                 Home::Any(text) if may_move(place) => {
-                    then[manager] += count;
+                    planned[manager] += count;
                     let kind = kinds.entry((text, place.fail_back)).or_insert_with(|| {
                         Kind::new(expressions.available(text, electorate).iter().filter_map(index).collect())
                     });
                     kind.add(manager, place, *count);
                 }
-                _ => then[manager] += count,
+                _ => planned[manager] += count,
             }
         }
+
+        // Even out the loads with those groups.
         let mut kinds: Vec<Kind> = kinds.into_values().collect();
-        level(&mut then, &mut kinds);
+        level(&mut planned, &mut kinds);
         for kind in &kinds {
             plan.moves.extend(kind.moves(&names));
         }
-        plan.loads = names.into_iter().zip(now.into_iter().zip(then)).collect();
+
+        debug_assert_eq!(
+            planned.iter().sum::<usize>(),
+            now.iter().sum::<usize>(),
+            "a plan must keep the number of nodes"
+        );
+        plan.loads = names.into_iter().zip(now.into_iter().zip(planned)).collect();
         plan
     }
 
     /// Returns which nodes move. `may_move` can refuse some of them; others of the same kind move in their place, if
     /// there are any.
     pub fn moves(&self, plan: BalancePlan, may_move: impl Fn(&NodeName) -> bool) -> Moves {
-        let mut moves = Moves::new();
         // The plan and the nodes share the same `Arc`s, so places can be compared by pointer.
         let mut left: BTreeMap<*const Place, VecDeque<(MemberName, usize)>> =
             plan.moves.into_iter().map(|(place, targets)| (Arc::as_ptr(&place), targets.into())).collect();
+
+        // The plan has only numbers. Fill them with the first nodes of each place that may move.
+        let mut moves = Moves::new();
         for (node, place) in &self.by_node {
             if left.is_empty() {
                 break;
@@ -236,29 +255,30 @@ struct Kind {
 #[derive(Clone, Copy, Debug)]
 struct Share {
     member: usize,
+    /// The number before and after the planned moves.
     now: usize,
-    then: usize,
+    planned: usize,
 }
 
 impl Share {
     /// Returns the marginal cost, in moves, of removing a node, and for how many nodes that cost applies.
     fn leave(&self) -> Option<(i64, usize)> {
-        match self.then {
+        match self.planned {
             0 => None,
-            then if then > self.now => Some((-1, then - self.now)),
-            then => Some((0, then)),
+            planned if planned > self.now => Some((-1, planned - self.now)),
+            planned => Some((0, planned)),
         }
     }
 
     /// Returns the marginal cost, in moves, of adding a node, and for how many nodes that cost applies.
     fn arrive(&self) -> (i64, usize) {
-        if self.then < self.now { (0, self.now - self.then) } else { (1, usize::MAX) }
+        if self.planned < self.now { (0, self.now - self.planned) } else { (1, usize::MAX) }
     }
 }
 
 impl Kind {
     fn new(members: BTreeSet<usize>) -> Self {
-        let shares = members.into_iter().map(|member| Share { member, now: 0, then: 0 });
+        let shares = members.into_iter().map(|member| Share { member, now: 0, planned: 0 });
         Self { shares: shares.collect(), places: BTreeMap::new() }
     }
 
@@ -266,18 +286,18 @@ impl Kind {
     fn add(&mut self, manager: usize, place: &Arc<Place>, count: usize) {
         if let Ok(at) = self.shares.binary_search_by_key(&manager, |share| share.member) {
             self.shares[at].now += count;
-            self.shares[at].then += count;
+            self.shares[at].planned += count;
             self.places.insert(manager, Arc::clone(place));
         }
     }
 
     /// Returns how many nodes of each place move to which members.
     fn moves(&self, names: &[MemberName]) -> Vec<(Arc<Place>, Targets)> {
-        let mut takers = self.shares.iter().filter(|share| share.then > share.now);
-        let mut taker = takers.next().map(|share| (share.member, share.then - share.now));
+        let mut takers = self.shares.iter().filter(|share| share.planned > share.now);
+        let mut taker = takers.next().map(|share| (share.member, share.planned - share.now));
         let mut moves = Vec::new();
-        for giver in self.shares.iter().filter(|share| share.then < share.now) {
-            let mut left = giver.now - giver.then;
+        for giver in self.shares.iter().filter(|share| share.planned < share.now) {
+            let mut left = giver.now - giver.planned;
             let mut targets = Vec::new();
             while let Some((member, room)) = taker
                 && left > 0
@@ -288,7 +308,7 @@ impl Kind {
                 taker = if count < room {
                     Some((member, room - count))
                 } else {
-                    takers.next().map(|share| (share.member, share.then - share.now))
+                    takers.next().map(|share| (share.member, share.planned - share.now))
                 };
             }
             moves.extend(self.places.get(&giver.member).map(|place| (Arc::clone(place), targets)));
@@ -310,6 +330,8 @@ struct Step {
 fn level(loads: &mut [usize], kinds: &mut [Kind]) {
     let mean = loads.iter().sum::<usize>() / loads.len().max(1);
     let mut sources: Vec<usize> = (0..loads.len()).collect();
+
+    // Relieve the members, the most loaded first, until a whole pass moves nothing.
     loop {
         let mut has_changed = false;
         sources.sort_by_key(|member| std::cmp::Reverse(loads[*member]));
@@ -322,15 +344,19 @@ fn level(loads: &mut [usize], kinds: &mut [Kind]) {
                 } else {
                     half
                 };
+
+                // The cost of a chain applies only to as many nodes as its narrowest step allows.
                 let count = chain.iter().fold(wanted, |count, step| {
                     let shares = &kinds[step.kind].shares;
                     let leaving = shares[step.from].leave().map_or(0, |(_, count)| count);
                     count.min(leaving).min(shares[step.to].arrive().1)
                 });
+                debug_assert!(count > 0, "each chain must move a node, or leveling would never end");
+
                 for step in &chain {
                     let shares = &mut kinds[step.kind].shares;
-                    shares[step.to].then += count;
-                    shares[step.from].then -= count;
+                    shares[step.to].planned += count;
+                    shares[step.from].planned -= count;
                 }
                 loads[source] -= count;
                 loads[target] += count;
@@ -350,6 +376,7 @@ fn best_chain(source: usize, loads: &[usize], kinds: &[Kind]) -> Option<(usize, 
     if loads[source] <= *lightest {
         return None;
     }
+
     // The shortest paths from the source (Bellman and Ford). Each entry has the number of moves and the last step.
     let mut paths: Vec<Option<(i64, Option<Step>)>> = vec![None; loads.len()];
     paths[source] = Some((0, None));
@@ -371,6 +398,8 @@ fn best_chain(source: usize, loads: &[usize], kinds: &[Kind]) -> Option<(usize, 
             }
         }
     }
+
+    // The target is the least loaded member that a chain reaches, and then the cheapest one.
     let reached = paths.iter().enumerate().filter_map(|(member, path)| Some((member, path.as_ref()?.0)));
     // Moving a node between members whose loads differ by one does not improve the balance.
     let helps = |(member, cost): &(usize, i64)| {
@@ -378,6 +407,8 @@ fn best_chain(source: usize, loads: &[usize], kinds: &[Kind]) -> Option<(usize, 
         difference > 1 || difference == 1 && *cost < 0
     };
     let (target, _) = reached.filter(helps).min_by_key(|(member, cost)| (loads[*member], *cost))?;
+
+    // Follow the steps back from the target to the source.
     let mut chain = Vec::new();
     let mut at = target;
     while let Some((_, Some(step))) = paths[at] {

@@ -1,4 +1,4 @@
-//! The snapshot of the candidates from which managers are elected.
+//! Prepares the input of a node's [`election`] from the database and a snapshot of the candidates.
 
 use std::borrow::Cow;
 
@@ -41,6 +41,8 @@ impl ElectionSnapshot {
     }
 }
 
+/// Reads a node's attributes and manager record, and elects its manager with `elect`. `held_by` returns the holder
+/// according to the voters' claims.
 pub fn verdict(
     (roster, electorate): (&Roster, &Candidates),
     values: &Values,
@@ -51,27 +53,32 @@ pub fn verdict(
 ) -> ElectionResult {
     let lineage = Lineage::new(values, node);
     let value = |attribute: &str| lineage.get(attribute).and_then(|found| found.filled());
-    let record = record_of(values, node);
-    let id_of = |name: &MemberName| roster.by_name(name).map(|member| member.id);
-    let recorded = || id_of(&record.as_ref()?.value);
-    // If the node is being handed over, its next manager counts as the holder.
-    let handed_to = record.as_ref().and_then(|record| id_of(record.to.as_ref()?));
     let mut pinned = value(MANAGER);
     let mut candidates = value(CANDIDATES).map(Cow::Borrowed);
+
+    // R20: only the members of a site manage its nodes, whatever the attributes say.
     let site = roster.sites().of_id(lease_id(values, node));
     if ONLY_SITE_MANAGES.forbids(!roster.sites().is_empty()) {
-        let is_parked = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
+        let is_set_to_blank = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
         if site.is_some() {
             pinned = pinned.filter(|name| MemberName::new(name).is_ok_and(|name| may_be_pinned(roster, site, &name)));
         }
         let is_only_pinned = pinned.is_some() && candidates.is_none();
         candidates = candidates.and_then(|text| expressions.for_owner(&text, electorate, roster, site)).map(Cow::Owned);
-        // R20: if the attributes of a site's node name none of its members, all of them may manage it.
-        if site.is_some() && candidates.is_none() && !is_only_pinned && !is_parked {
+        // If the attributes of a site's node name none of its members, all of them may manage it.
+        if site.is_some() && candidates.is_none() && !is_only_pinned && !is_set_to_blank {
             candidates = list_of(&members_of(roster, site)).map(Cow::Owned);
         }
     }
-    let is_allowed = |id: &MemberId| site.is_none_or(|site| ONLY_SITE_MANAGES.requires(site.members.contains(id)));
+
+    // During a handover, the next manager counts as the holder. Otherwise the voters' claims are more recent than the
+    // record, which in turn outlasts a restart of all voters.
+    let record = record_of(values, node);
+    let id_of = |name: &MemberName| roster.by_name(name).map(|member| member.id);
+    let handed_to = record.as_ref().and_then(|record| id_of(record.to.as_ref()?));
+    let holder = handed_to.or_else(held_by).or_else(|| id_of(&record.as_ref()?.value));
+    let holder = holder.filter(|id| site.is_none_or(|site| ONLY_SITE_MANAGES.requires(site.members.contains(id))));
+
     let input = ElectionInput {
         cluster: roster.cluster,
         node,
@@ -79,9 +86,11 @@ pub fn verdict(
         candidates: candidates.as_deref(),
         policy: value("collective.managerpolicy").map(Policy::from_attribute).unwrap_or_default(),
         fail_back: value("collective.failback").map(FailBack::from_attribute).unwrap_or_default(),
-        holder: HOLDER_KEEPS_NODE.prefers(handed_to.or_else(held_by).or_else(recorded).filter(is_allowed), || None),
+        holder: HOLDER_KEEPS_NODE.prefers(holder, || None),
         despite: record.as_ref().and_then(|record| record.despite.as_ref()).map(MemberName::as_str),
     };
+
+    // If some members are unfit, a trial election shows whether this node has fitter candidates.
     let narrowed;
     let electorate = if electorate.impairments().apply_to(site.map(|site| &site.name)) {
         narrowed = fittest(electorate, &election::elect(&input, electorate, expressions), input.candidates.is_some());
@@ -89,6 +98,7 @@ pub fn verdict(
     } else {
         electorate
     };
+
     match shared_bmc(values, &lineage, node) {
         // Nodes that share a BMC are ranked under its name, so that they get the same manager.
         Some((bmc, grouping)) if input.policy == Policy::Spread => {

@@ -36,6 +36,8 @@ impl Planner {
         let (before, _) = self.extras.as_ref().ok_or_else(unserved)?;
         let mut after = before.clone();
         after.candidates.set_available(member, false);
+
+        // Group the member's nodes that no working member would take by the cause.
         let mut expressions_before = Expressions::default();
         let mut expressions_after = Expressions::default();
         let mut by_site = BTreeMap::<_, usize>::new();
@@ -59,6 +61,8 @@ impl Planner {
                 None => by_obstacle.entry(obstacles(&verdict, slice::from_ref(name))).or_default().push(node.clone()),
             }
         }
+
+        // Each cause has another remedy, and so gets its own note.
         let mut notes: Vec<_> = by_site.into_iter().map(|(site, nodes)| last_of_site_note(site, nodes, name)).collect();
         for ((allowed, draining), nodes) in by_obstacle {
             notes.push(stranded_note(&StrandedNodes { folded: fold(&nodes), nodes, allowed, draining, site: None }));

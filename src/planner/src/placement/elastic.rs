@@ -64,43 +64,52 @@ pub enum Step {
 /// `slots` are in the order in which votes are given. Votes are taken in the reverse order.
 pub fn next(policy: VoterPolicy, slots: &[Slot]) -> Option<Step> {
     let voters: Vec<_> = slots.iter().filter(|slot| slot.status == Status::Voter).collect();
-    let learners = || slots.iter().filter(|slot| matches!(slot.status, Status::Learner { .. }));
-    let ready = || learners().find(|slot| slot.status == Status::Learner { is_ready: true });
-    let spare =
-        || slots.iter().find(|slot| slot.status == Status::Standby && slot.volunteers && slot.dead_for.is_none());
+    let mut learners = slots.iter().filter(|slot| matches!(slot.status, Status::Learner { .. }));
+    let has_live_learner = learners.clone().any(|slot| slot.dead_for.is_none());
+    let ready = slots.iter().find(|slot| slot.status == Status::Learner { is_ready: true });
+    let spare = slots.iter().find(|slot| slot.status == Status::Standby && slot.volunteers && slot.dead_for.is_none());
+
+    // Without a target, every volunteer gets a vote, one at a time.
     if policy.ideal == 0 {
-        return match ready() {
+        return match ready {
             Some(learner) => Some(Step::Promote(learner.id)),
-            None if learners().next().is_some() => None,
-            None => spare().map(|slot| Step::Nominate(slot.id)),
+            None if learners.next().is_some() => None,
+            None => spare.map(|slot| Step::Nominate(slot.id)),
         };
     }
+
+    // A voter that no longer volunteers gives its vote back as soon as quorum does not depend on it.
     let can_go = |slot: &Slot| !slot.is_fixed && keeps_quorum(&voters, slot.id);
-    let unwilling = voters.iter().find(|slot| !slot.volunteers && can_go(slot));
-    if let Some(slot) = unwilling {
-        return Some(Step::Standby(slot.id));
+    if let Some(unwilling) = voters.iter().find(|slot| !slot.volunteers && can_go(slot)) {
+        return Some(Step::Standby(unwilling.id));
     }
-    let lost =
-        |slot: &&&Slot| policy.replace_after.is_some_and(|after| slot.dead_for.is_some_and(|dead| dead >= after));
-    let lost = voters.iter().filter(lost).find(|slot| can_go(slot));
-    let is_replaced = lost.is_some() && (spare().is_some() || learners().any(|slot| slot.dead_for.is_none()));
+
+    // A lost voter keeps its vote until its replacement has one, so there is one vote too many for a while.
+    let is_lost = |slot: &Slot| slot.dead_for.zip(policy.replace_after).is_some_and(|(dead, after)| dead >= after);
+    let lost = voters.iter().find(|slot| is_lost(slot) && can_go(slot));
+    let is_replaced = lost.is_some() && (spare.is_some() || has_live_learner);
     let wanted = wanted(policy.ideal, slots) + usize::from(is_replaced);
+
+    // Too many votes: take the one whose loss costs least.
     if voters.len() > wanted || (lost.is_some() && voters.len() > policy.ideal) {
         let dead = voters.iter().rev().find(|slot| slot.dead_for.is_some() && can_go(slot));
         let live = voters.iter().rev().find(|slot| can_go(slot));
         return lost.or(dead).or(live).map(|slot| Step::Standby(slot.id));
     }
+
+    // Too few votes: wait for a live learner, but not for a dead one.
     if voters.len() < wanted {
-        return match ready() {
+        return match ready {
             Some(learner) => Some(Step::Promote(learner.id)),
-            None if learners().any(|slot| slot.dead_for.is_none()) => None,
-            None => spare().map(|slot| Step::Nominate(slot.id)),
+            None if has_live_learner => None,
+            None => spare.map(|slot| Step::Nominate(slot.id)),
         };
     }
+
     // Enough others have a vote. A witness gets one anyway, and another member then loses its own: on standby it would
     // be a witness no longer, and manage nodes.
-    let spared = learners().find(|slot| !slot.is_fixed).map(|slot| Step::Standby(slot.id));
-    spared.or_else(|| ready().map(|witness| Step::Promote(witness.id)))
+    let surplus = learners.find(|slot| !slot.is_fixed).map(|slot| Step::Standby(slot.id));
+    surplus.or_else(|| ready.map(|witness| Step::Promote(witness.id)))
 }
 
 /// Returns how many voters are possible. An even number of four or more that was not asked for is reduced by one: it

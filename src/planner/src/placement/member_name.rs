@@ -20,17 +20,20 @@ const POLICY: &str = "collective.managerpolicy";
 impl Planner {
     /// Plans the puts that replace a member's old name. Notes show the candidate lists that needed more than that.
     pub(crate) fn plan_member_name(&self, from: &MemberName, to: &MemberName) -> PlannedWrite {
-        let mut puts = Vec::new();
         let rename = MemberRename::new(from, to, self.roster.members().map(|member| member.name.clone()).collect());
         let ordered = self.owners_of_ordered_lists();
         // Thousands of nodes share a few lists.
         let mut new_lists = BTreeMap::new();
-        let mut notes = Vec::new();
+
         // The nodes of an unreachable site are skipped, because the renamed member does not belong to that site.
         let is_reached =
             |node: &&NodeName| self.site_of(node).is_none_or(|site| !self.sites.unreachable.contains_key(&site.name));
         let nodes = self.values.nodes().filter(is_reached).map(|node| (Entity::Node(node.clone()), node.to_string()));
         let groups = self.values.groups().map(|group| (Entity::Group(group.clone()), format!("group {group}")));
+
+        // The name may occur in a pin, in a list of candidates, and in a manager record.
+        let mut puts = Vec::new();
+        let mut notes = Vec::new();
         for (entity, called) in nodes.chain(groups) {
             let mut put = |attribute: &'static str, value: String| {
                 puts.push(Put { entity: entity.clone(), attribute: attribute.into(), value: Some(value) });
@@ -48,24 +51,16 @@ impl Planner {
                     }
                 }
             }
-            let named = |record: &ManagerRecord| {
-                let also = [&record.despite, &record.to];
-                record.value == *from || also.into_iter().flatten().any(|name| name == from)
-            };
-            if let Some(record) = self.record(&entity).filter(named) {
-                let follow = |name: MemberName| if name == *from { to.clone() } else { name };
-                let ManagerRecord { value, by, token, despite, to } = record;
-                let (despite, to) = (despite.map(follow), to.map(follow));
-                put(
-                    ManagerRecord::ATTRIBUTE,
-                    ManagerRecord { value: follow(value), by, token, despite, to }.to_string(),
-                );
+            if let Some(record) = self.record(&entity).and_then(|record| renamed_record(record, from, to)) {
+                put(ManagerRecord::ATTRIBUTE, record.to_string());
             }
         }
+
         if notes.len() > LISTED_MAX {
             let more = notes.split_off(LISTED_MAX).len();
             notes.push(format!("{CANDIDATES} was also rewritten for {more} more"));
         }
+
         // The audit record of the rename covers these puts, and they cannot be undone.
         PlannedWrite {
             stored_as: Some(puts),
@@ -91,4 +86,16 @@ impl Planner {
         }
         owners
     }
+}
+
+/// Returns a manager record with a member's new name; `None` if it does not mention the member.
+fn renamed_record(mut record: ManagerRecord, from: &MemberName, to: &MemberName) -> Option<ManagerRecord> {
+    let mut is_mentioned = false;
+    for name in [Some(&mut record.value), record.despite.as_mut(), record.to.as_mut()].into_iter().flatten() {
+        if name == from {
+            name.clone_from(to);
+            is_mentioned = true;
+        }
+    }
+    is_mentioned.then_some(record)
 }

@@ -70,6 +70,7 @@ impl Planner {
             }
             return notes;
         }
+
         let voters = self.voter_pool.voters_under(policy);
         if voters.len() != policy.ideal {
             notes.push(format!(
@@ -78,6 +79,8 @@ impl Planner {
                 sorted_names(&self.roster, &voters).join(", ")
             ));
         }
+
+        // Replacing a voter needs a quorum without it, and a member that can take its vote.
         let has_spare = self.voter_pool.slots.iter().any(|slot| slot.volunteers && !voters.contains(&slot.id));
         if policy.replace_after.is_some() && voters.len() < 3 {
             notes.push("a failed voter cannot be replaced with fewer than 3 voters, because quorum is lost".to_owned());
