@@ -1,6 +1,12 @@
 //! The ownership component of the core: which nodes this member manages. The election chooses a manager, the voters
 //! confirm its claim, and a manager record in the database publishes the result.
 //!
+//! ```text
+//!   something changes ─> review: repeat the election ─> claim at the voters ─> store the record ─> act
+//!                        (candidates.rs)                (claims.rs)                                (claim_expiry.rs)
+//! ```
+//! The other files handle special cases, and can be left for later.
+//!
 //! # Invariants
 //!
 //! - This member acts for a node only after a quorum has confirmed its claim and stored its manager record, and only
@@ -61,6 +67,7 @@ const BETWEEN_CHUNKS: Duration = Duration::from_millis(100);
 pub(crate) struct Ownership {
     claims: Claims,
     names: NameCheck,
+    /// The nodes whose election must be repeated, and whether that applies to all.
     dirty: BTreeSet<NodeName>,
     all_dirty: bool,
     /// Nodes whose new records are still to be compared with the last election.
@@ -74,9 +81,10 @@ pub(crate) struct Ownership {
     /// Those members that are not fit.
     impairments: Arc<Impairments>,
     giving_way: GivingWay,
-    replan: bool,
+    /// Whether the availability of every member must be checked again.
+    all_members_dirty: bool,
     /// Whether all reviews are suspended for a while, because quorum is flapping.
-    is_resting: bool,
+    is_suspended: bool,
     /// The candidates of the last election; none once something about them changed.
     electorate: Option<Candidates>,
     /// When the availability of a member may expire.
@@ -91,8 +99,9 @@ pub(crate) struct Ownership {
     hooks_until: Instant,
     assignments: AssignmentWrites,
     fail_backs: FailBacks,
+    /// Which members could manage each node, for the health checks.
     cover: Coverage,
-    returning: QuorumRecovery,
+    recovery: QuorumRecovery,
     expressions: Expressions,
     /// The random source for back-off times.
     rng: ChaCha8Rng,
@@ -117,8 +126,8 @@ impl Ownership {
             available: BTreeSet::new(),
             impairments: Arc::default(),
             giving_way: GivingWay::default(),
-            replan: false,
-            is_resting: false,
+            all_members_dirty: false,
+            is_suspended: false,
             electorate: None,
             available_until: None,
             confirmed: Vec::new(),
@@ -129,7 +138,7 @@ impl Ownership {
             assignments: AssignmentWrites::default(),
             fail_backs: FailBacks::default(),
             cover: Coverage::default(),
-            returning: QuorumRecovery::default(),
+            recovery: QuorumRecovery::default(),
             expressions: Expressions::default(),
             rng,
             last_chunk: Instant::ZERO,
@@ -141,7 +150,7 @@ impl Ownership {
     /// Returns whether nodes wait for a review that is due.
     pub(crate) fn is_behind(&self) -> bool {
         let is_waiting = self.all_dirty || !self.dirty.is_empty() || !self.new_records.is_empty();
-        self.replan || (is_waiting && !self.is_resting)
+        self.all_members_dirty || (is_waiting && !self.is_suspended)
     }
 
     /// Returns when to check for lapsed claims again. The check runs with the first event after that.
@@ -163,6 +172,7 @@ impl Ownership {
         self.elections
     }
 
+    /// Returns whether this member has begun to manage a node. Its lease may have expired, which [`Self::acts`] shows.
     pub(crate) fn is_acting(&self, node: &NodeName) -> bool {
         matches!(self.claims.get(node), Some(ClaimState::Acting { .. }))
     }
@@ -192,6 +202,7 @@ impl Ownership {
         self.claims.acting
     }
 
+    /// Returns the fencing token of a node that this member manages.
     pub(crate) fn token(&self, node: &NodeName) -> Option<FencingToken> {
         match self.claims.get(node) {
             Some(ClaimState::Acting { token }) => Some(token),
@@ -199,6 +210,7 @@ impl Ownership {
         }
     }
 
+    /// Handles a claim that a majority has confirmed. The confirmation of an earlier, withdrawn claim is ignored.
     pub(crate) fn on_confirmed(&mut self, node: NodeName, term: u64) {
         if matches!(self.claims.get(&node), Some(ClaimState::Claiming { term: claimed, .. }) if claimed == term) {
             self.claims.insert(node.clone(), ClaimState::Recording { term });
@@ -230,27 +242,62 @@ impl Ownership {
         data: &mut Data,
         workload: &mut impl Workload,
     ) {
+        // Find out which elections are outdated. This is never postponed, so that no change is missed.
+        self.note_changes(cx, data);
+        self.update_available(cx, peers, leases);
+        self.update_impairments(cx, peers);
+
+        // The rest waits while quorum is flapping, and for a moment while other events are queued.
+        self.recovery.on_return(cx.roster.timing.lease(), cx.now.boot);
+        self.is_suspended = self.recovery.rests_until(cx.now.boot).is_some();
+        if self.is_suspended || !self.begin_chunk(cx) {
+            return;
+        }
+
+        // Repeat one chunk of the elections. The nodes that a command waits for go first.
+        self.queue_reviews(cx, data);
+        self.advance_awaited(cx, peers, leases, data, workload);
+        let dirty = take_chunk(&mut self.dirty);
+        self.review_all(cx, leases, data, workload, dirty);
+        if self.dirty.is_empty() && self.recovery.next_due().is_none() {
+            self.cover.on_whole();
+        }
+
+        // Let go of nodes: claims that have lapsed, and nodes that belong with another member.
+        self.give_up_lapsed(cx, leases, workload);
+        self.write_assignments(cx, leases, data);
+        self.fail_back(cx, data);
+        self.request_releases(cx, leases);
+        self.offer_by_record(cx, leases, data);
+
+        // Take nodes: ask the voters for the claims that are due, and record those that they have confirmed.
+        self.advance_claims(cx, peers, leases, data);
+        self.record_confirmed(cx, leases, data);
+    }
+
+    /// Marks the nodes that the other components have reported as changed.
+    fn note_changes(&mut self, cx: &mut Context, data: &Data) {
         add_all(&mut self.dirty, std::mem::take(&mut cx.changed.nodes));
         let released = std::mem::take(&mut cx.changed.released).into_iter();
         self.dirty.extend(released.filter_map(|id| leased_node(data.documents.values(), &id).cloned()));
         add_all(&mut self.new_records, std::mem::take(&mut cx.changed.records));
+
+        // The roster, a group or a setting can affect any election.
         if std::mem::take(&mut cx.changed.all) {
             self.electorate = None;
             self.all_dirty = true;
             self.cover.begin_anew();
-            self.replan = true;
+            self.all_members_dirty = true;
             self.fail_backs.mark_changed(cx.now.boot);
         }
-        self.update_available(cx, peers, leases);
-        self.update_impairments(cx, peers);
-        let lease = cx.roster.timing.lease();
-        self.returning.on_return(lease, cx.now.boot);
-        self.is_resting = self.returning.rests_until(cx.now.boot).is_some();
-        if self.is_resting || !self.begin_chunk(cx) {
-            return;
-        }
-        if std::mem::take(&mut self.all_dirty) || self.returning.next_due().is_some_and(|due| due <= cx.now.boot) {
-            match self.returning.take_due(cx.now.boot) {
+    }
+
+    /// Adds further nodes to `dirty`: all that are due, and those whose new record contradicts their last election.
+    fn queue_reviews(&mut self, cx: &Context, data: &Data) {
+        // After a loss of quorum, this member reviews its own former nodes first.
+        let is_recovery_due = self.recovery.next_due().is_some_and(|due| due <= cx.now.boot);
+        if std::mem::take(&mut self.all_dirty) || is_recovery_due {
+            match self.recovery.take_due(cx.now.boot) {
                 Due::All => {
                     // Deleted nodes may still be held.
                     let held = self.claims.by_node.keys();
@@ -261,24 +308,12 @@ impl Ownership {
                 Due::Nothing => {}
             }
         }
+
         for node in take_chunk(&mut self.new_records) {
             if !self.is_expected(cx, data, &node) {
                 self.dirty.insert(node);
             }
         }
-        self.advance_awaited(cx, peers, leases, data, workload);
-        let dirty = take_chunk(&mut self.dirty);
-        self.review_all(cx, leases, data, workload, dirty);
-        if self.dirty.is_empty() && self.returning.next_due().is_none() {
-            self.cover.on_whole();
-        }
-        self.give_up_lapsed(cx, leases, workload);
-        self.write_assignments(cx, leases, data);
-        self.fail_back(cx, data);
-        self.request_releases(cx, leases);
-        self.offer_by_record(cx, leases, data);
-        self.advance_claims(cx, peers, leases, data);
-        self.record_confirmed(cx, leases, data);
     }
 
     /// Returns whether to review a chunk of nodes now. Queued events have priority for a limited time.
@@ -315,6 +350,8 @@ impl Ownership {
         if nodes.is_empty() {
             return;
         }
+
+        // The caches are taken out meanwhile, because a review changes the rest of this component.
         let electorate = self.electorate.take().unwrap_or_else(|| self.electorate(cx, data));
         let mut expressions = std::mem::take(&mut self.expressions);
         for node in nodes {
@@ -332,6 +369,7 @@ impl Ownership {
             cover.set(&node, allowed);
             self.cover = cover;
         }
+
         self.expressions = expressions;
         self.electorate = Some(electorate);
     }
@@ -346,6 +384,7 @@ impl Ownership {
         node: &NodeName,
         election: Option<&ElectionResult>,
     ) {
+        // R12: an election counts only while this member is seated in the quorum that owns the node.
         let desired = election.and_then(|election| election.desired.as_ref());
         let id = lease_id(data.documents.values(), node);
         let is_seated = leases.standing_for(cx, id) == Standing::Seated;
@@ -353,10 +392,12 @@ impl Ownership {
             self.review_holder(cx, leases, id, desired);
         }
         let may_hold = is_seated && !self.giving_way.requested.contains(id);
-        let here = desired.filter(|desired| may_hold && Some(*desired) == cx.name.as_ref());
-        match (here, self.claims.get(node)) {
+        let elected_here = desired.filter(|desired| may_hold && Some(*desired) == cx.name.as_ref());
+
+        match (elected_here, self.claims.get(node)) {
+            // R10: the k-th ranked member waits k x T/8 before it claims. Members whose views differ then rarely
+            // compete for the votes.
             (Some(me), None) => {
-                // R10: the k-th ranked member waits k x T/8.
                 let position = election.and_then(|election| election.position(me)).unwrap_or(0);
                 let position = BACK_OFF.prefers(position, || 0);
                 let wait = cx.roster.timing.lease() / 8 * u32::try_from(position).unwrap_or(u32::MAX);
@@ -374,15 +415,19 @@ impl Ownership {
             // Break before make: the node stays until its services have stopped.
             (None, Some(ClaimState::Acting { .. })) if workload.leave(cx, node) => {}
             (None, Some(_)) => self.give_up(cx, leases, workload, node),
-            _ => {}
+            // The claim, or its absence, already matches the election.
+            (Some(_), Some(_)) | (None, None) => {}
         }
+
+        // Whatever caused the review may also have changed the node's services, its assignment or its home.
         workload.review(cx, data, node, self.token(node));
         self.review_assignment(cx, data, node);
-        self.fail_backs.on_review(node, election, here.is_some(), cx.now.boot);
+        self.fail_backs.on_review(node, election, elected_here.is_some(), cx.now.boot);
     }
 
+    /// Returns when [`Self::update`] or the workload next has something to do.
     pub(crate) fn next_due(&self, cx: &Context, workload: &impl Workload) -> Option<Instant> {
-        if let Some(until) = self.returning.rests_until(cx.now.boot) {
+        if let Some(until) = self.recovery.rests_until(cx.now.boot) {
             return self.available_until.into_iter().chain([until]).min();
         }
         let changed = [&self.dirty, &self.new_records, &cx.changed.nodes, &cx.changed.records];
@@ -392,7 +437,7 @@ impl Ownership {
         }
         let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx), self.giving_way.next_due()];
         let workload = workload.next_due(cx.now.boot);
-        let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), workload];
+        let due = [self.available_until, self.fail_backs.next_due(), self.recovery.next_due(), workload];
         claims.into_iter().chain(due).flatten().chain(self.assignments.next_due(cx.now.boot)).min()
     }
 }

@@ -28,6 +28,7 @@ impl Ownership {
         if elected == previous { None } else { cx.roster.by_name(&elected).map(|member| member.id) }
     }
 
+    /// Notes a hint that a command waits for these nodes.
     pub(crate) fn claim_first(&mut self, nodes: Vec<NodeName>) {
         let room = AWAITED_MAX - self.awaited.len();
         self.awaited.extend(nodes.into_iter().take(room));
@@ -46,8 +47,10 @@ impl Ownership {
         if awaited.is_empty() {
             return;
         }
+
         let unreviewed = awaited.iter().filter_map(|node| self.dirty.take(node)).collect();
         self.review_all(cx, leases, data, workload, unreviewed);
+
         for node in &awaited {
             // R10: the wait for better-ranked members applies to these nodes too.
             if let Some(ClaimState::Waiting { since, at }) = self.claims.get(node)
@@ -56,6 +59,8 @@ impl Ownership {
                 self.try_claim(cx, peers, leases, data, node, since);
             }
         }
+
+        // Unlike other records, these do not wait for more claims to share their write.
         let confirmed: Vec<_> = self.confirmed.extract_if(.., |(node, _)| awaited.contains(node)).collect();
         if !confirmed.is_empty() {
             self.write_records(cx, leases, data, confirmed);

@@ -23,10 +23,11 @@ use crate::ownership::{Ownership, add_all};
 use crate::peers::Peers;
 
 impl Ownership {
+    /// Updates which members can manage nodes: all of them if one's time has run out, or else those that have changed.
     pub(crate) fn update_available(&mut self, cx: &mut Context, peers: &Peers, leases: &Leases) {
         let changed_members = std::mem::take(&mut cx.changed.members);
         let is_over = self.available_until.is_some_and(|until| until <= cx.now.boot);
-        if std::mem::take(&mut self.replan) || is_over {
+        if std::mem::take(&mut self.all_members_dirty) || is_over {
             self.available_until = None;
             let ids: Vec<_> = cx.roster.ids().collect();
             self.available.retain(|id| cx.roster.member(*id).is_some());
@@ -37,34 +38,42 @@ impl Ownership {
         }
     }
 
+    /// Updates whether one member is available, and marks the elections that depend on that.
     fn update_member(&mut self, cx: &Context, peers: &Peers, leases: &Leases, id: MemberId) {
         let until = self.available_until(cx, peers, leases, id);
         self.available_until = self.available_until.into_iter().chain(until).min();
-        let has_changed = if until.is_some() { self.available.insert(id) } else { self.available.remove(&id) };
-        if has_changed {
-            if let Some(member) = cx.roster.member(id) {
-                add_all(&mut self.dirty, self.fail_backs.affected_by(&member.name, until.is_some()));
-            }
-            // It may relieve an unfit member that has kept its nodes for lack of another candidate.
-            self.all_dirty |= until.is_some() && self.impairments.members.values().any(|it| *it == Fitness::Unfit);
-            if let Some(electorate) = &mut self.electorate {
-                electorate.set_available(id, until.is_some());
-            }
-            self.fail_backs.on_change(id, until.is_some(), cx.now.boot);
+        let is_available = until.is_some();
+        let has_changed = if is_available { self.available.insert(id) } else { self.available.remove(&id) };
+        if !has_changed {
+            return;
         }
+
+        // A failover starts here: the nodes of a member whose lease has expired are due for an election.
+        if let Some(member) = cx.roster.member(id) {
+            add_all(&mut self.dirty, self.fail_backs.affected_by(&member.name, is_available));
+        }
+        // It may relieve an unfit member that has kept its nodes for lack of another candidate.
+        self.all_dirty |= is_available && self.impairments.members.values().any(|it| *it == Fitness::Unfit);
+
+        if let Some(electorate) = &mut self.electorate {
+            electorate.set_available(id, is_available);
+        }
+        self.fail_backs.on_change(id, is_available, cx.now.boot);
     }
 
     /// Returns until when a member is assumed to be able to manage nodes, unless it is heard from again. This is only a
     /// hint, since the voters decide.
     fn available_until(&self, cx: &Context, peers: &Peers, leases: &Leases, id: MemberId) -> Option<Instant> {
         let now = cx.now.boot;
-        let far = now + Duration::from_secs(3_600);
+        let until_further_notice = now + Duration::from_secs(3_600);
         if id == cx.me {
-            return leases.has_any_seat().then_some(far);
+            return leases.has_any_seat().then_some(until_further_notice);
         }
         if matches!(peers.state_of(id), Some(Liveness::Left)) {
             return None;
         }
+
+        // The members of a site grant leases to each other, whether they vote in the collective or not.
         if cx.site().is_some_and(|site| site.members.contains(&id)) && leases.voter.quiet_until() <= now {
             // In case of doubt it counts as unavailable: the claims of this member then only fail.
             let is_seated = leases.site.seated.contains(&id)
@@ -72,19 +81,22 @@ impl Ownership {
             let (_, expiry) = leases.voter.session(id, now)?;
             return is_seated.then_some(expiry);
         }
-        // A voter in its quiet start (R6) has an empty lease table.
+
+        // A voter knows best: a member is available while the lease granted to it lasts, and it reports being seated.
+        // During the quiet start (R6), the lease table is still empty.
         let has_table = cx.is_voter() && leases.voter.quiet_until() <= now;
         let expiry = if has_table { leases.voter.session(id, now).map(|(_, expiry)| expiry) } else { None };
-        if let Some(expiry) = ABILITY_EXPIRES.prefers(expiry, || has_table.then_some(far)) {
+        if let Some(expiry) = ABILITY_EXPIRES.prefers(expiry, || has_table.then_some(until_further_notice)) {
             return leases.seated.contains_key(&id).then_some(expiry);
         }
+
         // This member has no vote, or the other one cannot reach it. Other voters may still grant it a lease, so the
         // decision rests on its gossip and on the failure detector. Silence alone means nothing, because two non-voters
         // in a large cluster rarely exchange messages.
         let (facts, _) = peers.facts.get(&id)?;
-        let is_there = matches!(peers.state_of(id), Some(Liveness::Alive));
-        let end = if cx.is_voter() && !has_table { leases.voter.quiet_until() } else { far };
-        (facts.standing == Standing::Seated && !facts.leaving && is_there).then_some(end)
+        let is_alive = matches!(peers.state_of(id), Some(Liveness::Alive));
+        let end = if cx.is_voter() && !has_table { leases.voter.quiet_until() } else { until_further_notice };
+        (facts.standing == Standing::Seated && !facts.leaving && is_alive).then_some(end)
     }
 
     /// Returns the candidates as the election sees them now.

@@ -80,23 +80,47 @@ impl Ownership {
             return;
         }
         self.lapse_check_at = now + cx.roster.timing.renewal();
+
+        // Without any quorum, all claims lapse, and the change of standing gives them up.
         let grants = leases.holder.under(&cx.roster);
         let quorum_until = grants.quorum_until().max(grants.site_quorum_until()).filter(|until| *until > now);
         let Some(quorum_until) = quorum_until else { return };
+
+        // Usually one majority confirms all claims, and none needs to be examined.
         if grants.all_at_once_until(now).is_some() {
             self.lapsed.clear();
             self.keep_hooks(cx, quorum_until);
             return;
         }
+
+        let lapsed = self.lapsed_claims(cx, leases);
+        self.keep_hooks(cx, quorum_until);
+
+        // Give up the claims that had also lapsed at the previous check.
+        let before = std::mem::replace(&mut self.lapsed, lapsed);
+        let twice: Vec<_> = before.intersection(&self.lapsed).cloned().collect();
+        for node in twice {
+            self.give_up(cx, leases, workload, &node);
+            cx.changed.nodes.insert(node);
+        }
+    }
+
+    /// Returns the nodes whose confirmed claim has no majority at this moment.
+    fn lapsed_claims(&self, cx: &Context, leases: &Leases) -> BTreeSet<NodeName> {
+        let now = cx.now.boot;
+        let grants = leases.holder.under(&cx.roster);
         let mut lapsed = BTreeSet::new();
+
         // Both are sorted, so no node needs a lookup: there may be a hundred thousand.
         let mut claims = grants.all_until().peekable();
         for (node, state) in &self.claims.by_node {
             while claims.next_if(|(claimed, _)| *claimed < node).is_some() {}
             let confirmed_until = match self.claims.id(node) {
+                // A renamed node is claimed under its ID, which is sorted elsewhere.
                 id if id != node => grants.acts_until(id),
                 _ => claims.peek().filter(|(claimed, _)| *claimed == node).and_then(|(_, until)| *until),
             };
+
             let until = match state {
                 ClaimState::Waiting { .. } | ClaimState::Claiming { .. } => continue,
                 ClaimState::Recording { .. } => confirmed_until,
@@ -109,14 +133,7 @@ impl Ownership {
                 lapsed.insert(node.clone());
             }
         }
-        drop(claims);
-        self.keep_hooks(cx, quorum_until);
-        let before = std::mem::replace(&mut self.lapsed, lapsed);
-        let twice: Vec<_> = before.intersection(&self.lapsed).cloned().collect();
-        for node in twice {
-            self.give_up(cx, leases, workload, &node);
-            cx.changed.nodes.insert(node);
-        }
+        lapsed
     }
 
     /// Extends the deadline of the hooks that act for nodes, each to [`Self::acts_until`] of its node and at most to

@@ -64,7 +64,7 @@ pub(super) struct Claims {
     /// The claims that wait, by the time at which they are made.
     waiting: BTreeSet<(Instant, NodeName)>,
     /// The claims that the voters were asked for, by the time at which they are given up.
-    asked: BTreeSet<(Instant, NodeName)>,
+    claiming: BTreeSet<(Instant, NodeName)>,
     pub(super) acting: usize,
 }
 
@@ -92,12 +92,12 @@ impl Claims {
             self.forget(&node, old);
         }
         debug_assert!(
-            self.waiting.len() + self.asked.len() + self.acting < self.by_node.len(),
+            self.waiting.len() + self.claiming.len() + self.acting < self.by_node.len(),
             "the previous state of the claim must have left the indexes"
         );
         match state {
             ClaimState::Waiting { at, .. } => drop(self.waiting.insert((at, node))),
-            ClaimState::Claiming { until, .. } => drop(self.asked.insert((until, node))),
+            ClaimState::Claiming { until, .. } => drop(self.claiming.insert((until, node))),
             ClaimState::Recording { .. } => {}
             ClaimState::Acting { .. } => self.acting += 1,
         }
@@ -114,25 +114,25 @@ impl Claims {
     fn forget(&mut self, node: &NodeName, state: ClaimState) {
         match state {
             ClaimState::Waiting { at, .. } => drop(self.waiting.remove(&(at, node.clone()))),
-            ClaimState::Claiming { until, .. } => drop(self.asked.remove(&(until, node.clone()))),
+            ClaimState::Claiming { until, .. } => drop(self.claiming.remove(&(until, node.clone()))),
             ClaimState::Recording { .. } => {}
             ClaimState::Acting { .. } => self.acting -= 1,
         }
     }
 
-    /// Returns one chunk of due claims, ordered by node. Waiting claims are included only as long as at most `at_once`
-    /// will be unanswered afterwards.
-    fn due_by(&self, now: Instant, at_once: usize) -> BTreeMap<NodeName, ClaimState> {
+    /// Returns one chunk of due claims, ordered by node. Waiting claims are included only as long as at most
+    /// `in_flight_max` will be unanswered afterwards.
+    fn due_by(&self, now: Instant, in_flight_max: usize) -> BTreeMap<NodeName, ClaimState> {
         let is_due = |(due, _): &&(Instant, NodeName)| *due <= now;
-        let waiting = self.waiting.iter().take_while(is_due).take(at_once.saturating_sub(self.asked.len()));
-        let due = self.asked.iter().take_while(is_due).chain(waiting).take(CHUNK_NODES);
+        let waiting = self.waiting.iter().take_while(is_due).take(in_flight_max.saturating_sub(self.claiming.len()));
+        let due = self.claiming.iter().take_while(is_due).chain(waiting).take(CHUNK_NODES);
         due.filter_map(|(_, node)| Some((node.clone(), self.get(node)?))).collect()
     }
 
-    /// Returns when the next claim is due if `at_once` may be in progress.
-    pub(super) fn next_due(&self, at_once: usize) -> Option<Instant> {
-        let waiting = if self.asked.len() < at_once { self.waiting.first() } else { None };
-        self.asked.first().into_iter().chain(waiting).map(|(due, _)| *due).min()
+    /// Returns when the next claim is due if `in_flight_max` may be in progress.
+    pub(super) fn next_due(&self, in_flight_max: usize) -> Option<Instant> {
+        let waiting = if self.claiming.len() < in_flight_max { self.waiting.first() } else { None };
+        self.claiming.first().into_iter().chain(waiting).map(|(due, _)| *due).min()
     }
 }
 
@@ -154,6 +154,12 @@ fn has_quorum_since(cx: &Context, leases: &Leases, id: &NodeName, lapsed: Instan
         .is_some_and(|until| until >= lapsed + cx.roster.timing.usable())
 }
 
+/// Returns the highest known term of a node. Its record survives a restart of all voters, and this member's voter knows
+/// terms that were never recorded.
+fn last_term(cx: &Context, leases: &Leases, data: &Data, id: &NodeName) -> u64 {
+    recorded(&data.documents, &cx.roster, id).term.max(leases.voter.highest_term(id))
+}
+
 impl Ownership {
     /// Returns the name of the node that this member claims under an ID.
     pub(crate) fn claimed_as(&self, id: &NodeName) -> NodeName {
@@ -173,6 +179,8 @@ impl Ownership {
         if !values.has_ids() || self.claims.by_node.is_empty() {
             return BTreeMap::new();
         }
+
+        // Find the claims whose ID has another name now. Only those that are in use move.
         let claimed = cx.changed.nodes.iter().filter(|node| self.claims.get(node).is_some());
         let named = claimed.map(|node| (node.clone(), leased_node(values, self.claims.id(node)).cloned()));
         let mut moved = Vec::new();
@@ -185,6 +193,8 @@ impl Ownership {
                 _ => self.give_up(cx, leases, workload, &old),
             }
         }
+
+        // All old names end before any new one begins, because two nodes may have swapped names.
         for (_, old, _, token) in &moved {
             self.claims.remove(old);
             self.on_ceased(cx, workload, old, *token);
@@ -193,6 +203,7 @@ impl Ownership {
         if !names.is_empty() {
             cx.out.push(Effect::Rename { names: names.clone() });
         }
+
         for (id, _, new, token) in moved {
             self.claims.begin(new.clone(), id, ClaimState::Acting { token });
             self.announce_when_checked(cx, leases, data, workload, &new);
@@ -216,6 +227,7 @@ impl Ownership {
         }
     }
 
+    /// Asks the voters for a node, or postpones the claim if it would fail or do harm now.
     pub(super) fn try_claim(
         &mut self,
         cx: &Context,
@@ -225,33 +237,45 @@ impl Ownership {
         node: &NodeName,
         since: Instant,
     ) {
+        debug_assert!(
+            matches!(self.claims.get(node), Some(ClaimState::Waiting { .. })),
+            "only a waiting claim is made"
+        );
         let now = cx.now.boot;
+        let lease = cx.roster.timing.lease();
+        let id = self.claims.id(node).clone();
+
         // The claim could not be recorded, and would only keep other members from the node.
         if cx.fitness.refuses_writes() {
-            self.claims.insert(node.clone(), ClaimState::Waiting { since, at: now + cx.roster.timing.lease() / 4 });
-            return;
+            return self.postpone(node, since, now + lease / 4);
         }
-        let id = self.claims.id(node).clone();
+
+        // R4: the voters would refuse. The check is repeated soon, since the holder may release the node early.
         if let Some((holder, _, expiry)) = leases.voter.holder(&id, now)
             && holder != cx.me
         {
-            // Checked again soon, since the holder may release the node before its lease ends.
-            let at = expiry.min(now + cx.roster.timing.lease() / 24);
-            self.claims.insert(node.clone(), ClaimState::Waiting { since, at });
-            return;
+            return self.postpone(node, since, expiry.min(now + lease / 24));
         }
+
+        // R10: the node looks free, but its last holder may be about to claim it again.
         if let Some(at) = self.holder_may_return_until(cx, peers, leases, data, &id).filter(|at| *at > now) {
-            self.claims.insert(node.clone(), ClaimState::Waiting { since, at });
-            return;
+            return self.postpone(node, since, at);
         }
+
+        // R10: the holder has fallen silent, but either of the two may be partitioned. A new round shows which.
         if leases.voter.lapsed_at(&id, now).is_some_and(|lapsed| !has_quorum_since(cx, leases, &id, lapsed)) {
             leases.holder.hurry(now);
-            self.claims.insert(node.clone(), ClaimState::Waiting { since, at: now + cx.roster.timing.lease() / 24 });
-            return;
+            return self.postpone(node, since, now + lease / 24);
         }
-        // The record survives a restart of all voters, and the voter knows terms that were never recorded.
-        let last = recorded(&data.documents, &cx.roster, &id).term.max(leases.voter.highest_term(&id));
-        self.claim(cx, leases, node, RISING_TERMS.prefers(1 + last, || 1));
+
+        // The term must exceed that of every earlier manager, because it becomes part of the fencing token.
+        let term = 1 + last_term(cx, leases, data, &id);
+        self.claim(cx, leases, node, RISING_TERMS.prefers(term, || 1));
+    }
+
+    /// Lets a claim wait until `at`.
+    fn postpone(&mut self, node: &NodeName, since: Instant, at: Instant) {
+        self.claims.insert(node.clone(), ClaimState::Waiting { since, at });
     }
 
     /// R10: returns until when the recorded holder of a node may still claim it again: after a power failure all
@@ -273,11 +297,15 @@ impl Ownership {
         if is_gone {
             return None;
         }
-        let is_unheard = cx.roster.grants_to(cx.me, holder) && leases.voter.session(holder, now).is_none();
+
         // A large claim set arrives in parts, and the missing ones may include this node.
         if leases.voter.lacks_claims_of(holder, now) {
             return Some(now + cx.roster.timing.lease() / 24);
         }
+
+        // The claims of a holder that is back and available are known here. Any other gets one lease, counted from when
+        // this member could first have heard of its claims.
+        let is_unheard = cx.roster.grants_to(cx.me, holder) && leases.voter.session(holder, now).is_none();
         let is_ready = !is_unheard && self.available.contains(&holder);
         let first_report = leases.voter.quiet_until().max(leases.regained_at);
         // In most cases this wait alone prevents what R6 does, so a simulation without R6 goes without it, too.
@@ -285,7 +313,9 @@ impl Ownership {
         HOLDER_MAY_RETURN.forbids(!is_ready).then(|| first_report + wait)
     }
 
+    /// Puts a claim into the next lease requests. The voters have T/2 to confirm it.
     fn claim(&mut self, cx: &Context, leases: &mut Leases, node: &NodeName, term: u64) {
+        debug_assert!(self.claims.get(node).is_some(), "a claim begins with a review, which notes the node's ID");
         let until = cx.now.boot + cx.roster.timing.lease() / 2;
         self.claims.insert(node.clone(), ClaimState::Claiming { term, until });
         leases.holder.claim(self.claims.id(node).clone(), term, cx.now.boot);
@@ -302,11 +332,12 @@ impl Ownership {
         token: FencingToken,
     ) {
         self.cease(cx, workload, node, token);
-        let id = self.claims.id(node);
-        let last = recorded(&data.documents, &cx.roster, id).term.max(leases.voter.highest_term(id));
+        let last = last_term(cx, leases, data, self.claims.id(node));
         self.claim(cx, leases, node, 1 + last.max(token.term));
     }
 
+    /// Withdraws a claim and repeats it after a random time, so that members which have split the votes do not collide
+    /// again.
     fn back_off(&mut self, cx: &Context, leases: &mut Leases, node: &NodeName) {
         leases.holder.release(self.claims.id(node), cx.now.boot);
         // R10: T/20 to T/4.
@@ -314,9 +345,10 @@ impl Ownership {
         let spread = u64::try_from((lease / 5).as_nanos()).unwrap_or(u64::MAX).max(1);
         let wait = lease / 20 + Duration::from_nanos(self.rng.next_u64() % spread);
         let now = cx.now.boot;
-        self.claims.insert(node.clone(), ClaimState::Waiting { since: now, at: now + wait });
+        self.postpone(node, now, now + wait);
     }
 
+    /// Handles the refusal of a claim.
     pub(crate) fn on_claim_refused(
         &mut self,
         cx: &mut Context,
@@ -332,31 +364,33 @@ impl Ownership {
                 leases.holder.release(self.claims.id(node), now);
                 self.claim(cx, leases, node, term.max(*at_least) + 1);
             }
+            // R4: another member holds the node. The claim is repeated in each round, since the holder may release the
+            // node early, and its release may only be late at this one voter.
             (Some(ClaimState::Claiming { .. }), RefusalReason::Held { for_ms, .. })
                 if BACK_OFF.forbids(*for_ms > 0) =>
             {
-                // Asked again in each round, since the holder may release the node before its lease ends. Its release
-                // may only be late at this one voter.
                 self.claim_later(cx, leases, node, *for_ms, cx.roster.timing.renewal());
             }
+            // R7: the voters have changed, and confirm no new claims for a while.
             (Some(ClaimState::Claiming { .. }), RefusalReason::Settling { for_ms }) => {
                 self.claim_later(cx, leases, node, *for_ms, cx.roster.timing.lease());
             }
+            // Another member holds the node: a voter lost its memory, or this member's lease lapsed unnoticed.
             (Some(ClaimState::Recording { .. } | ClaimState::Acting { .. }), _) => {
-                // Another member holds the node: a voter lost its memory, or this member's lease lapsed unnoticed.
                 self.give_up(cx, leases, workload, node);
                 cx.changed.nodes.insert(node.clone());
             }
+            // The claim was withdrawn already, or ends with its timeout.
             _ => {}
         }
     }
 
+    /// Withdraws a claim and repeats it after the wait that a voter has named, but at most `wait_max` later.
     fn claim_later(&mut self, cx: &Context, leases: &mut Leases, node: &NodeName, for_ms: u32, wait_max: Duration) {
         let now = cx.now.boot;
         let wait = Duration::from_millis(for_ms.into()).min(wait_max);
         leases.holder.release(self.claims.id(node), now);
-        let at = now + wait.max(cx.roster.timing.lease() / 20);
-        self.claims.insert(node.clone(), ClaimState::Waiting { since: now, at });
+        self.postpone(node, now, now + wait.max(cx.roster.timing.lease() / 20));
     }
 
     /// Returns when the records of confirmed claims are written. Each write costs one change in every document, so they
@@ -367,7 +401,7 @@ impl Ownership {
             0 => None,
             RECORDS_MAX.. => Some(now),
             _ if !self.dirty.is_empty() => None,
-            _ if self.claims.asked.is_empty() => Some(now),
+            _ if self.claims.claiming.is_empty() => Some(now),
             _ => Some(self.confirmed_since.unwrap_or(now) + cx.roster.timing.lease() / 2),
         }
     }
@@ -384,6 +418,7 @@ impl Ownership {
         self.write_records(cx, leases, data, confirmed);
     }
 
+    /// Writes the manager records for confirmed claims, given by node and term.
     pub(super) fn write_records(
         &mut self,
         cx: &mut Context,
@@ -394,11 +429,14 @@ impl Ownership {
         // A claim that was given up may have been that of a node with another ID.
         confirmed.retain(|(node, term)| self.claims.get(node) == Some(ClaimState::Recording { term: *term }));
         let Some(me) = cx.name.clone() else { return };
+
         let with_token = |(node, term)| {
             let token = token_of(&data.documents, &cx.roster, &node, term);
             (node, token)
         };
         let confirmed: Vec<_> = confirmed.into_iter().map(with_token).collect();
+
+        // This member acts only once a majority has stored the records, which `on_recorded` learns.
         let values = data.documents.values();
         let puts = confirmed.iter().flat_map(|(node, token)| puts_of_claim(cx, values, &me, node, *token)).collect();
         let within = cx.roster.timing.lease() * RECORDED_WITHIN;
@@ -428,7 +466,7 @@ impl Ownership {
             if self.claims.get(node) != Some(ClaimState::Recording { term: token.term }) {
                 continue;
             }
-            self.returning.on_acting(node);
+            self.recovery.on_acting(node);
             self.claims.insert(node.clone(), ClaimState::Acting { token: *token });
             workload.review(cx, data, node, Some(*token));
             self.review_assignment(cx, data, node);
@@ -473,6 +511,7 @@ impl Ownership {
         self.on_ceased(cx, workload, node, token);
     }
 
+    /// Reports that this member no longer manages a node under this name.
     fn on_ceased(&mut self, cx: &mut Context, workload: &mut impl Workload, node: &NodeName, token: FencingToken) {
         workload.on_ceased(node);
         // The start was never announced, so the end is not either.
@@ -500,8 +539,10 @@ impl Ownership {
         let acting = |(node, state)| if let ClaimState::Acting { token } = state { Some((node, token)) } else { None };
         let managed: Vec<_> = states.filter_map(acting).collect();
         managed.iter().for_each(|(node, token)| self.cease(cx, workload, node, *token));
+
+        // Only the list of nodes is kept, so that this member reclaims them first when quorum returns.
         let managed = managed.into_iter().map(|(node, _)| node);
-        self.returning.on_loss(managed, cx.roster.timing.lease(), cx.now.boot);
+        self.recovery.on_loss(managed, cx.roster.timing.lease(), cx.now.boot);
         self.confirmed.clear();
         self.fail_backs.clear();
         self.all_dirty = true;

@@ -27,7 +27,7 @@ use crate::ownership::failure_history::FailureHistory;
 /// How long this member must have had quorum, and the next manager been available, before a node moves by itself.
 pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);
 /// The interval at which a part of the nodes moves.
-const EVERY: Duration = Duration::from_secs(60);
+const MOVE_INTERVAL: Duration = Duration::from_secs(60);
 /// How often to check whether nodes may move.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The fraction of the nodes that moves at a time, as its denominator.
@@ -44,7 +44,7 @@ pub(crate) struct FailBacks {
     /// If the move is repeated, only their manager record shows that they must move now.
     overruled: BTreeSet<NodeName>,
     /// The nodes whose election may end differently once any member returns.
-    open: BTreeSet<NodeName>,
+    provisional: BTreeSet<NodeName>,
     available_since: BTreeMap<MemberId, Instant>,
     /// When to check whether nodes may move.
     check_at: Instant,
@@ -113,9 +113,9 @@ impl FailBacks {
             self.overruled.remove(node);
         }
         if verdict.is_some_and(ElectionResult::may_change_by_a_return) {
-            self.open.insert(node.clone());
+            self.provisional.insert(node.clone());
         } else {
-            self.open.remove(node);
+            self.provisional.remove(node);
         }
         if self.places.set(node, verdict.and_then(Place::of)) {
             self.mark_changed(now);
@@ -124,7 +124,7 @@ impl FailBacks {
 
     /// Returns the nodes whose election may end differently because a member can manage nodes now, or no longer.
     pub(crate) fn affected_by(&self, member: &MemberName, is_available: bool) -> BTreeSet<NodeName> {
-        if is_available { self.open.clone() } else { self.places.concerning(member) }
+        if is_available { self.provisional.clone() } else { self.places.concerning(member) }
     }
 
     /// Forgets everything because quorum is lost. Members must prove stable again afterwards.
@@ -161,6 +161,8 @@ impl Ownership {
         if self.fail_backs.check_at > now {
             return;
         }
+
+        // Nodes with a preferred manager go first, if that member is stable, fit, and has not failed them lately.
         let count = (self.acting_count() / PART).max(1);
         let homes = self.fail_backs.homes.iter();
         let may_move = |node: &NodeName| self.is_acting(node) && !self.busy.contains(node);
@@ -170,17 +172,21 @@ impl Ownership {
                 && cx.roster.by_name(home).is_some_and(|home| !self.impairments.members.contains_key(&home.id))
                 && !FailureHistory::of(cx, data, node).contains(cx, home)
         });
-        let mut going: Vec<_> = homes.take(count).map(|(node, home)| (node.clone(), home.clone())).collect();
-        if going.len() < count {
+        let mut moves: Vec<_> = homes.take(count).map(|(node, home)| (node.clone(), home.clone())).collect();
+
+        // Rebalancing gets the rest of the quota.
+        if moves.len() < count {
             let more = self.nodes_to_balance(cx, data);
-            going.extend(more.into_iter().take(count - going.len()));
+            moves.extend(more.into_iter().take(count - moves.len()));
         }
-        let puts: Vec<_> = going.iter().filter_map(|(node, home)| self.handing_over(cx, data, node, home)).collect();
+
+        // Only a round that moves nodes is followed by the long pause.
+        let puts: Vec<_> = moves.iter().filter_map(|(node, home)| self.handing_over(cx, data, node, home)).collect();
         if puts.is_empty() {
             self.fail_backs.check_at = now + CHECK_INTERVAL;
             return;
         }
-        self.fail_backs.check_at = now + EVERY;
+        self.fail_backs.check_at = now + MOVE_INTERVAL;
         // Members act on the record when they read it. If it cannot be written, the next minute tries again.
         data.write_in_background(cx, puts);
     }
@@ -194,6 +200,8 @@ impl Ownership {
         let Some(me) = cx.name.as_ref() else {
             return Vec::new();
         };
+
+        // A plan that takes long would delay lease renewals, and one that changes little is not worth the moves.
         let electorate = self.electorate(cx, data);
         let places = &self.fail_backs.places;
         if !places.is_quick(&electorate) {
@@ -204,6 +212,8 @@ impl Ownership {
             self.fail_backs.is_even = true;
             return Vec::new();
         }
+
+        // Choose nodes that are idle, have no preferred manager to go to, and have not failed over lately.
         let moves = places.moves(plan.only_from(me), |node| {
             !self.busy.contains(node)
                 && !self.fail_backs.homes.contains_key(node)

@@ -106,6 +106,7 @@ impl Ownership {
         if !self.is_acting(node) || election.desired != cx.name {
             return None;
         }
+
         let history = FailureHistory::of(cx, data, node);
         // The election may pass over a member that reaches no other BMC, but is the only one to reach this node.
         let usable: BTreeSet<_> =

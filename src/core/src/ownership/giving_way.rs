@@ -79,6 +79,7 @@ impl Ownership {
         }
     }
 
+    /// Asks members with outdated data to release the nodes that they hold in error, once per lease until they do.
     pub(super) fn request_releases(&mut self, cx: &mut Context, leases: &Leases) {
         let now = cx.now.boot;
         let GivingWay { held_in_error, ask_at, .. } = &mut self.giving_way;
@@ -117,6 +118,8 @@ impl Ownership {
         if self.giving_way.offer_at.is_some_and(|at| at > now) {
             return;
         }
+
+        // Each round offers one chunk. A new pass then retries the nodes that are still here.
         if self.giving_way.to_offer.is_empty() {
             self.giving_way.to_offer = self.acting().cloned().collect();
         }
@@ -129,6 +132,7 @@ impl Ownership {
                 puts.extend(self.handing_over(cx, data, &node, successor));
             }
         }
+
         self.giving_way.offer_at = Some(now + cx.roster.timing.lease() / 4);
         if !puts.is_empty() {
             data.write_in_background(cx, puts);
@@ -136,6 +140,7 @@ impl Ownership {
     }
 }
 
+/// Collects the conditions that the live members report, as the input of elections.
 fn impairments(cx: &Context, peers: &Peers) -> Impairments {
     let mut found = Impairments::default();
     for id in peers.conditions.keys().copied().chain([cx.me]).filter(|id| peers.is_up(cx, *id)) {
@@ -150,7 +155,10 @@ fn impairments(cx: &Context, peers: &Peers) -> Impairments {
     if found.members.is_empty() {
         return found;
     }
+
     found.has_older_member = peers.has_live_member_without(cx, Capability::Fitness);
+
+    // If a quorum cannot store the record of a next manager, a node is better off with its unfit one.
     let stores = |condition: &Condition| !condition.has_disk_fault();
     if !peers.have_quorum(cx, &Scope::default(), stores) {
         found.without_storage.insert(None);

@@ -29,7 +29,11 @@ impl Ownership {
     ) -> KnownManagers {
         let others = || cx.roster.ids().filter(|id| *id != cx.me);
         let only_id = only.map(|node| lease_id(data.documents.values(), node));
+
+        // A claim that this voter has refused may still have been confirmed by a majority of the others.
         let refused = REFUSED_ARE_KNOWN.prefers(refused_claims(cx, leases, data, only_id, now), BTreeMap::new);
+
+        // This member knows its own nodes, and as a voter those that others have claimed.
         let claimed = match only_id {
             Some(node) if only.is_some_and(|name| self.is_acting(name)) => vec![(node.clone(), cx.me)],
             Some(node) => {
@@ -45,7 +49,9 @@ impl Ownership {
                     .collect()
             }
         };
-        // A member in another segment holds its leases from other voters.
+
+        // For a live member whose claims are not known here, the manager records are believed instead. One in another
+        // network segment, for example, holds its leases from other voters.
         let is_elsewhere = |id: MemberId| {
             peers.is_seated(id) && !cx.links.contains_key(&id) && leases.voter.session(id, now).is_none()
         };
@@ -88,6 +94,8 @@ fn refused_claims(
             Some(node) => refused.get_key_value(node).into_iter().collect(),
             None => refused.iter().collect(),
         };
+
+        // A claim that the node's record confirms beats any other, and then the higher term wins.
         for (node, term) in wanted {
             let record = record_by_id(data.documents.values(), &Entity::Node(node.clone()));
             let record = record.filter(|record| record.token.term == *term);

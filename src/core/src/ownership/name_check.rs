@@ -161,6 +161,7 @@ impl Ownership {
         }
     }
 
+    /// Announces a node whose name has passed the check, unless it needs a higher token first.
     fn on_name_checked(
         &mut self,
         cx: &mut Context,
@@ -175,12 +176,15 @@ impl Ownership {
         if raise.is_none() && !is_overtaken(cx, data, node, token) {
             return self.announce(cx, leases, node, token);
         }
+
         // The next review finds the higher record, and claims the node again above it.
         self.names.waiting.insert(node.clone(), Awaited::HigherToken);
         cx.changed.nodes.insert(node.clone());
         if self.busy.contains(node) {
             workload.on_token_delayed(data, node);
         }
+
+        // The review needs a record above the rivals. If that cannot be stored, the name must not be used.
         let Some(record) = raise else { return };
         let puts = vec![put_record(&Entity::Node(node.clone()), &record)];
         let within = cx.roster.timing.lease();

@@ -14,9 +14,9 @@ use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
 /// Quorum counts as flapping if it is lost again within this many lease durations.
-const LASTS_FOR: u32 = 10;
+const FLAPPING_WITHIN: u32 = 10;
 /// Maximum exponent of the backoff.
-const DOUBLED_MAX: u32 = 2;
+const DOUBLINGS_MAX: u32 = 2;
 
 /// The nodes to review next, as far as a return of quorum decides it.
 #[derive(Debug, PartialEq, Eq)]
@@ -36,11 +36,11 @@ enum Stage {
     #[default]
     Settled,
     /// Quorum is lost.
-    Away,
+    Lost,
     /// The member reclaims its own nodes at `own_at` and reviews the others at `others_at`.
-    Back { own_at: Instant, others_at: Instant },
+    Regained { own_at: Instant, others_at: Instant },
     /// The member has reclaimed its own nodes, and reviews the others at `others_at`.
-    Owning { others_at: Instant },
+    Reclaimed { others_at: Instant },
 }
 
 /// The state of the recovery after a loss of quorum.
@@ -51,23 +51,23 @@ pub(super) struct QuorumRecovery {
     held: BTreeSet<NodeName>,
     returned_at: Option<Instant>,
     /// The number of consecutive times that quorum was lost soon after it returned.
-    setbacks: u32,
+    flaps: u32,
 }
 
 impl QuorumRecovery {
     /// Records that quorum is lost, and which nodes this member managed.
     pub(super) fn on_loss(&mut self, managed: impl Iterator<Item = NodeName>, lease: Duration, now: Instant) {
         self.held.extend(managed);
-        let has_lasted = self.returned_at.is_none_or(|since| since + lease * LASTS_FOR <= now);
-        self.setbacks = if has_lasted { 0 } else { self.setbacks + 1 };
-        self.stage = Stage::Away;
+        let has_lasted = self.returned_at.is_none_or(|since| since + lease * FLAPPING_WITHIN <= now);
+        self.flaps = if has_lasted { 0 } else { self.flaps + 1 };
+        self.stage = Stage::Lost;
     }
 
     /// Records that this member may manage nodes again.
     pub(super) fn on_return(&mut self, lease: Duration, now: Instant) {
-        if self.stage == Stage::Away {
-            let wait = lease / 2 * ((1 << self.setbacks.min(DOUBLED_MAX)) - 1);
-            self.stage = Stage::Back { own_at: now + wait, others_at: now + wait + lease / 2 };
+        if self.stage == Stage::Lost {
+            let wait = lease / 2 * ((1 << self.flaps.min(DOUBLINGS_MAX)) - 1);
+            self.stage = Stage::Regained { own_at: now + wait, others_at: now + wait + lease / 2 };
             self.returned_at = Some(now);
         }
     }
@@ -75,7 +75,7 @@ impl QuorumRecovery {
     /// Returns until when all reviews are suspended because quorum is flapping.
     pub(super) fn rests_until(&self, now: Instant) -> Option<Instant> {
         match self.stage {
-            Stage::Back { own_at, .. } => Some(own_at).filter(|own_at| *own_at > now),
+            Stage::Regained { own_at, .. } => Some(own_at).filter(|own_at| *own_at > now),
             _ => None,
         }
     }
@@ -83,21 +83,21 @@ impl QuorumRecovery {
     /// Returns when the next nodes are due for their review because quorum returned.
     pub(super) fn next_due(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Settled | Stage::Away => None,
-            Stage::Back { own_at, .. } => Some(own_at),
-            Stage::Owning { others_at } => Some(others_at),
+            Stage::Settled | Stage::Lost => None,
+            Stage::Regained { own_at, .. } => Some(own_at),
+            Stage::Reclaimed { others_at } => Some(others_at),
         }
     }
 
     /// Returns the nodes to review now if all of them should be.
     pub(super) fn take_due(&mut self, now: Instant) -> Due {
         match self.stage {
-            Stage::Back { own_at, others_at } if own_at <= now => {
-                self.stage = Stage::Owning { others_at };
+            Stage::Regained { own_at, others_at } if own_at <= now => {
+                self.stage = Stage::Reclaimed { others_at };
                 Due::Own(self.held.clone())
             }
-            Stage::Back { .. } => Due::Nothing,
-            Stage::Owning { others_at } if others_at > now => Due::Nothing,
+            Stage::Regained { .. } => Due::Nothing,
+            Stage::Reclaimed { others_at } if others_at > now => Due::Nothing,
             _ => {
                 self.stage = Stage::Settled;
                 Due::All
@@ -127,26 +127,26 @@ mod tests {
 
     #[test]
     fn a_member_takes_its_own_nodes_back_first() {
-        let mut returning = QuorumRecovery::default();
-        assert_eq!(returning.take_due(at(1.0)), Due::All, "quorum was never lost");
-        returning.on_loss(nodes(&["n1", "n2"]).into_iter(), LEASE, at(100.0));
-        returning.on_return(LEASE, at(104.0));
+        let mut recovery = QuorumRecovery::default();
+        assert_eq!(recovery.take_due(at(1.0)), Due::All, "quorum was never lost");
+        recovery.on_loss(nodes(&["n1", "n2"]).into_iter(), LEASE, at(100.0));
+        recovery.on_return(LEASE, at(104.0));
         let own = nodes(&["n1", "n2"]).into_iter().collect();
-        assert_eq!((returning.rests_until(at(104.0)), returning.take_due(at(104.0))), (None, Due::Own(own)));
-        assert_eq!(returning.take_due(at(104.1)), Due::Nothing, "the others take theirs back meanwhile");
-        let due = returning.next_due().expect("the other nodes are still to come");
-        assert_eq!((due, returning.take_due(due), returning.next_due()), (at(105.0), Due::All, None));
+        assert_eq!((recovery.rests_until(at(104.0)), recovery.take_due(at(104.0))), (None, Due::Own(own)));
+        assert_eq!(recovery.take_due(at(104.1)), Due::Nothing, "the others take theirs back meanwhile");
+        let due = recovery.next_due().expect("the other nodes are still to come");
+        assert_eq!((due, recovery.take_due(due), recovery.next_due()), (at(105.0), Due::All, None));
     }
 
     #[test]
     fn the_backoff_grows_while_quorum_is_flapping() {
-        let (mut returning, mut now) = (QuorumRecovery::default(), at(100.0));
+        let (mut recovery, mut now) = (QuorumRecovery::default(), at(100.0));
         let mut waits = Vec::new();
         for lasted in [1, 1, 1, 1, 1, 30, 1] {
-            returning.on_loss(nodes(&["n1"]).into_iter(), LEASE, now);
-            returning.on_return(LEASE, now);
-            waits.push(returning.rests_until(now).map_or(0.0, |until| until.since(now).as_secs_f64()));
-            assert_eq!(returning.take_due(now) == Due::Nothing, waits.last() > Some(&0.0));
+            recovery.on_loss(nodes(&["n1"]).into_iter(), LEASE, now);
+            recovery.on_return(LEASE, now);
+            waits.push(recovery.rests_until(now).map_or(0.0, |until| until.since(now).as_secs_f64()));
+            assert_eq!(recovery.take_due(now) == Due::Nothing, waits.last() > Some(&0.0));
             now = now + Duration::from_secs(lasted);
         }
         assert_eq!(waits, [0.0, 1.0, 3.0, 3.0, 3.0, 3.0, 0.0]);
