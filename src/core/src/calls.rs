@@ -9,8 +9,8 @@
 //! so the caller probes a relayed call that has had no response for a lease.
 //!
 //! `encoding` defines the calls. `member_queries` queries members about themselves. Calls that run actions on nodes
-//! are made in `operations/actions.rs`. `relay` carries calls between members without a link. `sync_evidence` asks other
-//! members whether their disks work.
+//! are made in `operations/actions.rs`. `relay` carries calls between members without a link. `sync_evidence` asks
+//! other members whether their disks work.
 
 pub(crate) mod chunks;
 pub(crate) mod encoding;

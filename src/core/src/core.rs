@@ -154,8 +154,11 @@ impl Core {
         let swim = Swim::new(me, stamp.incarnation, roster.timing, initial.seed, now.boot);
         let keys = Keys::new(initial.member_key, ChaCha20Rng::from_seed(initial.seed));
         let public_key = keys.public();
+
+        // R18: the logical clock must not start behind any stored change.
         let (clocks, mut clock) = Clocks::start(initial.logical_time, now);
         clock.observe(initial.documents.latest(), now.boot);
+
         let mut core = Self {
             leases: Leases::new((me, session), &roster, &peers, initial.is_refilling, clocks, now.boot),
             peers: Peers::new(swim, peers),
@@ -213,6 +216,8 @@ impl Core {
                 out: Outbox::default(),
             },
         };
+
+        // Restore what follows from the stored state: jobs to resume, a join to wait for, a rolled-back disk (R9).
         core.cx.out.changed_jobs =
             JobName::all(core.data.documents.values()).map(|job| job.as_claim().clone()).collect();
         core.cx.life.is_waiting = core.view().must_wait_to_join();
@@ -220,6 +225,8 @@ impl Core {
         if core.view().has_old_disk() {
             core.data.on_old_disk(&core.cx);
         }
+
+        // Dial all members. This one starts isolated, and the first update sends its lease requests.
         let ids: Vec<_> = core.cx.roster.ids().collect();
         core.peers.swim.set_members(ids.into_iter(), now.boot);
         core.peers.update_links(&mut core.cx);

@@ -167,21 +167,26 @@ impl Data {
         }
     }
 
+    /// Makes durable changes visible to reads, and notifies everything that depends on their values.
     fn make_visible(&mut self, cx: &mut Context, ids: &[ChangeId]) {
         // Comparisons may have waited for these changes.
         self.comparisons.compared.extend(&self.comparisons.comparing);
-        let mut attributes = 0_usize;
+
+        let mut changed_values = 0_usize;
         let mut named = Vec::new();
         for id in ids {
             let touched = self.documents.durable(id);
+
+            // The event log shows only the attributes of users. Internal ones begin with `!`.
             let is_shown = |touched: &&Touched| touched.is_changed && !touched.attribute.starts_with('!');
             self.comparisons.counts.on_visible(id, touched.iter().filter(is_shown).count());
             for touched in touched.iter().filter(is_shown) {
-                attributes += 1;
+                changed_values += 1;
                 if named.len() < NAMED_MAX {
                     named.push(format!("{}: {}", touched.entity, touched.attribute));
                 }
             }
+
             self.touch(cx, &touched);
             let is_of_user = |touched: &Touched| touched.attribute == PRESENT || !touched.attribute.starts_with('!');
             if id.actor != self.actor && touched.iter().any(is_of_user) {
@@ -190,12 +195,14 @@ impl Data {
             self.barrier.on_stored(id.shard);
             self.compaction.on_written(id.shard, touched.len(), cx.now.boot);
         }
+
         // R18: the next write here must be later than every visible one.
         cx.clock.observe(self.documents.latest(), cx.now.boot);
-        if attributes > 0 {
-            let values = if attributes == 1 { "value" } else { "values" };
-            let more = if attributes > named.len() { ", ..." } else { "" };
-            let message = format!("{attributes} attribute {values} changed: {}{more}", named.join(", "));
+
+        if changed_values > 0 {
+            let values = if changed_values == 1 { "value" } else { "values" };
+            let more = if changed_values > named.len() { ", ..." } else { "" };
+            let message = format!("{changed_values} attribute {values} changed: {}{more}", named.join(", "));
             cx.log(EventKind::AttributeChanged, About::nothing(), message);
         }
     }
@@ -210,6 +217,7 @@ impl Data {
                 }
                 _ if !touched.is_changed => {}
                 Entity::Node(node) => {
+                    // The node was defined, renamed or removed.
                     if touched.attribute == PRESENT {
                         if self.documents.get(&touched.entity, PRESENT).is_some() {
                             cx.changed.has_new_names = true;
@@ -217,6 +225,8 @@ impl Data {
                             cx.changed.vacated.insert(node.clone());
                         }
                     }
+
+                    // A new manager record mostly confirms the last election, and so gets a cheaper check.
                     if touched.attribute == ManagerRecord::ATTRIBUTE {
                         cx.changed.records.insert(node.clone());
                     } else if (touched.attribute.starts_with('!')
@@ -233,6 +243,7 @@ impl Data {
                         cx.changed.all = true;
                     }
                 }
+                // The settings include the drains of members.
                 Entity::Settings => cx.changed.all = true,
             }
         }

@@ -87,12 +87,15 @@ impl Leases {
         let alone = roster.version.epoch == 1 && roster.len() == 1;
         let mut holder = Holder::new(me, session);
         let mut voter = Voter::new(session, now, roster.longest_timing(), alone);
+        voter.set_refilling(is_refilling);
+
+        // The stored counters reveal a member whose disk was rolled back while this one was down (R9).
         for (id, record) in peers {
             let stamp = Stamp { incarnation: record.incarnation, sequence: record.sequence };
             voter.remember(*id, stamp);
             holder.remember(*id, stamp);
         }
-        voter.set_refilling(is_refilling);
+
         Self {
             holder,
             voter,
@@ -136,11 +139,15 @@ impl Leases {
             }
             return true;
         }
+
+        // Lease messages also keep the clocks of the members in step.
         follow_clock(cx, request.clock);
         self.clocks.note_wall_clock(cx, from, request.wall);
         if request.seated {
             self.clocks.resume_with(request.clock);
         }
+
+        // The voter decides on the lease, and on each claim in the request (R4).
         let roster = &cx.roster;
         self.holder.send_along(from, roster, cx.now.boot);
         let recorded = |node: &_| recorded(roster, node);
@@ -148,6 +155,7 @@ impl Leases {
         // A holder keeps its node, so other candidates may have been passed over for it. They are considered again.
         let released = self.voter.take_released();
         cx.changed.released.extend(LOOK_AGAIN.prefers(released, Default::default));
+
         // A candidate may be waiting for a claim that was made or released.
         let mut needs_update = !(request.claims.is_empty() && ack.verdict.is_plain());
         match &ack.verdict {
@@ -161,11 +169,14 @@ impl Leases {
                 self.remember(from, request.stamp);
                 needs_update |= self.record_standing(cx, from, request);
             }
+            // Leases are granted only under the same roster, so the member that is behind gets the newer one.
             Verdict::StaleEpoch => cx.send_roster(from),
             Verdict::NewerEpoch => cx.ask_roster(from),
             Verdict::DuplicateSession => self.log_duplicates(cx),
             _ => {}
         }
+
+        // Every request is answered, because a refusal tells the holder what to do next.
         self.store_clock(cx);
         let clock = Some(cx.clock.read(cx.now.boot));
         let seated = Some(self.standing == Standing::Seated && self.is_quorate(cx, cx.now.boot));
@@ -199,6 +210,7 @@ impl Leases {
         if matches!(ack.verdict, Verdict::StaleEpoch) {
             cx.ask_roster(from);
         }
+
         follow_clock(cx, ack.clock);
         self.clocks.note_wall_clock(cx, from, ack.wall);
         let mut claims = self.holder.on_ack(&cx.roster, from, ack, cx.now.boot);
@@ -206,9 +218,11 @@ impl Leases {
             self.resume_clock(cx, ack);
         }
         self.store_clock(cx);
+
         // A member that is not seated may become so by any grant.
         let is_seated = self.standing == Standing::Seated && self.changing_over.is_none();
         let needs_update = !(is_seated && claims.is_empty() && ack.verdict.is_plain());
+        // Locks and jobs are claims too. Only those on nodes concern the caller.
         claims.retain(|claim| !self.on_lock_claim(cx, claim));
         Acked { claims, needs_update }
     }

@@ -122,11 +122,14 @@ impl Membership {
         if !leases.is_quorate(cx, cx.now.boot) {
             return;
         }
+
         self.write_intent(cx, data);
         if self.proof_check.is_none_or(|(version, again)| version != cx.roster.version || again <= cx.now.boot) {
             self.proof_check = Some((cx.roster.version, cx.now.boot + cx.roster.timing.lease()));
             restore_proof::publish(cx, data);
         }
+
+        // Each epoch has one change, so at most one of the following is begun.
         if let Some(change) = sites::completion(cx, leases) {
             self.want_change(cx, change, Origin::Housekeeping);
             return self.update_changes(cx, peers, leases, data);

@@ -62,6 +62,7 @@ impl Peers {
         }
     }
 
+    /// Lets the failure detector send the probes that are due, and act on those that have timed out.
     pub(crate) fn probe(&mut self, cx: &mut Context) {
         if self.swim.next_due() <= cx.now.boot {
             let outs = self.swim.tick(cx.now.boot);
@@ -71,23 +72,15 @@ impl Peers {
 
     /// Handles the facts that a member published about itself.
     pub(crate) fn on_facts(&mut self, cx: &mut Context, id: MemberId, peer: Fingerprint, facts: Facts) {
-        let before = self.facts.get(&id).map(|(facts, _)| facts.suspicions.clone()).unwrap_or_default();
-        let outs = self.swim.on_gossip(id, facts.incarnation, facts.leaving, cx.now.boot);
-        self.on_swim(cx, outs);
-        for (accused, incarnation) in &facts.suspicions {
-            let outs = self.swim.on_suspicion(id, *accused, Some(*incarnation), cx.now.boot);
-            self.on_swim(cx, outs);
-        }
-        for accused in before.keys().filter(|accused| !facts.suspicions.contains_key(accused)) {
-            let outs = self.swim.on_suspicion(id, *accused, None, cx.now.boot);
-            self.on_swim(cx, outs);
-        }
-        // The address of its link is certain.
+        self.pass_on_to_swim(cx, id, &facts);
+
+        // Store where the member is, and its counters (R9). The address of its link is certain, and so comes first.
         let linked = cx.links.get(&id).map(|link| link.address);
         let addresses: Vec<_> = linked.into_iter().chain(facts.addresses.iter().copied()).collect();
         self.learn_addresses(cx, id, &addresses);
         self.learn_names(cx, id, &facts.names);
         self.remember_stamp(cx, id, Stamp { incarnation: facts.incarnation, sequence: 0 });
+
         // A member without a link still gossips, so others can reach it. Dial it right now.
         if linked.is_none() && !facts.leaving {
             cx.out.push(Effect::DialNow(peer));
@@ -95,19 +88,8 @@ impl Peers {
         if facts.version > cx.roster.version {
             cx.ask_roster(id);
         }
-        let condition = Condition::of(&facts);
-        if condition == Condition::HEALTHY {
-            self.conditions.remove(&id);
-        } else {
-            self.conditions.insert(id, condition);
-        }
-        let has_restarted = self.facts.get(&id).is_some_and(|(before, _)| before.session != facts.session);
-        if has_restarted || facts.standing != Standing::Isolated {
-            self.isolated.remove(&id);
-        }
-        if facts.standing == Standing::Isolated {
-            self.isolated.entry(id).or_insert(cx.now.boot);
-        }
+
+        self.note_health(cx, id, &facts);
         let has_moved = self.facts.get(&id).is_none_or(|(before, _)| before.addresses != facts.addresses);
         self.facts.insert(id, (facts, cx.now.boot));
         // A link can only switch paths if the member has more than one known address.
@@ -117,6 +99,42 @@ impl Peers {
         cx.changed.members.insert(id);
     }
 
+    /// Gives the failure detector a member's incarnation, its suspicions, and those that it has withdrawn.
+    fn pass_on_to_swim(&mut self, cx: &mut Context, id: MemberId, facts: &Facts) {
+        let before = self.facts.get(&id).map(|(facts, _)| facts.suspicions.clone()).unwrap_or_default();
+        let outs = self.swim.on_gossip(id, facts.incarnation, facts.leaving, cx.now.boot);
+        self.on_swim(cx, outs);
+
+        for (accused, incarnation) in &facts.suspicions {
+            let outs = self.swim.on_suspicion(id, *accused, Some(*incarnation), cx.now.boot);
+            self.on_swim(cx, outs);
+        }
+        for accused in before.keys().filter(|accused| !facts.suspicions.contains_key(accused)) {
+            let outs = self.swim.on_suspicion(id, *accused, None, cx.now.boot);
+            self.on_swim(cx, outs);
+        }
+    }
+
+    /// Notes a member's condition, and since when it has lacked quorum. Call it before its new facts are stored.
+    fn note_health(&mut self, cx: &Context, id: MemberId, facts: &Facts) {
+        let condition = Condition::of(facts);
+        if condition == Condition::HEALTHY {
+            self.conditions.remove(&id);
+        } else {
+            self.conditions.insert(id, condition);
+        }
+
+        // Every run starts without quorum, so the time is counted anew after a restart.
+        let has_restarted = self.facts.get(&id).is_some_and(|(before, _)| before.session != facts.session);
+        if has_restarted || facts.standing != Standing::Isolated {
+            self.isolated.remove(&id);
+        }
+        if facts.standing == Standing::Isolated {
+            self.isolated.entry(id).or_insert(cx.now.boot);
+        }
+    }
+
+    /// Performs the outputs of the failure detector.
     pub(crate) fn on_swim(&mut self, cx: &mut Context, outs: Vec<SwimOut>) {
         for out in outs {
             match out {
@@ -130,6 +148,7 @@ impl Peers {
                 SwimOut::ClearSuspicion { accused } => {
                     self.suspicions.remove(&accused);
                 }
+                // An incarnation must never be used twice, so it is durable before it refutes a suspicion.
                 SwimOut::RaiseIncarnation { to } => {
                     cx.save(vec![Record::Incarnation(to)], vec![AfterSave::Incarnation(to)]);
                 }

@@ -20,18 +20,26 @@ impl Core {
         }
         let voters_changed = !roster.same_voters(&self.cx.roster);
         let before = std::mem::replace(&mut self.cx.roster, roster);
+
+        // All grants are for the previous roster. A member with quorum gets T/2 to renew them before it is isolated.
         if self.leases.standing != Standing::Isolated || self.leases.site.standing != Standing::Isolated {
             self.leases.changing_over = Some(self.cx.now.boot + self.cx.roster.longest_timing().lease() / 2);
         }
+
+        // R16: the voter keeps the longer lease until the leases of the former timing have expired.
         self.leases.voter.set_timing(self.cx.roster.longest_timing());
         if self.cx.roster.timing != before.timing {
             self.leases.holder.on_timing_change(&before, self.cx.now.boot);
             self.peers.swim.set_timing(self.cx.roster.timing, self.cx.now.boot);
         }
+
+        // Paxos moves on to the next epoch.
         self.leases.tenure.on_roster(&before, &self.cx.roster);
         self.membership.acceptor.on_roster(&self.cx.roster);
         let outs = self.membership.proposer.on_roster(&self.cx.roster);
         self.membership.on_proposer(&mut self.cx, &mut self.peers, &self.leases, outs);
+
+        // Other voters form other majorities: new claims wait (R7), and pending writes are confirmed again.
         self.leases.voter.on_epoch(voters_changed, self.cx.now.boot);
         if voters_changed {
             self.data.reconfirm_writes(&mut self.cx);
@@ -42,25 +50,24 @@ impl Core {
         self.adopt_sites(&before);
         // R7: a holder sends new requests at once when it learns of an epoch.
         self.leases.holder.renew_now();
+
+        // Watch the new members, and forget the removed ones.
         let ids: Vec<_> = self.cx.roster.ids().collect();
         self.peers.swim.set_members(ids.into_iter(), self.cx.now.boot);
         self.forget_removed();
+
         // Changes that were refused because their author was unknown may be acceptable now.
-        let unfinished: Vec<_> = self
-            .data
-            .comparisons
-            .with
-            .iter()
-            .filter(|(_, comparison)| !comparison.is_done)
-            .map(|(id, _)| *id)
-            .collect();
-        unfinished.into_iter().for_each(|id| self.data.compare_with(&mut self.cx, id));
+        self.data.restart_unfinished_comparisons(&mut self.cx);
         self.cx.changed.all = true;
+
+        // Report the differences, among which may be this member's own name.
         if let Some(me) = self.cx.roster.member(self.cx.me) {
             self.cx.name = Some(me.name.clone());
         }
         self.membership.log_changes(&mut self.cx, &before);
         self.follow_renamings();
+
+        // R8: a member that is no longer on the roster stops. Any other connects to the new members.
         if self.cx.roster.member(self.cx.me).is_none() {
             let notice = format!(
                 "this member was taken off the roster in epoch {}; its data stays readable with --stale; to rejoin, \
@@ -74,10 +81,13 @@ impl Core {
         }
     }
 
+    /// Drops all state about the members and keys that are no longer on the roster.
     fn forget_removed(&mut self) {
         let reached = self.cx.links.keys().chain(self.cx.relays.keys());
         let gone: Vec<_> = reached.copied().filter(|id| self.cx.roster.member(*id).is_none()).collect();
         gone.into_iter().for_each(|id| self.lose_calls(id));
+
+        // A member that remains may have dropped the key of its link.
         let roster = &self.cx.roster;
         let is_unknown = |id: MemberId, link: &Link| {
             roster.member(id).is_none_or(|member| !member.fingerprints.contains(&link.fingerprint))
@@ -89,6 +99,7 @@ impl Core {
             self.data.comparisons.with.remove(&id);
             self.lose_calls(id);
         }
+
         let roster = &self.cx.roster;
         self.peers.conditions.retain(|id, _| roster.member(*id).is_some());
         self.peers.facts.retain(|id, _| roster.member(*id).is_some());

@@ -71,6 +71,7 @@ impl Core {
     /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
     pub(super) fn finish(&mut self, mut dirty: Dirty) -> Vec<Effect> {
         loop {
+            // This member is also its own voter and acceptor, and reaches them without the network.
             while let Some(message) = self.cx.out.to_self.pop_front() {
                 if self.on_message(self.cx.me, message) {
                     dirty = Dirty::All;
@@ -79,6 +80,8 @@ impl Core {
             if self.halted {
                 break;
             }
+
+            // Most batches only renew leases or write values, and need just a part of the update.
             match std::mem::take(&mut dirty) {
                 Dirty::All => self.update(),
                 _ if !self.derived.is_settled(self.view()) => self.update(),
@@ -86,6 +89,7 @@ impl Core {
                 _ => self.update_values(),
             }
             self.inject_effect_bugs();
+
             // While nodes wait for their review, each batch makes new claims, which go to this member's own voter, too.
             // The core wakes at once for the next batch, and nothing else waits for all of them.
             if self.cx.out.to_self.is_empty() || (self.view().may_manage() && self.ownership.is_behind()) {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use collective_api::EventKind;
 use collective_planner::placement::manager_records::recorded;
 use collective_protocols::facts::{self, Facts};
-use collective_protocols::lease::{ClaimEvent, Stamp};
+use collective_protocols::lease::{ClaimEvent, LeaseAck, Stamp};
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIRE_MIN};
 use collective_types::identity::{Fingerprint, MemberId};
@@ -22,9 +22,11 @@ use crate::leases::Acked;
 use crate::membership::invitations::share;
 
 impl Core {
+    /// Does everything that has waited for a save to be durable.
     pub(crate) fn on_saved(&mut self, ticket: Ticket) {
         self.cx.on_durable(ticket);
         self.data.barrier.release_answers(&mut self.cx);
+
         for after in self.cx.out.saves.remove(&ticket).unwrap_or_default() {
             match after {
                 AfterSave::Adopt(roster) => self.adopt(*roster),
@@ -61,29 +63,7 @@ impl Core {
                 let recorded = |roster: &_, node: &_| recorded(documents, roster, node);
                 return self.leases.on_request(&mut self.cx, &mut self.peers, from, &request, &recorded);
             }
-            Message::LeaseAck(ack) => {
-                let Acked { claims, needs_update } = self.leases.on_ack(&mut self.cx, &mut self.peers, from, &ack);
-                for claim in claims {
-                    match claim {
-                        ClaimEvent::Confirmed { node: id, term } => {
-                            self.ownership.on_confirmed(self.ownership.claimed_as(&id), term);
-                        }
-                        ClaimEvent::Refused { node: id, reason, .. } => {
-                            let node = self.ownership.claimed_as(&id);
-                            self.ownership.on_claim_refused(
-                                &mut self.cx,
-                                &mut self.leases,
-                                &mut self.services,
-                                &node,
-                                &reason,
-                            );
-                        }
-                    }
-                }
-                self.actions.extend(&mut self.cx, &self.leases, &self.ownership);
-                self.services.extend(&mut self.cx, &self.leases, &self.ownership);
-                return needs_update;
-            }
+            Message::LeaseAck(ack) => return self.on_lease_ack(from, &ack),
             Message::LeaseRelease(release) => self.leases.on_release(&mut self.cx, from, &release),
             Message::LockQueue(queue) => self.leases.on_lock_queue(&self.cx, from, &queue),
             Message::SharedLock(message) => self.leases.on_shared_lock(&mut self.cx, from, message),
@@ -106,6 +86,29 @@ impl Core {
         true
     }
 
+    /// Handles a voter's answer to a lease request, and returns whether the derived state may have changed.
+    fn on_lease_ack(&mut self, from: MemberId, ack: &LeaseAck) -> bool {
+        let Self { cx, peers, leases, ownership, services, actions, .. } = self;
+        let Acked { claims, needs_update } = leases.on_ack(cx, peers, from, ack);
+
+        // R19: the voters know each node by its ID.
+        for claim in claims {
+            match claim {
+                ClaimEvent::Confirmed { node: id, term } => ownership.on_confirmed(ownership.claimed_as(&id), term),
+                ClaimEvent::Refused { node: id, reason, .. } => {
+                    let node = ownership.claimed_as(&id);
+                    ownership.on_claim_refused(cx, leases, services, &node, &reason);
+                }
+            }
+        }
+
+        // R5: the daemon ends whatever runs for a node at its deadline, so each renewal must move that deadline.
+        actions.extend(cx, leases, ownership);
+        services.extend(cx, leases, ownership);
+        needs_update
+    }
+
+    /// Passes a remote call to the component that serves it.
     fn on_call(&mut self, from: MemberId, id: u64, order: RemoteCall) {
         let Self { cx, actions, questions, data, .. } = self;
         match order {
@@ -134,16 +137,19 @@ impl Core {
         self.actions.lose_calls(&mut self.cx, member, was_stopped);
         self.questions.lose_calls(&mut self.cx, member);
         self.sync_evidence.lose_calls(member);
-        for behind in relay::on_link_down(&mut self.cx, member) {
-            self.lose_calls(behind);
+        for relayed in relay::on_link_down(&mut self.cx, member) {
+            self.lose_calls(relayed);
         }
     }
 
+    /// Handles a new connection to a member, which may have restarted or been partitioned.
     pub(crate) fn on_link_up(&mut self, peer: Fingerprint, address: SocketAddr, hello: Hello) {
         let Some(id) = self.cx.roster.by_fingerprint(peer).map(|member| member.id).filter(|id| *id != self.cx.me)
         else {
             return;
         };
+
+        // A member of an incompatible release gets no link, and its frames are ignored.
         if let Some(message) = incompatibility(&self.cx, id, &hello) {
             self.cx.trouble.insert(id, message.clone());
             self.cx.incompatible.insert(id, message.clone());
@@ -152,14 +158,16 @@ impl Core {
         }
         self.cx.incompatible.remove(&id);
         self.cx.trouble.remove(&id);
+
         self.peers.learn_addresses(&mut self.cx, id, &[address]);
-        let behind = hello.version > self.cx.roster.version;
         // A member that switches to its new key restarts, and has forgotten the calls on its former link.
         if self.cx.links.get(&id).is_some_and(|former| former.fingerprint != peer) {
             self.lose_calls(id);
         }
         self.cx.links.insert(id, Link { fingerprint: peer, address });
         self.cx.relays.remove(&id);
+
+        // Either side may have missed writes, so every new link begins with a full comparison.
         self.data.meet(&self.cx, id);
         self.peers.on_contact(&mut self.cx, id);
         self.data.compare_with(&mut self.cx, id);
@@ -167,7 +175,9 @@ impl Core {
         if self.data.acks.on_session(id, hello.session) {
             self.data.ask_for_waiting(&mut self.cx, id);
         }
-        if behind {
+
+        // Leases are granted only under the same roster, so a newer one is fetched before they are renewed.
+        if hello.version > self.cx.roster.version {
             self.cx.ask_roster(id);
         }
         if self.cx.roster.grants_to(id, self.cx.me) {
@@ -177,6 +187,7 @@ impl Core {
         }
     }
 
+    /// Handles the end of a connection. The member's leases stay in force until they expire.
     pub(crate) fn on_link_down(&mut self, peer: Fingerprint, reason: String) {
         let Some(id) = self.cx.links.iter().find(|(_, link)| link.fingerprint == peer).map(|(id, _)| *id) else {
             return;
@@ -188,6 +199,7 @@ impl Core {
         self.peers.swim.link_down(id, self.cx.now.boot);
     }
 
+    /// Handles the facts that a member has published about itself.
     pub(crate) fn on_gossip(&mut self, peer: Fingerprint, facts: Facts) {
         let Some(id) = self.cx.roster.by_fingerprint(peer).map(|member| member.id).filter(|id| *id != self.cx.me)
         else {

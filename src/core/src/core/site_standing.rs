@@ -13,6 +13,7 @@ impl Core {
         if has_quorum {
             self.leases.site.tenure.on_quorum(now);
         }
+
         match self.leases.site.standing {
             Standing::Isolated if has_quorum => {
                 self.leases.site.standing = Standing::Rejoining;
@@ -24,6 +25,8 @@ impl Core {
             }
             _ => {}
         }
+
+        // R12: in a site, a read barrier with its quorum serves as the resync.
         if self.leases.site.standing == Standing::Rejoining {
             self.data.note_barrier_progress();
             if self.data.has_resynced_with_site(&self.cx) {
@@ -32,11 +35,15 @@ impl Core {
                 self.leases.holder.renew_now();
             }
         }
+
+        // R20: a site works alone while it has its own quorum, but not that of the collective.
         let is_autonomous = self.leases.site.standing == Standing::Seated
             && self.leases.standing != Standing::Seated
             && self.cx.site().is_some_and(|site| site.phase == SitePhase::Active);
         let was_autonomous = std::mem::replace(&mut self.cx.is_autonomous, is_autonomous);
         self.cx.changed.all |= is_autonomous != was_autonomous;
+
+        // What it writes meanwhile is tracked until the collective has it.
         if is_autonomous && !was_autonomous {
             self.data.on_autonomous(&mut self.cx);
         } else if self.leases.standing == Standing::Seated {
@@ -72,6 +79,8 @@ impl Core {
         if *old == new {
             return;
         }
+
+        // If this member's own site has changed, its standing and its lock there do not carry over.
         let (own_before, own) = (old.of_member(self.cx.me), new.of_member(self.cx.me));
         if own_before != own {
             self.leases.site.tenure.on_site_change();
@@ -83,10 +92,13 @@ impl Core {
             self.leases.release_site_lock(&self.cx);
         }
         self.cx.is_autonomous &= own.is_some_and(|site| site.phase == SitePhase::Active);
+
         // R7: the claims that removed members of a site have confirmed may still be in force.
         if old.iter().flat_map(|site| &site.members).any(|id| self.cx.roster.member(*id).is_none()) {
             self.leases.voter.on_epoch(true, self.cx.now.boot);
         }
+
+        // Work in progress was planned for the former quorums.
         if new.iter().any(|site| old.get(&site.name).is_none_or(|old| !old.is_like(site))) {
             self.data.writes.on_new_site(&self.cx);
             self.on_new_site();

@@ -20,38 +20,52 @@ const FORGOTTEN_MAX: u64 = 1 << 16;
 impl Core {
     /// R12: a session is isolated, then rejoining, then seated.
     pub(super) fn update_standing(&mut self) {
-        let quorate = self.view().is_quorate(self.cx.now.boot);
-        if quorate {
-            self.leases.tenure.on_quorum(self.cx.now.boot);
+        let now = self.cx.now.boot;
+        let has_quorum = self.view().is_quorate(now);
+        let has_site_quorum = self.leases.has_site_quorum(&self.cx, now);
+        if has_quorum {
+            self.leases.tenure.on_quorum(now);
         }
-        let has_site_quorum = self.leases.has_site_quorum(&self.cx, self.cx.now.boot);
-        let is_renewed = (quorate || self.leases.standing == Standing::Isolated)
+
+        // A new roster invalidates all grants. The grace period for that ends once every quorum that this member had
+        // is renewed, or its time is up.
+        let before = self.leases.standing;
+        let is_renewed = (has_quorum || before == Standing::Isolated)
             && (has_site_quorum || self.leases.site.standing == Standing::Isolated);
-        if is_renewed || self.leases.changing_over.is_some_and(|until| until <= self.cx.now.boot) {
+        if is_renewed || self.leases.changing_over.is_some_and(|until| until <= now) {
             self.leases.changing_over = None;
         }
-        let before = self.leases.standing;
-        let is_renewing = self.leases.changing_over.is_some() && before != Standing::Isolated;
-        self.leases.standing = match (quorate || is_renewing, before) {
-            (false, _) => Standing::Isolated,
-            (true, Standing::Isolated) => Standing::Rejoining,
-            (true, standing) => standing,
-        };
-        match (before, self.leases.standing) {
-            (Standing::Isolated, Standing::Rejoining) => self.on_quorum_regained(),
-            (Standing::Rejoining | Standing::Seated, Standing::Isolated) => self.on_quorum_lost(),
+
+        match before {
+            Standing::Isolated if has_quorum => {
+                self.leases.standing = Standing::Rejoining;
+                self.on_quorum_regained();
+            }
+            Standing::Rejoining | Standing::Seated if !has_quorum && self.leases.changing_over.is_none() => {
+                self.leases.standing = Standing::Isolated;
+                self.on_quorum_lost();
+            }
             _ => {}
         }
+
+        // R12: the member may have missed writes, so it must not elect or write before it has resynced.
         if self.leases.standing == Standing::Rejoining {
             if RESYNC_FIRST.requires(self.data.has_resynced(&self.cx)) {
                 self.leases.standing = Standing::Seated;
                 self.cx.changed.all = true;
+                // The next lease requests tell the others that this member can manage nodes.
                 self.leases.holder.renew_now();
             } else {
                 self.data.compare_with_new_voters(&mut self.cx);
             }
         }
+        debug_assert!(
+            has_quorum || self.leases.standing == Standing::Isolated || self.leases.changing_over.is_some(),
+            "only a change of the roster lets a member keep its standing without quorum"
+        );
         self.update_site_standing(has_site_quorum);
+
+        // Requests that arrived during the grace period have waited for its outcome.
         self.expire_deferred();
         if self.leases.changing_over.is_none() {
             self.answer_deferred();
@@ -78,6 +92,7 @@ impl Core {
         }
     }
 
+    /// Starts the resync that a member needs before it is seated again.
     fn on_quorum_regained(&mut self) {
         let quorum = self.leases.holder.quorum(&self.cx.roster, self.cx.now.boot);
         self.leases.regained_at = self.cx.now.boot;
@@ -88,19 +103,24 @@ impl Core {
             message.push_str(&format!(", after {:.1} s without", after.as_secs_f64()));
         }
         self.cx.log(EventKind::QuorumRegained, About::nothing(), message);
-        self.data.resynced.clear();
+
+        // Members that seemed down may only have been on the other side of a partition.
         let outs = self.peers.swim.reconsider(self.cx.now.boot);
         self.peers.on_swim(&mut self.cx, outs);
+
         // R12 requires only the voters. Changes that only other members hold show in the roots that those publish.
+        self.data.resynced.clear();
         let linked: Vec<_> =
             self.cx.roster.voters().iter().copied().filter(|id| self.cx.links.contains_key(id)).collect();
         linked.into_iter().for_each(|id| self.data.compare_with(&mut self.cx, id));
     }
 
+    /// Ends everything that needs the quorum of the collective.
     fn on_quorum_lost(&mut self) {
         let quorum = self.leases.holder.quorum(&self.cx.roster, self.cx.now.boot);
         self.leases.isolated_since = Some(self.cx.now.boot);
         self.data.resynced.clear();
+
         let votes = match self.cx.removed {
             Some(_) => "removed members have no vote".to_owned(),
             None if self.cx.life.is_waiting => "this server waits to join a collective".to_owned(),
@@ -110,6 +130,8 @@ impl Core {
             self.cx.site().map(|site| format!(", except on the nodes of site {}", site.name)).unwrap_or_default();
         let message = format!("quorum is lost: {votes}; writes and actions are refused{except}");
         self.cx.log(EventKind::QuorumLost, About::nothing(), message);
+
+        // The majority may now give this member's nodes and locks to others, and cannot confirm its writes.
         self.give_up_unseated();
         self.leases.release_collective_locks(&self.cx);
         self.data.writes.abort_if(&self.cx, |scope| !scope.is_local);

@@ -75,6 +75,8 @@ impl Core {
         if !matches!(request, Request::Init { .. } | Request::Invite { .. }) {
             return false;
         }
+
+        // Only a new server that would otherwise join through its seeds has a decision to make.
         let life = &self.cx.life;
         let is_undecided = life.milestone == Milestone::Created && life.seeds != SeedIntent::Join && !life.is_joining;
         // Seeds may be configured after `init`, which therefore only decides for a server that has them.
@@ -87,12 +89,15 @@ impl Core {
         if was_waiting && matches!(request, Request::Invite { .. }) && self.view().is_taken_for_a_member() {
             return false;
         }
+
         self.cx.life.milestone = Milestone::Founded;
         self.cx.life.is_waiting = false;
         // The invitation needs the quorum that the server has from now on.
         for effect in self.finish(Dirty::All) {
             self.cx.out.push(effect);
         }
+
+        // The decision is saved in both cases. An invitation is then served as usual, while `init` is answered here.
         let Request::Init { name, .. } = request else {
             self.cx.save(Vec::new(), Vec::new());
             return false;

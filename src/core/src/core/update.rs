@@ -41,7 +41,7 @@ impl Core {
         self.update_jobs();
         self.update_data();
 
-        // R5: operations run only on nodes whose manager records the data phase has confirmed.
+        // Operations run only on nodes whose manager records the data phase has confirmed.
         self.update_operations();
 
         // These depend on what all other phases have left unfinished.

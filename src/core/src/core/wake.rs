@@ -35,10 +35,12 @@ impl Derived {
 }
 
 impl Core {
+    /// Requests a wake-up for the earliest time at which any component has work, and notes how long the result of this
+    /// update stays valid.
     pub(crate) fn schedule_wake(&mut self) {
-        let alive = self.cx.removed.is_none();
+        let is_on_roster = self.cx.removed.is_none();
         let due = [
-            alive.then(|| self.leases.voter.next_expiry(self.cx.now.boot)).flatten(),
+            is_on_roster.then(|| self.leases.voter.next_expiry(self.cx.now.boot)).flatten(),
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
             completion_due(&self.cx),
@@ -60,17 +62,19 @@ impl Core {
             self.cx.stopping,
             self.leases.changing_over,
             self.deferred.iter().map(|deferred| deferred.until).min(),
-            if alive { self.peers.publish_due(&self.cx, self.view().own()) } else { None },
+            if is_on_roster { self.peers.publish_due(&self.cx, self.view().own()) } else { None },
         ]
         .into_iter()
         .flatten()
         .min();
-        let is_waited_for = self.actions.are_under_way()
+
+        // Such work can continue after any event, so no update may be skipped meanwhile.
+        let has_work_in_progress = self.actions.are_under_way()
             || self.questions.are_open()
             || self.jobs.are_driven()
             || self.ownership.is_checking_names();
         let holds_until = match due {
-            Some(due) if !is_waited_for => holds_until(self.view(), due),
+            Some(due) if !has_work_in_progress => holds_until(self.view(), due),
             _ => Instant::ZERO,
         };
         self.derived = Derived { due, holds_until };
@@ -84,14 +88,18 @@ impl Core {
         self.ask_to_wake();
     }
 
+    /// Requests a wake-up for that work, or for the next probe, lease round or end of quorum if that comes first.
     fn ask_to_wake(&mut self) {
-        let alive = self.cx.removed.is_none();
+        let is_on_roster = self.cx.removed.is_none();
         let boot = self.cx.now.boot;
         let wake = [
             self.derived.due,
-            alive.then(|| self.peers.swim.next_due()),
-            alive.then(|| self.leases.holder.next_due(&self.cx.roster)),
-            alive.then(|| self.leases.holder.quorum_until(&self.cx.roster)).flatten().filter(|until| *until > boot),
+            is_on_roster.then(|| self.peers.swim.next_due()),
+            is_on_roster.then(|| self.leases.holder.next_due(&self.cx.roster)),
+            is_on_roster
+                .then(|| self.leases.holder.quorum_until(&self.cx.roster))
+                .flatten()
+                .filter(|until| *until > boot),
             self.leases.site_quorum_until(&self.cx).filter(|until| *until > boot),
         ]
         .into_iter()

@@ -89,6 +89,14 @@ impl Data {
         }
     }
 
+    /// Begins all comparisons again that are not complete.
+    pub(crate) fn restart_unfinished_comparisons(&mut self, cx: &mut Context) {
+        let unfinished = self.comparisons.with.iter().filter(|(_, comparison)| !comparison.is_done);
+        for id in unfinished.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.compare_with(cx, id);
+        }
+    }
+
     /// Compares all documents with a peer because a user asks for it. No event reports that.
     pub(super) fn compare_silently(&mut self, cx: &mut Context, peer: MemberId) {
         self.compare(cx, peer, true);
@@ -103,13 +111,16 @@ impl Data {
         cx.send(peer, Message::Sync(request));
     }
 
+    /// Handles a message of the replication protocol.
     pub(crate) fn on_sync(&mut self, cx: &mut Context, from: MemberId, message: SyncMessage) {
+        // All state about a peer belongs to its link, and the next link begins with a full comparison anyway.
         if !cx.links.contains_key(&from) {
             return;
         }
         if matches!(message, SyncMessage::Digests { .. } | SyncMessage::Changes(_) | SyncMessage::Snapshot { .. }) {
             self.comparisons.compared.insert(from);
         }
+
         // R14: a member that is recovering lost data cannot know what it lacks, so it reports nothing as durable.
         let answers = if self.refill.is_some() {
             sync::answer_without_proof(&message, &self.documents)
@@ -119,6 +130,8 @@ impl Data {
         for answer in answers.unwrap_or_default() {
             cx.send(from, Message::Sync(answer));
         }
+
+        // The requests are answered. What remains are the effects on this member's own state.
         let outcome = match message {
             SyncMessage::Durable { entries } => {
                 self.acks.on_durable(from, &entries);
@@ -148,6 +161,7 @@ impl Data {
             // These were answered above, and change no state.
             SyncMessage::Compare { .. } | SyncMessage::Pull { .. } => Ok(()),
         };
+
         if let Err(error) = outcome {
             let name = cx.name_of(from);
             cx.trouble.insert(from, format!("{name} sent documents that cannot be read: {error}"));
@@ -200,16 +214,19 @@ impl Data {
     ) -> Result<(), SyncError> {
         let roster = &cx.roster;
         // Removed members remain valid authors, because later changes depend on theirs.
-        let known = |actor: Actor| {
+        let is_known_author = |actor: Actor| {
             let author = roster.by_prefix(actor.prefix());
             FORMER_AUTHORS.prefers(author.is_some(), || author.is_some_and(|id| roster.member(id).is_some()))
         };
+
         let Some(comparison) = self.comparisons.with.get_mut(&from) else { return Ok(()) };
-        let step = apply(&mut comparison.resync, &mut self.documents, &known)?;
+        let step = apply(&mut comparison.resync, &mut self.documents, &is_known_author)?;
         if !comparison.is_done && !comparison.is_silent {
             let merged = step.merged.iter().flat_map(|(_, new)| new.iter().copied());
             self.comparisons.counts.on_fetched(from, merged.chain(step.save.iter().map(|change| change.id)));
         }
+
+        // What was applied becomes visible, and is acknowledged, only when these saves are durable.
         if let Some((snapshot, new)) = step.merged {
             self.save_changes(cx, vec![Record::Snapshot(snapshot)], AfterSave::Received(new));
         }
@@ -218,6 +235,7 @@ impl Data {
             let records = step.save.iter().map(record_of_change).collect();
             self.save_changes(cx, records, AfterSave::Received(ids));
         }
+
         for message in step.send {
             cx.send(from, Message::Sync(message));
         }
@@ -285,16 +303,20 @@ impl Data {
         let root = self.documents.root();
         let now = cx.now.boot;
         self.comparisons.watch.have(root);
+
+        // A member that publishes a root which this one never had may have changes that were lost on the way here.
         if self.comparisons.ahead_due().is_some_and(|due| due <= now)
             && let Some(id) = self.comparisons.watch.ahead(now).filter(|id| self.is_compared(*id))
         {
             self.compare_with(cx, id);
         }
+
+        // The periodic check is the last resort: it finds stuck comparisons, and roots that keep differing.
         if now < self.comparisons.watch_at {
             return;
         }
         self.comparisons.watch_at = now + WATCH_EVERY;
-        let mut again = Vec::new();
+        let mut to_compare = Vec::new();
         for (id, comparison) in &self.comparisons.with {
             let theirs = match peers.facts.get(id) {
                 Some((facts, _)) if self.watches(cx, *id) => facts.root,
@@ -302,11 +324,11 @@ impl Data {
             };
             self.comparisons.watch.observe(*id, theirs, root, now);
             if !comparison.is_done && now.since(comparison.began) >= COMPARE_WITHIN {
-                again.push(*id);
+                to_compare.push(*id);
             }
         }
         let Comparisons { with, watch, .. } = &mut self.comparisons;
-        again.extend(watch.apart(|id| with.get(&id).is_some_and(|comparison| comparison.is_done)));
-        again.into_iter().for_each(|id| self.compare_with(cx, id));
+        to_compare.extend(watch.apart(|id| with.get(&id).is_some_and(|comparison| comparison.is_done)));
+        to_compare.into_iter().for_each(|id| self.compare_with(cx, id));
     }
 }

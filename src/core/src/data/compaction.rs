@@ -49,6 +49,8 @@ impl Data {
         if *is_encoding {
             return;
         }
+
+        // Drop the changes that a snapshot has covered for long enough.
         let logged_for = cx.roster.timing.lease() * LOGGED_FOR;
         stored_at.retain(|shard, stored| {
             let is_old = cx.now.boot.since(*stored) >= logged_for;
@@ -57,6 +59,7 @@ impl Data {
             }
             !is_old
         });
+
         written.retain(|shard| self.documents.is_snapshot_due(*shard));
         // A new snapshot drops the changes of the previous one, so it waits for them to age unless the log is full.
         let is_due = |shard: &ShardId| !stored_at.contains_key(shard) || self.documents.is_log_full(*shard);

@@ -165,7 +165,7 @@ impl Data {
 
     /// Returns the settings to write so that exactly the members of the roster can open secrets.
     fn missing_keys(&mut self, cx: &Context, peers: &Peers) -> Vec<Put> {
-        let holders = holders(cx, peers);
+        // Read for which members each data key is sealed, and for which of their own keys.
         let mut given: BTreeMap<KeyId, BTreeMap<MemberId, String>> = BTreeMap::new();
         for (name, value) in self.documents.entity(&Entity::Settings).into_iter().flatten() {
             if let Some((id, member)) = parse_setting_name(name) {
@@ -173,6 +173,7 @@ impl Data {
                 given.entry(id).or_default().insert(member, mark.to_owned());
             }
         }
+
         let in_use = self.setting(DATA_KEY).and_then(|id| KeyId::new(&id));
         let is_gone = |member: &MemberId| cx.roster.member(*member).is_none();
         // A removed member must not be able to open the secrets that are set from now on.
@@ -182,6 +183,9 @@ impl Data {
             puts.push(Put::setting(DATA_KEY_RENEWAL, puts[0].value.clone()));
             return puts;
         }
+
+        // Members also need the retired keys, to read the history.
+        let holders = holders(cx, peers);
         let ring = self.keyring(cx.me);
         let mut puts = Vec::new();
         for (id, members) in given {
@@ -206,6 +210,8 @@ impl Data {
         // Chunks wait for each other, so that they do not outrun the disks.
         let key = if self.writes.are_waiting() || pass.from > now { None } else { self.sealer(cx.me).key_in_use() };
         let Some(key) = key else { return Some(pass) };
+
+        // Select the next chunk of nodes. The groups go with the first one.
         let ring = self.keyring(cx.me);
         let nodes: Vec<_> = self.documents.nodes().skip(pass.nodes).take(CHUNK_NODES).cloned().collect();
         let done = nodes.len();
@@ -214,6 +220,8 @@ impl Data {
         if pass.nodes == 0 && site.is_none() {
             entities.extend(self.documents.groups().cloned().map(Entity::Group));
         }
+
+        // Seal the values that have an older key, or that were set concurrently with an earlier pass.
         let mut puts = Vec::new();
         for entity in entities {
             let names = self.documents.entity(&entity).into_iter().flatten().map(|(name, _)| name);
@@ -235,6 +243,8 @@ impl Data {
                 }
             }
         }
+
+        // Continue this pass, schedule another one, or end the renewal.
         pass.has_written |= !puts.is_empty();
         pass.nodes += done;
         let is_over = done < CHUNK_NODES;
@@ -246,6 +256,7 @@ impl Data {
             pass.has_written = false;
             pass.from = now + cx.roster.timing.lease() * 2;
         }
+
         if !puts.is_empty() {
             // R18: with the earliest logical time, they hide no secret that an administrator sets meanwhile.
             let within = cx.roster.timing.lease();

@@ -52,13 +52,22 @@ pub(crate) struct ReadBarrier {
     pub(crate) sites: BTreeSet<SiteName>,
     /// The round that seats this member in its site (R12).
     pub(crate) site_resync: Round,
-    /// A round that is not passed, when to try again, and the wait before that.
-    retry: Option<(Round, Instant, Duration)>,
+    retry: Option<Retry>,
     /// The number of changes that were stored here, plus one; and its value at the last change of each document.
     mark: u64,
     marks: [u64; SHARDS],
     /// Answers that wait for a save, to share a packet with the report about it.
     held_back: Vec<(MemberId, Tips)>,
+}
+
+/// The next attempt to pass a round that takes long.
+#[derive(Clone, Copy, Debug)]
+struct Retry {
+    /// The oldest round that is not passed.
+    round: Round,
+    at: Instant,
+    /// The wait before this attempt.
+    wait: Duration,
 }
 
 /// The progress of the barrier with one voter.
@@ -160,7 +169,7 @@ impl ReadBarrier {
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.retry.map(|(_, at, _)| at)
+        self.retry.map(|retry| retry.at)
     }
 }
 
@@ -208,6 +217,7 @@ impl Data {
         debug_assert!(round >= self.barrier.sent, "rounds must never go back");
         self.barrier.sent = round;
         let may_wait = std::mem::replace(&mut self.barrier.follows_writes, true);
+
         let mut scope = cx.local_scope();
         scope.sites.extend(self.barrier.sites.iter().cloned());
         let is_done = round == Round::default() || self.has_passed(cx, round, &scope);
@@ -217,15 +227,15 @@ impl Data {
             self.barrier.retry = None;
             return;
         }
+
         // The backoff belongs to the oldest unfinished round, so that new rounds cannot postpone the retry.
-        let stuck = self.barrier.retry.filter(|(stuck, ..)| !self.has_passed(cx, *stuck, &scope));
-        let (stuck, retry_at, wait) =
-            *self.barrier.retry.insert(stuck.unwrap_or((round, now + RETRY_AFTER, RETRY_AFTER)));
-        let is_retry = retry_at <= now;
-        if is_retry {
-            let wait = (wait * 2).min(cx.roster.timing.lease());
-            self.barrier.retry = Some((stuck, now + wait, wait));
-        }
+        let retry = self.barrier.retry.filter(|retry| !self.has_passed(cx, retry.round, &scope));
+        let retry = retry.unwrap_or(Retry { round, at: now + RETRY_AFTER, wait: RETRY_AFTER });
+        let is_retry = retry.at <= now;
+        let is_overdue = is_retry && retry.wait >= cx.roster.timing.renewal();
+        let wait = (retry.wait * 2).min(cx.roster.timing.lease());
+        self.barrier.retry = Some(if is_retry { Retry { at: now + wait, wait, ..retry } } else { retry });
+
         for voter in asked {
             if !cx.links.contains_key(&voter) {
                 continue;
@@ -233,10 +243,11 @@ impl Data {
             let progress =
                 self.barrier.voters.entry(voter).or_insert_with(|| Progress { first: round, ..Progress::default() });
             // A voter that is being refilled does not answer. Others are asked again only once an answer is overdue.
-            if progress.asked < round || (is_retry && progress.answered < round && wait >= cx.roster.timing.renewal()) {
+            if progress.asked < round || (is_overdue && progress.answered < round) {
                 progress.asked = round;
                 cx.send(voter, Message::Sync(SyncMessage::Barrier { round: round.0, since: progress.mark, may_wait }));
             }
+            // The changes that the voter has named should have arrived from their authors by now.
             if is_retry && !cx.fitness.refuses_writes() {
                 let missing: Vec<_> = progress.missing.iter().map(|(_, id)| *id).collect();
                 self.fetch_missing(cx, voter, &missing);
@@ -266,10 +277,12 @@ impl Data {
         if !(progress.first..=progress.asked).contains(&Round(answer.round)) {
             return;
         }
+
         self.acks.on_durable(from, &answer.tips);
         answer.tips.retain(|id| !self.documents.is_durable(id));
         progress.on_answer(&answer);
         debug_assert!(progress.passed() <= progress.asked, "a round cannot pass before it was requested");
+
         let mut tips = answer.tips;
         // The changes of other linked members are usually on their way. The link to another site may be slow, though.
         let is_far = |author| cx.roster.sites().of_member(author).is_some_and(|site| !site.members.contains(&cx.me));

@@ -91,10 +91,11 @@ impl Data {
         exchange: &mut Exchange,
     ) -> BTreeSet<MemberId> {
         let now = cx.now.boot;
-        let is_asked = now >= exchange.ask_at;
-        if is_asked {
+        let may_ask = now >= exchange.ask_at;
+        if may_ask {
             exchange.ask_at = now + cx.roster.timing.renewal();
         }
+
         let others = cx.roster.ids().filter(|id| *id != cx.me && self.watches(cx, *id));
         let live: Vec<_> = others.filter(|id| leases.is_live(cx, peers, *id)).collect();
         let mut behind = BTreeSet::new();
@@ -107,17 +108,21 @@ impl Data {
                 }
                 continue;
             };
+
+            // This member has what the other had once a comparison has ended that began after the request.
             let is_new = comparison.resync.round() > exchange.above;
             let is_received = comparison.is_done && is_new;
             // An earlier comparison may have missed changes. It is allowed to finish before a new one starts.
             if comparison.is_done && !is_new {
                 self.compare_silently(cx, id);
             }
+
+            // The other direction is complete once that member has reported all changes as durable.
             let missing = self.not_known_to_hold(cx, id, &exchange.held);
             if !is_received || !missing.is_empty() {
                 behind.insert(id);
             }
-            if is_asked && !missing.is_empty() {
+            if may_ask && !missing.is_empty() {
                 SyncMessage::ask(missing).for_each(|message| cx.send(id, Message::Sync(message)));
             }
         }

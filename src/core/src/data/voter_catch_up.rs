@@ -89,7 +89,8 @@ impl Data {
             _ if next.same_voters(&cx.roster) => return true,
             _ => Scope::default(),
         };
-        // Progress under other voters or for another site proves nothing about this change.
+
+        // First read from the present voters. Progress under other voters or for another site proves nothing.
         let is_begun = self.handover.tenure_start == tenure.since() && self.handover.scope == scope;
         if !is_begun || matches!(self.handover.stage, Stage::Idle) {
             self.begin_handover(cx, tenure, scope.clone());
@@ -97,7 +98,8 @@ impl Data {
         self.finish_reading(cx);
         self.handover.is_awaited = true;
         let Stage::Spreading { held } = &self.handover.stage else { return false };
-        // A site that ends is not in the next roster.
+
+        // Then wait until the next voters have it all. A site that ends is not in the next roster.
         let targets = if scope.sites.is_empty() { &next } else { &cx.roster };
         let lacking = |id| (id, self.not_known_to_hold(cx, id, held));
         let mut behind: BTreeMap<_, _> = scope.members(targets).into_iter().map(lacking).collect();
@@ -107,6 +109,8 @@ impl Data {
             self.handover.rest();
             return true;
         }
+
+        // The question makes a member fetch what it lacks, and report what it has.
         if cx.now.boot >= self.handover.poll_at {
             self.handover.poll_at = cx.now.boot + cx.roster.timing.renewal();
             for (id, missing) in behind {

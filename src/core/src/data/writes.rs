@@ -311,6 +311,7 @@ impl Data {
         if let Err(refusal) = check_own_store(cx) {
             return Err(Box::new((refusal, then)));
         }
+
         let mut write = PendingWrite {
             puts: count_puts(&batches),
             rest: batches,
@@ -327,15 +328,19 @@ impl Data {
             ask_at: cx.now.boot + cx.roster.timing.lease(),
             then,
         };
+
         // Under a lock, the first chunk is left to `continue_writes`, which checks that the lock is still held.
         if write.locks.is_none()
             && let Err(error) = self.write_chunk(cx, &mut write)
         {
             return Err(Box::new((refuse_write(&error), write.then)));
         }
+
+        // I3: the write must not be acknowledged while the changes that it has read could still be lost.
         let read = UNCHANGED_IS_AWAITED.prefers(read, Vec::new);
         write.await_also(&read);
         self.ask_voters(cx, &write.scope, &read);
+
         self.writes.last += 1;
         self.writes.waiting.insert(self.writes.last, Box::new(write));
         Ok(())
@@ -345,6 +350,8 @@ impl Data {
     fn write_chunk(&mut self, cx: &mut Context, write: &mut PendingWrite) -> Result<(), DocumentError> {
         debug_assert!(!write.is_aborted, "an aborted write must not continue");
         debug_assert!(write.ahead.len() < CHUNKS_AHEAD, "a write must not outrun its acknowledgements");
+
+        // Apply as many batches as fit into a chunk, and at least one.
         let mut puts = 0;
         let mut bytes = 0;
         let mut changes = Vec::new();
@@ -372,6 +379,8 @@ impl Data {
             }
             write.rest.pop_front();
         }
+
+        // Even after an error, the batches before it are applied, and so must be saved and sent.
         let unchanged = UNCHANGED_IS_AWAITED.prefers(unchanged, Vec::new);
         self.ask_voters(cx, &write.scope, &unchanged);
         write.await_also(&[unchanged, awaits].concat());
@@ -446,6 +455,7 @@ impl Data {
             (is_majority || !cx.needs_collective(&write.scope))
                 && SITE_CONFIRMS.requires(write.scope.has_sites(&cx.roster, holds))
         };
+
         match write.wait {
             Wait::Local => is_here,
             // A read on this member after the reply must find the value, so its own disk is always required.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{Refusal, Votes};
+use collective_api::{ErrorCode, Refusal, Votes};
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
@@ -71,7 +71,6 @@ impl Leases {
 
     /// Returns the refusal for missing quorum: since when, and which voters are missing.
     pub(crate) fn no_quorum(&self, cx: &Context, peers: &Peers) -> Refusal {
-        use collective_api::ErrorCode;
         if let Some(notice) = &cx.removed {
             return Refusal::new(
                 ErrorCode::NoQuorum,
@@ -79,21 +78,26 @@ impl Leases {
                 "for the last known member list: collective show",
             );
         }
-        let votes = self.votes(cx, peers);
-        let missing: Vec<_> = cx
-            .roster
-            .members()
-            .filter(|member| member.is_voter() && !self.is_live(cx, peers, member.id))
-            .map(|member| member.name.to_string())
-            .collect();
-        let since = self.isolated_since.map(|since| cx.now.boot.since(since)).unwrap_or_default();
-        let who = match missing.is_empty() {
-            _ if self.is_starting(cx, peers) => "; this member is still starting and cannot vote yet".to_owned(),
-            true => String::new(),
-            false => format!("; missing: {}", missing.join(", ")),
+
+        // During the start, quorum is missing although no voter is, which needs an explanation of its own.
+        let missing = cx.roster.members().filter(|member| member.is_voter() && !self.is_live(cx, peers, member.id));
+        let missing: Vec<_> = missing.map(|member| member.name.as_str()).collect();
+        let who = if self.is_starting(cx, peers) {
+            "; this member is still starting and cannot vote yet".to_owned()
+        } else if missing.is_empty() {
+            String::new()
+        } else {
+            format!("; missing: {}", missing.join(", "))
         };
-        let site = cx.site().filter(|_| !self.has_site_quorum(cx, cx.now.boot));
-        let site = site.map(|site| format!("; site {} has no quorum either", site.name)).unwrap_or_default();
+        let site = match cx.site() {
+            Some(site) if !self.has_site_quorum(cx, cx.now.boot) => {
+                format!("; site {} has no quorum either", site.name)
+            }
+            _ => String::new(),
+        };
+
+        let votes = self.votes(cx, peers);
+        let since = self.isolated_since.map(|since| cx.now.boot.since(since)).unwrap_or_default();
         Refusal::new(
             ErrorCode::NoQuorum,
             format!(
@@ -107,6 +111,7 @@ impl Leases {
         )
     }
 
+    /// Returns the leader: the first live voter by name, preferring those that can do its work.
     pub(crate) fn lowest_live_voter<'a>(&self, cx: &'a Context, peers: &Peers) -> Option<&'a MemberName> {
         let live = || cx.roster.voters_by_name().iter().filter(|id| self.is_live(cx, peers, **id));
         // A voter that grants nothing does not know when a learner is ready.
@@ -135,6 +140,7 @@ impl Leases {
         cx.roster.member(id).is_some_and(|member| member.learner) && LEARN_FIRST.requires(has_grants() && may_grant())
     }
 
+    /// Returns when a learner will have been seated for long enough; `None` if it is not seated.
     pub(crate) fn ready_at(&self, cx: &Context, id: MemberId) -> Option<Instant> {
         self.seated.get(&id).map(|since| *since + cx.roster.longest_timing().quiet())
     }

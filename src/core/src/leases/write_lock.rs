@@ -196,18 +196,22 @@ impl WriteLock {
         self.own.is_some_and(is_older)
     }
 
+    /// Claims, keeps or releases the lock, according to the demand here and the queue of the other members.
     fn update(&mut self, cx: &mut Context, holder: &mut Holder, voter: &Voter, demand: Option<Demand>) {
         let now = cx.now.boot;
+        // A member that has failed must not block the queue.
         self.waiters.retain(|id, (_, expiry)| *expiry > now && cx.links.contains_key(id));
         self.own = demand.map(|demand| demand.since);
         if !matches!(self.state, State::Free { .. }) && !holder.is_claimed(&self.node) {
             // R12: quorum was lost, and all claims with it.
             self.state = State::Free { claim_at: now };
         }
+
         let is_next = self.is_next(cx);
         let is_at_site = demand.map_or(self.is_at_site, |demand| demand.is_at_site);
         // A claim of the other kind is of no use to the next command.
         let is_wanted = is_next && is_at_site == self.is_at_site;
+
         match &mut self.state {
             State::Free { claim_at } if is_next && *claim_at <= now => {
                 self.is_at_site = is_at_site;
@@ -219,6 +223,7 @@ impl WriteLock {
                     self.state = State::Claimed { until: now + cx.roster.timing.lease() / 2 };
                 }
             }
+            // The claim has found no majority in time, or is no longer needed.
             State::Claimed { until } if *until <= now || !is_wanted => self.back_off(cx, holder),
             State::Free { .. } | State::Claimed { .. } => {}
             State::Held { valid_at, used_at, paused_until } => {
@@ -231,6 +236,7 @@ impl WriteLock {
                 }
                 // A new voter confirms the claim after its quiet time (R7).
                 let is_lost = now.since(*valid_at) >= cx.roster.longest_timing().quiet() * 2;
+                // An unused lock lingers only if nobody needs it, not even this member under the other kind of claim.
                 let is_done = !is_used && (is_next || !self.waiters.is_empty() || *used_at + LINGER <= now);
                 if is_lost || (is_done && *paused_until <= now) {
                     holder.release(&self.node, now);
@@ -239,6 +245,7 @@ impl WriteLock {
                 }
             }
         }
+
         self.announce(cx);
     }
 

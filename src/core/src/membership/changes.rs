@@ -102,6 +102,7 @@ impl Membership {
         !self.pending_changes.is_empty()
     }
 
+    /// Handles a message of the consensus on the next roster, as its learner, acceptor or proposer.
     pub(crate) fn on_epoch_message(
         &mut self,
         cx: &mut Context,
@@ -142,6 +143,7 @@ impl Membership {
         }
     }
 
+    /// Performs the outputs of the proposer.
     pub(crate) fn on_proposer(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, outs: Vec<ProposerOut>) {
         for out in outs {
             match out {
@@ -206,10 +208,14 @@ impl Membership {
             self.pending_changes.iter().skip(1).all(|pending| !pending.proposed),
             "only the first queued change may be in progress"
         );
+
+        // Continue the proposals that are in progress: this member's own, or one that a failed proposer has left open.
         let outs = self.proposer.tick(&cx.roster, cx.now.boot);
         self.on_proposer(cx, peers, leases, outs);
         data.handover.rest();
         self.complete_accepted(cx, peers, leases);
+
+        // A change that fails makes room for the next one. A change that must wait blocks the whole queue.
         while let Some(pending) = self.pending_changes.front() {
             if cx.now.boot >= pending.until {
                 if let Some(pending) = self.pending_changes.pop_front() {
@@ -217,6 +223,7 @@ impl Membership {
                 }
                 continue;
             }
+
             if pending.proposed
                 || pending.from > cx.now.boot
                 || self.is_adopting(cx)
@@ -224,12 +231,15 @@ impl Membership {
             {
                 return;
             }
-            if let Some(name) = self.live_again(cx, peers, leases, pending) {
+
+            // A member that has come back while its replacement waited keeps its place.
+            if let Some(name) = self.returned_member(cx, peers, leases, pending) {
                 if let Some(pending) = self.pending_changes.pop_front() {
                     self.on_change_impossible(cx, peers, pending, RosterError::NameInUse(name));
                 }
                 continue;
             }
+
             let change = pending.change.clone();
             // R13: the next voters must have all acknowledged writes first.
             if !data.is_handed_over(cx, tenure_for(leases, &change), &change) {
@@ -255,7 +265,13 @@ impl Membership {
     }
 
     /// Returns the member that a joiner was to replace, if it has come back in the meantime.
-    fn live_again(&self, cx: &Context, peers: &Peers, leases: &Leases, pending: &PendingChange) -> Option<MemberName> {
+    fn returned_member(
+        &self,
+        cx: &Context,
+        peers: &Peers,
+        leases: &Leases,
+        pending: &PendingChange,
+    ) -> Option<MemberName> {
         let lost = match (&pending.change, &pending.origin) {
             (Change::Replace { lost, .. }, _) => lost,
             (Change::Remove { id }, Origin::ReplaceVoter) => id,
@@ -434,6 +450,7 @@ impl Membership {
         self.sequence
     }
 
+    /// Logs how the roster in force differs from the previous one, and notes when its new members have joined.
     pub(crate) fn log_changes(&mut self, cx: &mut Context, before: &Roster) {
         let after = cx.roster.clone();
         for member in after.members() {
@@ -453,6 +470,7 @@ impl Membership {
                 cx.log(EventKind::MemberDeleted, About::member(member.name.clone()), message);
             }
         }
+
         log_site_changes(cx, before);
         if after.timing != before.timing {
             let message = format!("the timing profile changed from {} to {}", before.timing, after.timing);

@@ -55,12 +55,14 @@ impl Membership {
             cx.reply(request, Refusal::new(ErrorCode::Exists, message, hint));
             return;
         }
+
         // The name of a reusable invitation is only a label.
         let replaced = if terms.uses == 1 { cx.roster.by_name(&terms.name) } else { None };
         if let Some(member) = replaced {
             terms.role = replacement::role(data.documents.values(), member, terms.role);
         }
         let replaces = replaced.map(|member| member.name.clone());
+
         let addresses = for_token(cx, peers, &terms.name);
         self.read_invites(cx, data);
         match self.invites.create(terms, *entropy, (cx.me, self.fingerprint), &addresses, cx.now.wall) {
@@ -162,26 +164,27 @@ pub(crate) fn share(cx: &mut Context, leases: &Leases, data: &mut Data, request:
     if puts.is_empty() {
         return cx.reply(request, response);
     }
-    let has_quorum = leases.standing != Standing::Isolated;
-    let then = match &mut response {
-        // A revocation needs no quorum, because taking effect locally is safer than failing.
-        Response::Done(done) if !has_quorum => {
-            let note = "this member has no quorum: unreachable members accept the token until they reconnect, so also \
-                 revoke it on them";
-            done.notes.push(note.to_owned());
-            None
+    let within = until.since(cx.now.boot);
+
+    // A revocation needs no quorum, because taking effect locally is safer than failing.
+    if leases.standing == Standing::Isolated
+        && let Response::Done(done) = &mut response
+    {
+        let note = "this member has no quorum: unreachable members accept the token until they reconnect, so also \
+             revoke it on them";
+        done.notes.push(note.to_owned());
+        if let Err(failed) = data.write(cx, puts, Wait::Majority, within, OnConfirmed::Nothing) {
+            return cx.reply(request, failed.0);
         }
-        _ => Some(OnConfirmed::Reply(request, Box::new(response.clone()))),
-    };
-    let is_local = then.is_none();
-    match data.write(cx, puts, Wait::Majority, until.since(cx.now.boot), then.unwrap_or(OnConfirmed::Nothing)) {
-        Err(failed) => cx.reply(request, failed.0),
-        // Saves complete in order, so the change is durable by then.
-        Ok(()) if is_local => {
-            let pending = Sharing { puts: Vec::new(), response, until };
-            cx.save(Vec::new(), vec![AfterSave::Invited(request, Box::new(pending))]);
-        }
-        Ok(()) => {}
+        // Saves complete in order, so the change is durable when this empty one sends the reply.
+        let pending = Sharing { puts: Vec::new(), response, until };
+        cx.save(Vec::new(), vec![AfterSave::Invited(request, Box::new(pending))]);
+        return;
+    }
+
+    let reply = OnConfirmed::Reply(request, Box::new(response));
+    if let Err(failed) = data.write(cx, puts, Wait::Majority, within, reply) {
+        cx.reply(request, failed.0);
     }
 }
 
@@ -222,13 +225,13 @@ fn update(invites: &mut Invites, cx: &Context, data: &Data) {
 fn for_token(cx: &Context, peers: &Peers, joiner: &MemberName) -> Vec<SocketAddr> {
     let others = cx.roster.members().filter(|member| member.id != cx.me && member.name != *joiner);
     let alive = others.filter(|member| peers.state_of(member.id) == Some(Liveness::Alive));
-    let is_concurrent = |own: &SocketAddr, address: &SocketAddr| {
+    let is_on_same_network = |own: &SocketAddr, address: &SocketAddr| {
         let mut subnets = peers.networks.own.subnets.iter();
         subnets.any(|subnet| subnet.contains(own.ip()) && subnet.contains(address.ip()))
     };
     let stand_in = alive
         .flat_map(|member| peers.published_by(cx, member.id))
-        .find(|address| cx.addresses.get(1).is_none_or(|second| is_concurrent(second, address)));
+        .find(|address| cx.addresses.get(1).is_none_or(|second| is_on_same_network(second, address)));
     let mut addresses = cx.addresses.clone();
     if let Some(address) = stand_in {
         addresses.insert(addresses.len().min(1), address);

@@ -80,6 +80,7 @@ pub(crate) enum JoinOutcome {
 }
 
 impl Membership {
+    /// Answers a joiner's first message with a challenge, or with a refusal.
     pub(crate) fn on_join_hello(&mut self, cx: &mut Context, id: JoinId, hello: JoinHello) {
         let answer = match hello.wire(WIRE_MIN..=WIRE_MAX) {
             Ok(wire) => self.invites.challenge(&hello, wire, cx.roster.cluster, self.fingerprint),
@@ -115,6 +116,8 @@ impl Membership {
     ) -> bool {
         let JoinConnection { peer, exporter, address } = from;
         let Some(joining) = self.joins.get(&id).filter(|joining| joining.proven.is_none()) else { return false };
+
+        // The proof covers this connection and both keys, so it cannot be replayed or relayed.
         let transcript = Transcript {
             cluster: cx.roster.cluster,
             invite: joining.invite,
@@ -127,6 +130,7 @@ impl Membership {
         let checked = self.invites.check(&transcript, &proof.proof, joining.invited.as_ref(), cx.now.wall).cloned();
         // The answer does not wait for this save, because the delay would reveal that the invitation exists.
         self.save_invites(cx, Vec::new());
+
         // A joiner that missed its welcome asks again, possibly with an invitation that is used up by now.
         if matches!(checked, Ok(_) | Err(JoinRefusal::Used))
             && let Some(member) = invite::enrolled(&cx.roster, transcript.invite, peer)
@@ -135,6 +139,7 @@ impl Membership {
             self.welcome_to(cx, peers, id, member, &roster);
             return false;
         }
+
         let invite = match checked {
             Ok(invite) => invite,
             Err(refusal) => {
@@ -151,6 +156,8 @@ impl Membership {
             self.refuse_join(cx, id, JoinRefusal::NoQuorum);
             return false;
         }
+
+        // The address from which the joiner has connected is known to work, and so comes first.
         if let Some(joining) = self.joins.get_mut(&id) {
             let addresses = std::iter::once(address).chain(proof.addresses).collect();
             joining.proven = Some(Proven { invite, key: peer, addresses });
@@ -170,6 +177,8 @@ impl Membership {
     ) {
         let Some(joining) = self.joins.get(&id) else { return };
         let Some(Proven { mut invite, key, addresses }) = joining.proven.clone() else { return };
+
+        // The name must be free, or belong to a member that this invitation may replace.
         let name = invite.name_for(&cx.roster, &joining.name, joining.invited.as_ref());
         if let Some(namesake) = cx.roster.namesake(&name) {
             self.refuse_join_with(cx, id, JoinRefusal::Exists, self.name_in_use_message(&namesake.name));
@@ -187,6 +196,8 @@ impl Membership {
                 return;
             }
         }
+
+        // A replacement inherits the role and the settings of its predecessor.
         let values = data.documents.values();
         // The role may have changed since the invitation, and one from release 0.6 never has it.
         if let Some(replaced) = cx.roster.by_name(&name) {
@@ -198,12 +209,14 @@ impl Membership {
             None => Vec::new(),
         };
         peers.learn_addresses(cx, change.subject(), &addresses);
+
         let Some(joining) = self.joins.get_mut(&id) else { return };
         // R2: a lost voter is removed by an epoch of its own, before the joiner is added.
         if let Some(lost) = present.filter(|lost| cx.roster.voters().contains(lost)) {
             joining.changes.push((Change::Remove { id: lost }, Origin::ReplaceVoter));
         }
         joining.changes.push((change, Origin::Join(id)));
+
         // The settings are stored first, so that the replacement of a drained member never takes a node.
         if inherited.is_empty() {
             self.on_inherited(cx, id, true);
@@ -237,6 +250,7 @@ impl Membership {
         )
     }
 
+    /// Answers a joiner when the change that would add it has ended.
     pub(crate) fn on_join_decided(&mut self, cx: &mut Context, peers: &Peers, id: JoinId, outcome: JoinOutcome) {
         let Some(joining) = self.joins.get(&id) else { return };
         let spent = joining.invite;
@@ -248,12 +262,14 @@ impl Membership {
         } else {
             cx.roster.clone()
         };
+
         // The roster counts, not the outcome: the change of a retry fails if the joiner's earlier attempt was decided
         // first.
         if let Some(member) = key.and_then(|key| invite::enrolled(&roster, spent, key)) {
             self.welcome_to(cx, peers, id, member, &roster);
             return;
         }
+
         match outcome {
             JoinOutcome::Decided(_) => self.refuse_join(cx, id, JoinRefusal::Used),
             JoinOutcome::Impossible(RosterError::NameInUse(name)) => {
@@ -264,6 +280,7 @@ impl Membership {
         }
     }
 
+    /// Sends an admitted joiner its roster, and the addresses of the other members.
     fn welcome_to(&mut self, cx: &mut Context, peers: &Peers, id: JoinId, member: MemberId, roster: &Roster) {
         let mut addresses: Vec<_> = peers
             .known

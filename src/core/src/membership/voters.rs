@@ -32,7 +32,8 @@ pub(crate) struct Voters {
     pub(crate) intent: Intent,
     /// Whether the configuration was published since this member was last seated.
     is_published: bool,
-    look_at: Instant,
+    /// The earliest time of the next step.
+    check_at: Instant,
     /// The roster under which a promotion was last due, and since when.
     promotion_due: Option<(Version, Instant)>,
     /// The learners on whose votes this member's last promotion depends, each with the session in which it was ready.
@@ -57,7 +58,7 @@ impl Voters {
         Self {
             intent,
             is_published: false,
-            look_at: Instant::ZERO,
+            check_at: Instant::ZERO,
             promotion_due: None,
             dependent: Vec::new(),
             requests: Vec::new(),
@@ -71,10 +72,12 @@ impl Membership {
         let now = cx.now.boot;
         let is_leader = self.leader == cx.name;
         self.voter_set.dependent.retain(|(id, _)| cx.roster.learners().contains(id));
-        if now < self.voter_set.look_at || (!is_leader && cx.roster.learners().is_empty()) {
+        if now < self.voter_set.check_at || (!is_leader && cx.roster.learners().is_empty()) {
             return;
         }
-        self.voter_set.look_at = now + cx.roster.timing.renewal();
+        self.voter_set.check_at = now + cx.roster.timing.renewal();
+
+        // Promotions on which the quorum of some member depends come before any other step.
         if let Some(id) = self.next_dependent(cx, peers, leases) {
             self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
             return self.update_changes(cx, peers, leases, data);
@@ -82,13 +85,16 @@ impl Membership {
         if !is_leader && !is_first_to_reach_learners(cx, peers, leases) {
             return;
         }
+
         // A member that does not want a vote gets none automatically, not even the one that new members get.
-        let unwilling =
-            cx.roster.learners().iter().find(|id| !VoterSettings(data.documents.values()).volunteers(**id)).copied();
-        let policy = VoterSettings(data.documents.values()).policy();
+        let settings = VoterSettings(data.documents.values());
+        let unwilling = cx.roster.learners().iter().find(|id| !settings.volunteers(**id)).copied();
+        let policy = settings.policy();
         let slots = self.slots(cx, peers, leases, data);
+
         match unwilling.map(Step::Standby).or_else(|| elastic::next(policy, &slots)) {
             Some(Step::Promote(id)) => {
+                // A new voter that some members do not reach could cost them their quorum.
                 let reach = leases.reach(cx, peers);
                 if self.awaits_link_reports(cx, peers, leases, id)
                     || obstacle_to_promotion(policy, &slots, &reach).is_some()
@@ -100,17 +106,18 @@ impl Membership {
                 self.voter_set.dependent.extend(dependent.into_iter().filter_map(with_session));
                 self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
             }
+            // Other voters only promote learners.
             Some(_) if !is_leader => return,
             Some(Step::Nominate(id)) => {
                 self.want_change(cx, Change::SetRole { id, role: Role::Voter }, Origin::Housekeeping);
             }
-            Some(Step::Standby(id)) if VoterSettings(data.documents.values()).is_standby(id) => {
+            Some(Step::Standby(id)) if settings.is_standby(id) => {
                 self.want_change(cx, Change::SetRole { id, role: Role::Nonvoting }, Origin::Housekeeping);
             }
             Some(Step::Standby(id)) => {
                 // The setting is written first. It marks a member without a vote as one that may get it back.
                 let put = Put::setting(format!("{STANDBY_PREFIX}{id}"), Some("1".into()));
-                self.voter_set.look_at = now + cx.roster.timing.lease();
+                self.voter_set.check_at = now + cx.roster.timing.lease();
                 data.write_in_background(cx, vec![put]);
             }
             None => return,
@@ -156,7 +163,7 @@ impl Membership {
 
     /// Returns the earliest time of the next step.
     pub(crate) fn next_voter_check(&self) -> Instant {
-        self.voter_set.look_at
+        self.voter_set.check_at
     }
 
     /// Returns whether this member has no vote yet but will get one.
@@ -174,10 +181,10 @@ impl Membership {
             return;
         }
         let Intent { ideal_voters, volunteer, .. } = self.voter_set.intent;
-        let stay_out = format!("{NONVOLUNTEER_PREFIX}{}", cx.me);
+        let nonvolunteer = format!("{NONVOLUNTEER_PREFIX}{}", cx.me);
         let mut puts = Vec::new();
         if VoterSettings(data.documents.values()).stays_out(cx.me) == volunteer {
-            puts.push(Put::setting(stay_out, (!volunteer).then(|| "1".into())));
+            puts.push(Put::setting(nonvolunteer, (!volunteer).then(|| "1".into())));
         }
         let is_founder = cx.roster.version.epoch == 1 && data.documents.get(&Entity::Settings, IDEAL_VOTERS).is_none();
         if is_founder && let Some(ideal) = ideal_voters {
@@ -223,13 +230,16 @@ impl Membership {
     /// Returns the settings to write when an administrator sets a member's role: the member is not on standby, and its
     /// own preference does not count.
     pub(crate) fn by_order(&self, data: &Data, id: MemberId, role: Role) -> Vec<Put> {
-        let standby = VoterSettings(data.documents.values())
-            .is_standby(id)
-            .then(|| Put::setting(format!("{STANDBY_PREFIX}{id}"), None));
-        let votes = role.votes() && VoterSettings(data.documents.values()).stays_out(id);
-        let asked = (votes != VoterSettings(data.documents.values()).is_asked(id))
-            .then(|| Put::setting(format!("{ORDERED_VOTER_PREFIX}{id}"), votes.then(|| "1".into())));
-        standby.into_iter().chain(asked).collect()
+        let settings = VoterSettings(data.documents.values());
+        let mut puts = Vec::new();
+        if settings.is_standby(id) {
+            puts.push(Put::setting(format!("{STANDBY_PREFIX}{id}"), None));
+        }
+        let overrules_preference = role.votes() && settings.stays_out(id);
+        if overrules_preference != settings.is_asked(id) {
+            puts.push(Put::setting(format!("{ORDERED_VOTER_PREFIX}{id}"), overrules_preference.then(|| "1".into())));
+        }
+        puts
     }
 }
 

@@ -21,35 +21,32 @@ impl Peers {
         if cx.removed.is_some() {
             return;
         }
-        let peers = cx
-            .roster
-            .members()
-            .filter(|member| member.id != cx.me)
-            .map(|member| {
-                let record = self.known.get(&member.id);
-                Peer {
-                    fingerprints: member.fingerprints.clone(),
-                    addresses: record.map(PeerRecord::socket_addresses).unwrap_or_default(),
-                    names: record.map(PeerRecord::host_names).unwrap_or_default(),
-                    published: self.published_by(cx, member.id).collect(),
-                }
-            })
-            .collect();
-        let removed: BTreeMap<_, _> = cx
-            .roster
-            .removed_ids()
-            .filter_map(|id| cx.roster.removed(id))
-            .flat_map(|removed| {
-                let notice = format!(
-                    "roster {}: {} was removed from the collective in epoch {}; to rejoin, run `collective \
-                     invite {}` on a member and `collective join` here",
-                    cx.roster.version, removed.name, removed.epoch, removed.name
-                );
-                removed.fingerprints.iter().map(move |fingerprint| (*fingerprint, notice.clone()))
-            })
+
+        let mut peers = Vec::new();
+        for member in cx.roster.members().filter(|member| member.id != cx.me) {
+            let record = self.known.get(&member.id);
+            peers.push(Peer {
+                fingerprints: member.fingerprints.clone(),
+                addresses: record.map(PeerRecord::socket_addresses).unwrap_or_default(),
+                names: record.map(PeerRecord::host_names).unwrap_or_default(),
+                published: self.published_by(cx, member.id).collect(),
+            });
+        }
+
+        // R8: a removed member may have missed its removal, and gets this notice when it connects.
+        let mut removed = BTreeMap::new();
+        for former in cx.roster.removed_ids().filter_map(|id| cx.roster.removed(id)) {
+            let notice = format!(
+                "roster {}: {} was removed from the collective in epoch {}; to rejoin, run `collective \
+                 invite {}` on a member and `collective join` here",
+                cx.roster.version, former.name, former.epoch, former.name
+            );
             // A removed key may be on the roster again, under a new id.
-            .filter(|(fingerprint, _)| cx.roster.by_fingerprint(*fingerprint).is_none())
-            .collect();
+            for key in former.fingerprints.iter().filter(|key| cx.roster.by_fingerprint(**key).is_none()) {
+                removed.insert(*key, notice.clone());
+            }
+        }
+
         cx.out.push(Effect::Peers { peers, removed });
     }
 
@@ -113,28 +110,13 @@ impl Peers {
             let message = format!("too many addresses: {} given, but the limit is {}", places.len(), facts::NAMES_MAX);
             return Err(Refusal::new(ErrorCode::Usage, message, format!("usage: collective address {name} HOST")));
         }
-        // A member that listens on loopback only can reach others only there, so all members are on this machine.
-        let is_alone = !cx.addresses.is_empty() && cx.addresses.iter().all(|own| facts::is_loopback(own.ip()));
-        let record = self.known.entry(id).or_default();
+
         // A machine that moved has usually kept its port.
+        let record = self.known.entry(id).or_default();
         let known = record.addresses.first().and_then(|text| text.parse::<SocketAddr>().ok());
         let port = known.map_or(facts::PORT, |address| address.port());
-        let mut given = Vec::new();
-        for text in places {
-            let Some(place) = facts::host_port(text, port) else {
-                let message = format!("{text:?} is not a valid address or host name for a member");
-                let hint = format!("for example: collective address {name} 10.0.0.9, or with a port, 10.0.0.9:{port}");
-                return Err(Refusal::new(ErrorCode::BadData, message, hint));
-            };
-            let own = cx.addresses.iter().find(|own| own.to_string() == place);
-            if own.is_some() || (facts::means_the_caller(&place) && !is_alone) {
-                let what = if own.is_some() { "is an address of" } else { "means" };
-                let message = format!("{place} {what} this host, so {name} cannot be reached at it");
-                let hint = format!("use a network address of {name}: collective address {name} ADDR");
-                return Err(Refusal::new(ErrorCode::BadData, message, hint));
-            }
-            given.push(place);
-        }
+        let given = places.iter().map(|text| manual_address(cx, name, text, port)).collect::<Result<Vec<_>, _>>()?;
+
         let message = if given.is_empty() && record.given.is_empty() {
             format!("{name} has no manual addresses, so there is nothing to remove")
         } else if given.is_empty() {
@@ -146,8 +128,9 @@ impl Peers {
         record.given = given;
         self.save_peer(cx, id);
         self.update_links(cx);
+
+        // A working link is kept. The link to a silent member may be dead, so that member is dialed again.
         let mut notes = Vec::new();
-        // The link to a silent member may be dead.
         let is_alive = matches!(self.state_of(id), Some(Liveness::Alive));
         match cx.links.get(&id) {
             Some(link) if is_alive => notes.push(format!(
@@ -168,4 +151,24 @@ impl Peers {
             cx.save(vec![Record::Peer { id, record }], Vec::new());
         }
     }
+}
+
+/// Returns an address or host name that an administrator has given for a member, with `port` unless it has one.
+fn manual_address(cx: &Context, name: &MemberName, text: &str, port: u16) -> Result<String, Refusal> {
+    let Some(place) = facts::host_port(text, port) else {
+        let message = format!("{text:?} is not a valid address or host name for a member");
+        let hint = format!("for example: collective address {name} 10.0.0.9, or with a port, 10.0.0.9:{port}");
+        return Err(Refusal::new(ErrorCode::BadData, message, hint));
+    };
+
+    // A member that listens on loopback only can reach others only there, so all members are on this machine.
+    let is_loopback_only = !cx.addresses.is_empty() && cx.addresses.iter().all(|own| facts::is_loopback(own.ip()));
+    let is_own = cx.addresses.iter().any(|own| own.to_string() == place);
+    if is_own || (facts::means_the_caller(&place) && !is_loopback_only) {
+        let what = if is_own { "is an address of" } else { "means" };
+        let message = format!("{place} {what} this host, so {name} cannot be reached at it");
+        let hint = format!("use a network address of {name}: collective address {name} ADDR");
+        return Err(Refusal::new(ErrorCode::BadData, message, hint));
+    }
+    Ok(place)
 }

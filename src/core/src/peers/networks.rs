@@ -139,8 +139,10 @@ impl Networks {
 
     /// Notes and logs the outages that begin and end on one network.
     fn update(&mut self, cx: &mut Context, subnet: Subnet, members: &BTreeMap<MemberId, Presence>, grace: Duration) {
-        let that_are = |state| members.iter().filter(move |(_, presence)| presence.state == state);
-        let works = that_are(State::Heard).next().is_some();
+        let in_state = |state| members.iter().filter(move |(_, presence)| presence.state == state);
+        let works = in_state(State::Heard).next().is_some();
+
+        // A network is up again once any member is heard on it. The others get a grace period to be heard too.
         if self.down.contains(&subnet) {
             if works {
                 self.down.remove(&subnet);
@@ -149,15 +151,19 @@ impl Networks {
             }
             return;
         }
-        for (id, presence) in that_are(State::Heard) {
+
+        for (id, presence) in in_state(State::Heard) {
             if self.missed.remove(&(subnet, *id)) {
                 let name = cx.name_of(*id);
                 let message = format!("{name} is reachable at {} again", presence.at.address.ip());
                 cx.log(EventKind::NetworkUp, About::member(name), message);
             }
         }
+
+        // If nobody is heard on one of this member's own networks, that is one outage. Otherwise each silent member has
+        // its own.
         let is_new = |id: &MemberId| !self.missed.contains(&(subnet, *id)) && !self.returning.contains_key(&subnet);
-        let silent: Vec<_> = that_are(State::Silent).map(|(id, _)| *id).filter(is_new).collect();
+        let silent: Vec<_> = in_state(State::Silent).map(|(id, _)| *id).filter(is_new).collect();
         if !silent.is_empty() && !works && self.own.subnets.contains(&subnet) {
             self.missed.retain(|(of, _)| *of != subnet);
             self.down.insert(subnet);

@@ -40,7 +40,7 @@ pub(crate) struct Published {
     pub(crate) facts: Facts,
     unreached: BTreeSet<MemberId>,
     condition: Condition,
-    of_view: u64,
+    view_changes: u64,
     /// When the view was published.
     at: Instant,
     /// When the root was published.
@@ -59,8 +59,10 @@ impl Peers {
         {
             return;
         }
-        let of_view = self.swim.view().changes();
-        let same_view = self.published.as_ref().filter(|published| published.of_view == of_view);
+
+        // An unchanged view or root keeps its time, so that other facts do not restart its rate limit.
+        let view_changes = self.swim.view().changes();
+        let same_view = self.published.as_ref().filter(|published| published.view_changes == view_changes);
         let (view, sees) = match same_view {
             Some(published) => (published.facts.view, published.facts.sees.clone()),
             None => (self.swim.view().hash().to_be_bytes(), self.sees(cx)),
@@ -69,6 +71,7 @@ impl Peers {
         let root = own.root;
         let same_root = self.published.as_ref().filter(|published| published.facts.root == root);
         let root_at = same_root.map_or(cx.now.boot, |published| published.root_at);
+
         let mut facts = Facts {
             addresses: cx.addresses.clone(),
             names: cx.names.clone(),
@@ -97,10 +100,12 @@ impl Peers {
         condition.announce(&mut facts);
         facts.announce_capabilities();
         facts.announce_unreached(&self.unreached);
+
         if self.published.as_ref().is_none_or(|published| published.facts != facts) {
             cx.out.push(Effect::Publish(facts.clone()));
         }
-        self.published = Some(Published { facts, unreached: self.unreached.clone(), condition, of_view, at, root_at });
+        self.published =
+            Some(Published { facts, unreached: self.unreached.clone(), condition, view_changes, at, root_at });
     }
 
     /// Returns when there is something to publish.
@@ -141,17 +146,17 @@ impl Peers {
     /// member receive a message from every other one.
     fn root_due(&self, cx: &Context, own: OwnFacts, published: &Published) -> Option<Instant> {
         let interval = Duration::from_millis(u64::from(cx.roster.timing.gossip_interval_ms));
-        let apart = u32::try_from(cx.roster.len() / LARGE_CLUSTER).unwrap_or(u32::MAX);
-        let is_patient = cx.roster.len() > LARGE_CLUSTER && !cx.is_voter();
-        let due = published.root_at + if is_patient { interval * apart } else { BETWEEN_ROOTS };
+        let intervals = u32::try_from(cx.roster.len() / LARGE_CLUSTER).unwrap_or(u32::MAX);
+        let is_throttled = cx.roster.len() > LARGE_CLUSTER && !cx.is_voter();
+        let due = published.root_at + if is_throttled { interval * intervals } else { BETWEEN_ROOTS };
         (published.facts.root != own.root).then_some(due)
     }
 
     /// Returns when an unpublished view may be published; none if the view is published.
     fn view_due(&self, cx: &Context, published: &Published) -> Option<Instant> {
         let interval = Duration::from_millis(u64::from(cx.roster.timing.gossip_interval_ms));
-        let apart = 1 + u32::try_from(cx.roster.len() / VIEWS_PER_INTERVAL).unwrap_or(u32::MAX);
-        (published.of_view != self.swim.view().changes()).then(|| published.at + interval * apart)
+        let intervals = 1 + u32::try_from(cx.roster.len() / VIEWS_PER_INTERVAL).unwrap_or(u32::MAX);
+        (published.view_changes != self.swim.view().changes()).then(|| published.at + interval * intervals)
     }
 }
 
