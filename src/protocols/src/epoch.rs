@@ -279,19 +279,26 @@ pub fn may_propose(
     if !has_quorum {
         return Err(NotYet::NoQuorum);
     }
+
+    // R16: the leases of the former timing must have expired, and their services must have stopped.
     let longest = current.longest_timing();
     if *change == Change::DropFormerTiming {
         let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet() + longest.stop_time();
         return if FORMER_LEASES_EXPIRE.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) };
     }
+
+    // R20: the grants from before the joint phase must have expired, and then the writes that began under them.
     if let Change::CompleteSite { .. } = change {
         let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet() * 2;
         return if SITE_MOVES_SLOWLY.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) };
     }
+
     // Old and new majorities overlap without a wait if they are the same, or if all of them include this member.
     if next.same_voters(current) || current.voters().iter().eq([&me]) {
         return Ok(());
     }
+
+    // R2: a vote moves only after the grants of the former voters have expired.
     let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet();
     if VOTES_MOVE_SLOWLY.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) }
 }

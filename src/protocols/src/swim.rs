@@ -206,6 +206,7 @@ impl Swim {
     /// `incarnation` is the persisted one of this start. `seed` determines the order of probes and the helpers.
     pub fn new(me: MemberId, incarnation: u64, timing: Timing, seed: [u8; 32], now: Instant) -> Self {
         let mut rng = ChaCha8Rng::from_seed(seed);
+        // Each member begins its periods at a random offset, so that they do not all probe at the same time.
         let phase = Duration::from_millis(u64::from(rng.next_u32() % timing.probe_interval_ms.max(1)));
         let mut swim = Self {
             me,
@@ -230,6 +231,8 @@ impl Swim {
             next_scan: now,
             leaving: false,
         };
+
+        // The view always contains this member.
         swim.set_members(std::iter::empty(), now);
         swim
     }
@@ -248,6 +251,8 @@ impl Swim {
     pub fn set_members(&mut self, ids: impl Iterator<Item = MemberId>, now: Instant) {
         let mut ids: BTreeSet<_> = ids.collect();
         ids.insert(self.me);
+
+        // Forget everything about the members that are gone, including their accusations of others.
         let added = self.view.retain(&ids, now);
         self.peers.retain(|id, _| ids.contains(id));
         self.probes.retain(&ids);
@@ -259,6 +264,8 @@ impl Swim {
             peer.accusers.retain(|id, _| ids.contains(id));
         }
         self.cursor = self.cursor.min(self.order.len());
+
+        // New members start as suspects.
         for id in added {
             if id == self.me {
                 self.set_own_state(now);
@@ -274,6 +281,7 @@ impl Swim {
             self.order.insert(at, id);
             self.next_scan = now;
         }
+
         debug_assert_eq!(self.view.len(), self.peers.len() + 1, "the view must hold the peers and this member");
         debug_assert_eq!(self.order.len(), self.peers.len(), "a round must include each peer once");
     }
@@ -284,6 +292,7 @@ impl Swim {
         if !self.peers.contains_key(&from) {
             return out;
         }
+
         // A member that still sends pings has missed the announcement.
         if self.leaving {
             if let SwimFrame::Ping { reliable, .. } = frame {
@@ -292,6 +301,9 @@ impl Swim {
             }
             return out;
         }
+
+        // A frame shows that its sender is alive. Its incarnation is processed first, because a member that has left
+        // returns only with a later one.
         match frame {
             SwimFrame::Ping { seq, incarnation, accuses, reliable } => {
                 self.on_incarnation(from, incarnation, now, &mut out);
@@ -318,13 +330,7 @@ impl Swim {
             }
             SwimFrame::IndirectAck { seq, target, incarnation } => {
                 self.on_frame_from(from, now, &mut out);
-                let asked = |probe: &&Probe| probe.seq == seq && probe.helpers.contains_key(&from);
-                if let Some(is_scheduled) = self.probes.get(target).filter(asked).map(|probe| probe.is_scheduled) {
-                    self.probes.remove(target);
-                    self.on_incarnation(target, incarnation, now, &mut out);
-                    self.mark_alive(target, Cause::Answered { through: from }, now, &mut out);
-                    self.adjust_health(if is_scheduled { -1 } else { 0 });
-                }
+                self.on_indirect_ack(from, seq, target, incarnation, now, &mut out);
             }
             SwimFrame::Leave { incarnation } => self.on_leave(from, incarnation, now, &mut out),
         }
@@ -343,12 +349,16 @@ impl Swim {
         if self.leaving || !self.peers.contains_key(&accuser) || accuser == accused {
             return out;
         }
+
+        // Only this member can refute a suspicion against itself.
         if accused == self.me {
             if let Some(incarnation) = incarnation {
                 self.refute(accuser, incarnation, &mut out);
             }
             return out;
         }
+
+        // The number of accusers determines the suspicion timeout, so each change invalidates the cached verdict.
         let Some(peer) = self.peers.get_mut(&accused) else { return out };
         match incarnation {
             Some(incarnation) => {
@@ -379,6 +389,7 @@ impl Swim {
         if self.leaving || !self.peers.contains_key(&member) {
             return out;
         }
+
         let is_dialled = self.view.get(member).is_some_and(|belief| self.is_being_dialled(belief, now));
         let before = self.view.get(member).map(Belief::claim);
         if leaving {
@@ -386,6 +397,7 @@ impl Swim {
         } else {
             self.on_incarnation(member, incarnation, now, &mut out);
         }
+
         let after = self.view.get(member).map(Belief::claim);
         let was_away = before.is_some_and(|before| before.state != Liveness::Alive);
         if before != after && was_away && !is_dialled && !leaving {
@@ -438,6 +450,7 @@ impl Swim {
             self.wake_from_pause(now);
             return out;
         }
+
         self.tick_probes(now, &mut out);
         self.tick_relays(now, &mut out);
         if now >= self.next_scan {
@@ -557,7 +570,11 @@ impl Swim {
 
     /// Sets a belief and reports the change. Withdraws this member's suspicion if the other one is alive or has left.
     fn set_liveness(&mut self, member: MemberId, to: Liveness, cause: Cause, now: Instant, out: &mut Vec<SwimOut>) {
+        debug_assert_ne!(member, self.me, "no evidence may change this member's view of itself");
         let Some(from) = self.view.get(member).map(|belief| belief.state) else { return };
+
+        // End what the new state makes pointless. A published suspicion stays while the member is down, so that others
+        // can confirm it.
         if to != Liveness::Suspect {
             self.suspicions.remove(member);
         }
@@ -572,6 +589,8 @@ impl Swim {
                 out.push(SwimOut::ClearSuspicion { accused: member });
             }
         }
+
+        // A member that is not alive needs the attention of the next scan.
         if from != to {
             if to != Liveness::Alive {
                 self.watched.insert(member);

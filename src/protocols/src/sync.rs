@@ -128,6 +128,8 @@ impl Resync {
         if round != self.round || self.is_compared {
             return Ok(Vec::new());
         }
+
+        // The comparison is done once every document that differs now has been pulled completely.
         let theirs = split_digests(digests)?;
         self.is_compared = true;
         self.owed = ShardId::all()
@@ -136,6 +138,8 @@ impl Resync {
             .map(|(shard, _)| shard)
             .collect();
         self.queue.extend(&self.owed);
+
+        // The peer may be waiting for acknowledgements that were lost with a link, so it learns what is durable here.
         let held = self.owed.iter().flat_map(|shard| {
             let id = |(actor, seq): (&Actor, &u64)| ChangeId::new(*shard, *actor, *seq);
             documents.vector(*shard).iter().map(id)
@@ -162,6 +166,8 @@ impl Resync {
         if changes.is_empty() && frame.more {
             return Err(SyncError::NoProgress);
         }
+
+        // Apply the changes in order, up to the first one that is rejected.
         let is_pulled = frame.round == self.round && self.in_flight.contains_key(&shard);
         let mut step = Step::default();
         let is_same_generation = frame.generation == Generation::default();
@@ -178,6 +184,7 @@ impl Resync {
                     break; // The changes after it most likely depend on it.
                 }
             };
+            // R12: the comparison waits until the change is durable, even if another link delivered it first.
             if let Some(id) = id
                 && is_pulled
                 && self.owed.contains(&shard)
@@ -185,6 +192,8 @@ impl Resync {
                 self.unsaved.insert((shard, id.actor), id);
             }
         }
+
+        // Decide whether this document needs another pull.
         match (is_pulled, refused) {
             (true, None) => self.frame_done(shard, frame.more),
             // Pulling again would return the same change. The document stays in `owed`.
@@ -193,7 +202,7 @@ impl Resync {
                 step.rejected.push((shard, rejected));
             }
             // A push may arrive before a change that it depends on, which is not the peer's fault.
-            (false, Some(Rejected::Missing)) => self.want(shard),
+            (false, Some(Rejected::Missing)) => self.queue_pull(shard),
             (false, Some(rejected)) => step.rejected.push((shard, rejected)),
             (false, None) => {}
         }
@@ -214,9 +223,12 @@ impl Resync {
         known_actor: &dyn Fn(Actor) -> bool,
     ) -> Result<Step, SyncError> {
         let mut step = Step::default();
+        // A snapshot is only ever the answer to a pull of this comparison.
         if round != self.round || !self.in_flight.contains_key(&shard) {
             return Ok(step);
         }
+
+        // Collect the parts, up to a limit.
         let packed = self.parts.entry(shard).or_default();
         packed.extend_from_slice(part);
         if packed.len() > SNAPSHOT_BYTES_MAX {
@@ -225,6 +237,8 @@ impl Resync {
         if more {
             return Ok(step);
         }
+
+        // The snapshot is merged, so changes that only this member has are kept.
         let packed = self.parts.remove(&shard).unwrap_or_default();
         match documents.merge(shard, &packed, known_actor) {
             Ok(merged) => {
@@ -232,6 +246,7 @@ impl Resync {
                 step.merged = merged;
                 self.frame_done(shard, false);
             }
+            // Pulling again would return the same snapshot. The document stays in `owed`.
             Err(rejected) => {
                 self.in_flight.remove(&shard);
                 step.rejected.push((shard, rejected));
@@ -274,7 +289,7 @@ impl Resync {
     }
 
     /// Queues a pull of a document, or another one if a pull is in progress.
-    fn want(&mut self, shard: ShardId) {
+    fn queue_pull(&mut self, shard: ShardId) {
         match self.in_flight.get_mut(&shard) {
             Some(again) => *again = true,
             None => drop(self.queue.insert(shard)),
@@ -290,6 +305,7 @@ impl Resync {
         }
     }
 
+    /// Starts queued pulls while fewer than [`IN_FLIGHT_MAX`] are in progress.
     fn pull(&mut self, documents: &Documents, send: &mut Vec<SyncMessage>) {
         while self.in_flight.len() < IN_FLIGHT_MAX {
             let Some(shard) = self.queue.pop_first() else { break };

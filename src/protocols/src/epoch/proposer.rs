@@ -172,6 +172,8 @@ impl Proposer {
         {
             return self.on_roster(offered);
         }
+
+        // Only the voters of the previous epoch count, and only their answers to the current ballot.
         let ended = self.on_roster(roster);
         let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.acceptors.contains(&from)) else {
             return ended;
@@ -216,6 +218,7 @@ impl Proposer {
         if self.proposal.take_if(|proposal| now >= proposal.deadline).is_some() {
             return vec![ProposerOut::Failed(ProposeError::NoMajority)];
         }
+
         // An outbid proposer restarts phase 1 with a higher ballot. Otherwise it repeats the current message.
         let ballot = if self.proposal.as_ref().is_some_and(|proposal| proposal.outbid) {
             Some(self.next_ballot())
@@ -303,6 +306,8 @@ impl Proposal {
         let Phase::Preparing { promised, best } = &mut self.phase else {
             return Vec::new();
         };
+
+        // Of the rosters that were accepted before, only the one with the highest ballot can have been decided.
         if let Some(accepted) = accepted {
             if !accepted.roster.follows(roster) || accepted.roster.check().is_err() {
                 return Vec::new(); // This promise cannot be honoured, so it must not count.
@@ -315,6 +320,7 @@ impl Proposal {
         if !is_majority(promised.len(), self.acceptors.len()) {
             return Vec::new();
         }
+
         // R1: a roster that was accepted earlier may have been decided, so it replaces this member's own.
         let best = ACCEPTED_FIRST.prefers(best.take(), || None);
         let value = best.map_or_else(|| self.value.clone(), |best| best.roster);

@@ -49,6 +49,8 @@ impl Facts {
         };
         let able = [(self.reads_renames, RENAMES), (self.merges_snapshots, SNAPSHOTS), (self.uses_networks, NETWORKS)];
         let able: Vec<_> = able.into_iter().filter(|(is_able, _)| *is_able).map(|(_, word)| word).collect();
+
+        // Every record has these keys.
         let mut keys = vec![
             ("able", able.join(",")),
             ("addr", addresses.join(",")),
@@ -63,6 +65,8 @@ impl Facts {
             ("view", HEXLOWER.encode(&self.view)),
             ("wire", format!("{}-{}", self.wire.0, self.wire.1)),
         ];
+
+        // These are published only where they apply, which keeps the usual record small.
         if self.files != [0; 8] {
             keys.push(("files", HEXLOWER.encode(&self.files)));
         }
@@ -81,6 +85,8 @@ impl Facts {
         if let Some(PublicKey(key)) = self.public_key {
             keys.push(("key", HEXLOWER.encode(&key)));
         }
+
+        // Each suspicion has its own key, so that it can be withdrawn alone. The incarnation completes the record.
         let mut keys: Vec<_> = keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         keys.extend(self.suspicions.iter().map(|(id, incarnation)| (suspicion_key(*id), incarnation.to_string())));
         keys.push((INCARNATION.to_owned(), self.incarnation.to_string()));
@@ -91,7 +97,7 @@ impl Facts {
     /// later version may write them differently, and one odd fact must not hide the others.
     pub fn from_keys<'a>(keys: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
         let mut facts = Self::default();
-        let mut whole = false;
+        let mut is_complete = false;
         for (key, value) in keys.filter(|(_, value)| value.len() <= VALUE_BYTES_MAX) {
             match key {
                 "addr" => {
@@ -120,10 +126,12 @@ impl Facts {
                 }
                 OLD_DISK => facts.has_old_disk = value == "1",
                 "wire" => facts.wire = read_wire(value).unwrap_or_default(),
+                // This key is published last, so the others have arrived.
                 INCARNATION => {
                     facts.incarnation = value.parse().ok()?;
-                    whole = true;
+                    is_complete = true;
                 }
+                // Any other key is a suspicion, or comes from a later release and is ignored.
                 _ => {
                     let accused = key.strip_prefix(SUSPICION).and_then(|id| id.parse().ok());
                     if let Some((accused, incarnation)) = accused.zip(value.parse().ok())
@@ -134,7 +142,7 @@ impl Facts {
                 }
             }
         }
-        whole.then_some(facts)
+        is_complete.then_some(facts)
     }
 
     /// Returns the items of the member's condition. Each has a key of its own, because their details are long.

@@ -220,11 +220,15 @@ impl Invites {
         if !(1..=USES_MAX).contains(&terms.uses) {
             return Err(InviteError::Uses);
         }
+
+        // An invitation that replaces another needs no room in the table.
         self.forget(wall);
         let replaced = self.revoke(&terms.name, wall);
         if replaced.is_none() {
             self.make_room(wall)?;
         }
+
+        // Only the token gets the secret seed. The table keeps its public key.
         let (id, seed) = entropy.split_first_chunk::<8>().expect("40 bytes hold 8");
         let seed = Seed::new(*seed.first_chunk().expect("40 bytes hold 8 and 32"));
         let invite = Invite {
@@ -247,6 +251,7 @@ impl Invites {
             name: terms.name,
             addresses: addresses.iter().take(TOKEN_ADDRESSES_MAX).copied().collect(),
         };
+
         self.invites.insert(invite.id, invite.clone());
         self.changed = true;
         Ok(Created { invite, token, replaced })
@@ -310,9 +315,12 @@ impl Invites {
     ) -> Result<&Invite, JoinRefusal> {
         self.forget(wall);
         let invite = self.invites.get_mut(&transcript.invite);
+
         // The check takes the same time for an unknown invitation as for a known one.
         let public = invite.as_ref().map_or(&self.decoy_public, |invite| &invite.public);
         let is_proven = verify(public, transcript, proof);
+
+        // All failures get the same answer, and each wrong proof counts toward the lockout.
         let invite = invite.ok_or(JoinRefusal::Invalid)?;
         if !is_proven {
             self.changed |= invite.attempts_left > 0;
@@ -322,6 +330,7 @@ impl Invites {
         if transcript.role != invite.role || !invite.admits(&transcript.name, invited) {
             return Err(JoinRefusal::Invalid);
         }
+
         // The joiner has proven the secret, so it may learn why the invitation no longer works.
         match invite.state(wall) {
             InviteState::Open => Ok(invite),

@@ -195,9 +195,11 @@ impl Grants<'_> {
 
     /// Returns whose grants a claim needs; none if this member cannot hold it.
     fn needed(&self, node: &NodeName) -> Option<Needed> {
+        // R20: only sites have other quorums. Jobs and write locks are claimed under reserved node names.
         if self.sites.is_empty() {
             return Some(Needed::Collective);
         }
+
         if let Some((_, name)) = node.as_str().strip_prefix(JOB_PREFIX).and_then(|job| job.split_once('.')) {
             // A site's job has the same quorum as its nodes.
             return match self.sites.iter().find(|site| site.name.as_str() == name) {
@@ -205,6 +207,7 @@ impl Grants<'_> {
                 Some(site) => site.members.contains(&self.holder.me).then(|| needed_for(site)),
             };
         }
+
         match node.as_str().strip_prefix(LOCK_PREFIX).map(|lock| lock.strip_prefix(SITE_LOCK)) {
             // The write lock of a site, which only its members can hold, and not during a joint phase.
             Some(Some(name)) => {
@@ -213,7 +216,7 @@ impl Grants<'_> {
             }
             // A write lock of the whole collective.
             Some(None) => Some(Needed::Collective),
-            // An ordinary node.
+            // An ordinary node. That of a site can be held only by a member of that site.
             None => match self.sites.of_id(node) {
                 None => Some(Needed::Collective),
                 Some(site) if site.members.contains(&self.holder.me) => Some(needed_for(site)),
@@ -232,6 +235,7 @@ impl Grants<'_> {
     fn end(&self, needed: Needed, counts: impl Fn(&Usable) -> bool) -> Option<Instant> {
         let members = self.site.map_or(0, |site| site.members.len());
         let (mut voters, mut in_site) = (0, 0);
+        // The longest grants come first, so the one that completes the quorum is the first of it to expire.
         for grant in self.grants.iter().filter(|grant| counts(grant)) {
             voters += usize::from(grant.is_voter);
             in_site += usize::from(grant.is_in_site);

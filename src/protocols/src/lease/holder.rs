@@ -286,6 +286,7 @@ impl Holder {
             return Vec::new();
         }
         self.cache.forget_due_time();
+
         if roster.member(self.me).is_none() {
             // R8: a removed member sends no more requests.
             self.peers.clear();
@@ -293,23 +294,20 @@ impl Holder {
             self.renew_all_at = now + roster.timing.renewal();
             return Vec::new();
         }
-        let grantors = roster.grantors(self.me);
-        if !self.peers.keys().eq(&grantors) {
-            self.peers.retain(|id, _| grantors.contains(id));
-            for id in grantors {
-                self.peers.entry(id).or_default();
-            }
-            self.cache.forget_grants();
-        }
+        self.update_grantors(roster);
+        self.drop_releases();
+
+        // Changed claims make one extra round due, for all voters.
         let is_hurried = self.renew_all_at <= now;
         if is_hurried {
             self.renew_all_at = Instant::from_nanos(u64::MAX);
         }
-        self.drop_releases();
+
         let mark = roster.mark();
         let renewal = self.renewal(roster, now);
         let mut requests = Vec::new();
         for (id, peer) in &mut self.peers {
+            // A request is due with the regular round, or earlier if this voter lacks changes or a claim is retried.
             let pace = pace(self.me, *id, renewal);
             let is_due = peer.due_at().is_some_and(|due| due <= now);
             let is_streaming = peer.stream_until.is_some_and(|until| until > now);
@@ -319,7 +317,7 @@ impl Holder {
             // and this member would lose quorum although all voters are up. The changes are sent after the next answer,
             // or with the next round.
             let may_hurry = peer.unanswered(now, renewal) < UNANSWERED_MAX;
-            let is_round = is_hurried && may_hurry || peer.round_at <= now + early;
+            let is_round = (is_hurried && may_hurry) || peer.round_at <= now + early;
             if is_round || is_due {
                 peer.round_at = now + pace;
             }
@@ -327,36 +325,51 @@ impl Holder {
             if is_streaming || !(is_due || is_round) {
                 continue;
             }
+
+            // The caller adds the clocks and the standing in the site.
             self.seq += 1;
             let (claims, retried) = peer.next_claims(&self.ledger, self.dropped_at_seq, now);
-            let (version, session, seq) = (roster.version, self.session, self.seq);
             let mut request = LeaseRequest {
-                version,
+                version: roster.version,
                 mark,
-                session,
+                session: self.session,
                 stamp,
-                seq,
+                seq: self.seq,
                 seated,
                 claims,
                 clock: None,
                 site_seated: None,
                 wall: None,
             };
-            let is_small = request.is_small();
-            if is_small || peer.has_credit {
-                peer.note_sent(&request, retried, is_small, now);
+
+            // The time of sending is recorded, because a grant is counted from it (R5).
+            if request.is_small() {
+                peer.note_sent(&request, retried, true, now);
+            } else if peer.may_send_large {
+                // A large request needs a stream, and no other request is sent while it may be in flight.
+                peer.note_sent(&request, retried, false, now);
+                peer.may_send_large = false;
+                peer.stream_until = Some(now + renewal * 2);
             } else {
                 // The voter may be down, so the large request waits until it has granted a small one.
                 request.claims = peer.renewal_only();
                 peer.note_sent(&request, Vec::new(), true, now);
             }
-            if !is_small && peer.has_credit {
-                peer.has_credit = false;
-                peer.stream_until = Some(now + renewal * 2);
-            }
             requests.push((*id, request));
         }
         requests
+    }
+
+    /// Tracks exactly the members that may grant to this one under the roster.
+    fn update_grantors(&mut self, roster: &Roster) {
+        let grantors = roster.grantors(self.me);
+        if !self.peers.keys().eq(&grantors) {
+            self.peers.retain(|id, _| grantors.contains(id));
+            for id in grantors {
+                self.peers.entry(id).or_default();
+            }
+            self.cache.forget_grants();
+        }
     }
 
     /// Processes a voter's answer and returns the claims that it confirms or refuses.
@@ -371,6 +384,8 @@ impl Holder {
         }
         let Some(mut sent) = peer.take_sent(ack.seq) else { return Vec::new() };
         self.stamps.remember(from, ack.stamp);
+
+        // The answer may reveal that this member runs from an old copy of its disk or memory.
         if ack.verdict == Verdict::RolledBack && ack.seq > self.raised_at_seq {
             // R9: earlier votes may have come from another disk, which may still be voting under this identity.
             self.knows_later_run = true;
@@ -388,6 +403,8 @@ impl Holder {
             self.old_disk = OldDisk::in_generation(Some(roster.version.generation));
             self.cache.forget_grants();
         }
+
+        // Every answer shows that the voter is reachable, but only a grant counts toward quorum.
         peer.last_ack = Some(sent.at);
         let is_renewal = peer.grant.is_some_and(|grant| grant.sent_at + usable > now);
         peer.run.on_answer(ack.voter_session, &ack.verdict, is_renewal, now);
@@ -395,24 +412,30 @@ impl Holder {
             self.cache.forget_due_time();
             return Vec::new();
         };
+
+        // R5: the grant is counted from when the request was sent, which is before the voter began to count.
         sent.at = COUNT_FROM_ASKING.prefers(sent.at, || now);
-        peer.has_credit = true;
+        peer.may_send_large = true;
         let previous_grant = peer.grant;
         let mut events = Vec::new();
         if peer.on_grant(ack, &sent, *applied) {
-            events = peer.on_refusals(from, (ack.seq, refused), &sent, &self.ledger, &self.pending, now);
+            peer.forget_answered_refusals(ack.seq, &sent, &self.ledger);
+            events = peer.on_refusals(from, refused, &sent, &self.ledger, &self.pending, now);
         }
         // A voter that resumes after a pause answers its oldest requests first. A grant that is about to expire could
         // restore quorum, only for it to be lost again before the next answer arrives.
         if !is_renewal && sent.at + usable < now + roster.timing.renewal() / 2 {
             peer.grant = previous_grant;
         }
+
+        // Claims that changed in the meantime are sent without waiting for the next round.
         peer.is_due = peer.has_unsent_changes(&self.ledger, self.dropped_at_seq);
         if peer.due_at().is_some() {
             self.cache.forget_due_time();
         }
         let renewed = Usable::from_peer(self.me, from, peer, roster, usable);
         self.cache.update_grant(roster, renewed);
+
         // R20: a refusal matters only if it comes from the quorum that decides the claim.
         let grants = self.under(roster);
         events.retain(|(ClaimEvent::Refused { node, .. } | ClaimEvent::Confirmed { node, .. })| {
@@ -435,6 +458,8 @@ impl Holder {
         } else {
             Cow::Owned(self.count(roster).grants)
         };
+        debug_assert!(grants.is_sorted_by(|a, b| a >= b), "the longest grant must come first");
+
         let voters = roster.voters().len();
         // Without the safeguard half of the voters is enough, which is a majority of two fewer.
         let voters = QUORUM_BY_MAJORITY.prefers(voters, || if voters > 2 { voters - 2 } else { voters });

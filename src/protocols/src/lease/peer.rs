@@ -37,7 +37,7 @@ pub(super) struct Peer {
     pub(super) refused: BTreeMap<NodeName, Refused>,
     /// Whether the voter has granted a lease since the last request that exceeded a datagram. Until it has, it gets
     /// only small requests.
-    pub(super) has_credit: bool,
+    pub(super) may_send_large: bool,
     /// Until when no other request is sent, so that none overtakes a request on a stream.
     pub(super) stream_until: Option<Instant>,
     /// When the next request is due at the latest.
@@ -118,7 +118,10 @@ impl Peer {
             let Part { version, complete, changes: holds } = ledger.oldest_holds();
             return (ClaimSet::Full { version, complete, holds }, Vec::new());
         };
+
+        // Otherwise it needs only the changes since the version that it has acknowledged.
         let Part { version, complete, changes: mut ops } = ledger.changes_after(base);
+
         // The remaining space is used to retry refused claims.
         let mut retried = Vec::new();
         let mut bytes: usize = ops.iter().map(|op| bytes_of_claim(op.node())).sum();
@@ -133,6 +136,8 @@ impl Peer {
                 retried.push(node.clone());
             }
         }
+
+        debug_assert!(ops.len() <= OPS_MAX, "the voter must be able to decode the request");
         (ClaimSet::Delta { full, base, version, complete, ops }, retried)
     }
 
@@ -195,6 +200,7 @@ impl Peer {
         } else {
             known.filter(|progress| progress.voter_session == ack.voter_session).map(|progress| progress.base)
         };
+
         if let (Some(before), Some(applied)) = (before, applied) {
             // A request repeats everything unacknowledged, so its answer lists every refusal up to its version.
             let base = applied.min(sent.version).max(before);
@@ -211,16 +217,8 @@ impl Peer {
         grant.applied.is_some()
     }
 
-    /// Processes the refusals of a grant and returns those that concern pending claims.
-    pub(super) fn on_refusals(
-        &mut self,
-        from: MemberId,
-        (seq, refusals): (u64, &[RefusedClaim]),
-        sent: &Sent,
-        ledger: &Ledger,
-        pending: &BTreeMap<u64, NodeName>,
-        now: Instant,
-    ) -> Vec<ClaimEvent> {
+    /// Forgets the refusals that the answer to the request `seq` supersedes, and those of claims that have ended.
+    pub(super) fn forget_answered_refusals(&mut self, seq: u64, sent: &Sent, ledger: &Ledger) {
         let is_full = sent.full == seq;
         for node in &sent.retried {
             self.refused.remove(node);
@@ -230,6 +228,18 @@ impl Peer {
             let is_covered = sent.base < refused.number && refused.number <= sent.version;
             !is_covered && !is_full && ledger.hold(node).is_some_and(|(number, _)| number == refused.number)
         });
+    }
+
+    /// Records the refusals of a grant and returns those that concern pending claims.
+    pub(super) fn on_refusals(
+        &mut self,
+        from: MemberId,
+        refusals: &[RefusedClaim],
+        sent: &Sent,
+        ledger: &Ledger,
+        pending: &BTreeMap<u64, NodeName>,
+        now: Instant,
+    ) -> Vec<ClaimEvent> {
         let mut events = Vec::new();
         for RefusedClaim { node, reason } in refusals {
             let Some((number, term)) = ledger.hold(node).filter(|(number, _)| *number <= sent.version) else {

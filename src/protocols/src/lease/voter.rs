@@ -149,6 +149,9 @@ impl Voter {
         } else {
             self.decide(roster, from, request, recorded, now)
         };
+
+        // Every answer names this voter's roster, so that the member that is behind can fetch the newer one. The caller
+        // adds the clocks and the standing.
         LeaseAck {
             version,
             mark,
@@ -228,6 +231,8 @@ impl Voter {
             self.slots.get(node).is_none_or(|slot| slot.term <= *term && is_free(slot))
         });
         let Some(until) = held.iter().map(|(_, _, until)| *until).min() else { return };
+
+        // The claims enter as a session that expires with the first of the member's present rights.
         self.forget_claims(me);
         let mut session = Session::new(holder.session());
         session.seq = self.sessions.get(&me).filter(|former| former.id == session.id).map_or(0, |former| former.seq);
@@ -339,15 +344,18 @@ impl Voter {
     ) -> Verdict {
         let abstains = self.abstains(roster);
         let known = self.sessions.get_mut(&from);
+
         // A delayed request could restore a claim that the session has released since.
         if IN_ORDER.forbids(known.as_ref().is_some_and(|session| session.has_processed(request))) {
             return Verdict::Outdated;
         }
+
         let is_old = RISING_COUNTERS.forbids(known.as_ref().is_some_and(|session| session.reveals_rollback(request)));
         if is_old || !self.stamps.admit(from, request.stamp) {
             // R9: the disk was rolled back, so the member may have forgotten what it promised or used before.
             return Verdict::RolledBack;
         }
+
         // R6: grants from before this voter's restart may still be in use.
         if now < self.quiet_until {
             return Verdict::Quiet { for_ms: millis(self.quiet_until.since(now)) };
@@ -356,6 +364,7 @@ impl Voter {
         if abstains {
             return Verdict::Quiet { for_ms: millis(roster.timing.lease()) };
         }
+
         // R4: the granted session may still be acting, so another session must wait until it expires.
         if let Some(session) = known
             && ONE_SESSION.forbids(session.id != request.session && session.is_live(now))
@@ -364,6 +373,8 @@ impl Voter {
             session.rival = Some(Rival { until: now + roster.timing.lease(), is_proven });
             return Verdict::DuplicateSession;
         }
+
+        // The session is granted even if some of its claims are refused.
         self.stamps.remember(from, request.stamp);
         self.grant(from, request, now + roster.timing.lease(), now);
         self.apply(from, request, recorded, now)
@@ -378,6 +389,7 @@ impl Voter {
             self.forget_claims(from);
             self.sessions.insert(from, Session::new(request.session));
         }
+
         if let Some(session) = self.sessions.get_mut(&from) {
             session.seq = request.seq;
             session.incarnation = request.stamp.incarnation;
@@ -408,12 +420,16 @@ impl Voter {
             session.applied = session.applied.max(*version);
             return Verdict::Granted { applied: Some(session.applied), refused: Vec::new() };
         }
+
+        // The session is taken out while its claims change, because confirming one reads the other members' sessions.
         let Some(mut session) = self.sessions.remove(&from) else {
             return Verdict::Granted { applied: None, refused: Vec::new() };
         };
-        let mut refused = Vec::new();
+        debug_assert_eq!(session.id, request.session, "only the granted session may change its claims");
 
+        let mut refused = Vec::new();
         let applied = match &request.claims {
+            // A full set replaces the claims. Those that it omits stay held until its last part has arrived.
             ClaimSet::Full { version, complete, holds } => {
                 session.full = Some(request.seq);
                 session.applied = *version;
@@ -423,7 +439,7 @@ impl Voter {
                 for (node, term) in holds {
                     refused.extend(self.apply_hold(from, &mut session, node, *term, recorded(node), now));
                 }
-                self.complete(from, &mut session, *complete);
+                self.release_unlisted(from, &mut session, *complete);
                 Some(session.applied)
             }
             ClaimSet::Delta { full, base, version, complete, ops } if session.builds_on(*full, *base) => {
@@ -436,7 +452,7 @@ impl Voter {
                     }
                 }
                 session.applied = session.applied.max(*version);
-                self.complete(from, &mut session, *complete);
+                self.release_unlisted(from, &mut session, *complete);
                 Some(session.applied)
             }
             // The base of this delta is unknown here. The answer makes the holder send its full set.
@@ -481,6 +497,7 @@ impl Voter {
         debug_assert!(!self.sessions.contains_key(&from), "a member must have only one session");
         let slot = self.slots.get(node);
         let is_own = slot.is_some_and(|slot| slot.member == from && slot.session == session.id);
+
         // R4: the node is not free while another live session holds it.
         if let Some(slot) = slot
             && ONE_HOLDER.forbids(!is_own)
@@ -488,6 +505,7 @@ impl Voter {
         {
             return Err(RefusalReason::Held { by: slot.member, for_ms: millis(expiry.since(now)) });
         }
+
         // Terms rise from holder to holder, so that two holders never use the same fencing token.
         let after_slot = slot.map_or(0, |slot| if is_own { slot.term } else { slot.term.saturating_add(1) });
         let is_renewal = is_own && slot.is_some_and(|slot| slot.is_held);
@@ -500,8 +518,9 @@ impl Voter {
         if RISING_TERMS.forbids(term < at_least) {
             return Err(RefusalReason::StaleTerm { at_least });
         }
+
+        // R7: former voters may have confirmed a claim that is unknown here, so new claims wait. Renewals do not.
         if !is_renewal && now < self.settled_at {
-            // R7: new claims wait; renewals do not.
             return Err(RefusalReason::Settling { for_ms: millis(self.settled_at.since(now)) });
         }
         // R20: other members share this write lock, so it cannot be held exclusively yet.
@@ -515,6 +534,7 @@ impl Voter {
         if !is_renewal && session.rival.is_some() {
             return Err(RefusalReason::Duplicate);
         }
+
         // A session's uninterrupted claims count as one, because its release reports the last term that it used.
         let before = slot.map_or(0, |slot| if is_renewal { slot.before } else { slot.term });
         self.slots.insert(node.clone(), Slot { member: from, session: session.id, term, before, is_held: true });
@@ -522,7 +542,7 @@ impl Voter {
     }
 
     /// Releases the claims that a full set did not list, once all its parts have arrived.
-    fn complete(&mut self, from: MemberId, session: &mut Session, is_complete: bool) {
+    fn release_unlisted(&mut self, from: MemberId, session: &mut Session, is_complete: bool) {
         if is_complete {
             session.is_complete = true;
             for node in std::mem::take(&mut session.unlisted) {

@@ -83,6 +83,7 @@ impl Swim {
         }
     }
 
+    /// Processes the answer to a ping, which ends a relayed probe or this member's own.
     pub(super) fn on_ack(&mut self, from: MemberId, seq: u32, incarnation: u64, now: Instant, out: &mut Vec<SwimOut>) {
         // The ping may have been sent on behalf of another member.
         if let Some(relay) = self.relays.get(seq).copied().filter(|relay| relay.target == from) {
@@ -90,6 +91,8 @@ impl Swim {
             let frame = SwimFrame::IndirectAck { seq: relay.origin_seq, target: from, incarnation };
             out.push(SwimOut::Send { to: relay.origin, frame, reliable: false });
         }
+
+        // The answer to either ping of the current probe ends it.
         let Some(probe) = self.probes.get(from) else { return };
         if probe.seq != seq && probe.reliable_seq != Some(seq) {
             return;
@@ -108,6 +111,29 @@ impl Swim {
         self.adjust_health(if is_scheduled { -1 } else { 0 });
     }
 
+    /// Processes a helper's report that the target answered. It counts only if this helper was asked in that probe.
+    pub(super) fn on_indirect_ack(
+        &mut self,
+        helper: MemberId,
+        seq: u32,
+        target: MemberId,
+        incarnation: u64,
+        now: Instant,
+        out: &mut Vec<SwimOut>,
+    ) {
+        let Some(probe) = self.probes.get(target) else { return };
+        if probe.seq != seq || !probe.helpers.contains_key(&helper) {
+            return;
+        }
+
+        let is_scheduled = probe.is_scheduled;
+        self.probes.remove(target);
+        self.on_incarnation(target, incarnation, now, out);
+        self.mark_alive(target, Cause::Answered { through: helper }, now, out);
+        self.adjust_health(if is_scheduled { -1 } else { 0 });
+    }
+
+    /// Probes a target on behalf of another member, or answers at once if that is unnecessary or impossible.
     pub(super) fn on_ping_request(
         &mut self,
         origin: MemberId,
@@ -151,6 +177,7 @@ impl Swim {
         }
     }
 
+    /// Processes another member's suspicion. As in memberlist, it is only a reason for this member to probe.
     pub(super) fn on_accusation(
         &mut self,
         by: MemberId,
@@ -159,19 +186,20 @@ impl Swim {
         now: Instant,
         out: &mut Vec<SwimOut>,
     ) {
-        // A remote suspicion or verdict is only a reason for this member to probe (memberlist state.go).
         let period = self.period();
         let Some(belief) = self.view.get_mut(accused) else { return };
         let claim = Claim { state: Liveness::Suspect, incarnation };
         if !claim.overrides(belief.claim()) {
             return;
         }
+
         if incarnation > belief.incarnation {
             // It was alive at that incarnation, so the older suspicion is refuted and a new one starts.
             belief.incarnation = incarnation;
             self.suspicions.invalidate_verdict();
             self.suspicions.remove(accused);
         }
+
         // The accuser needed a period to find out, so the suspect has that much less time, unless a frame arrived here
         // since.
         let before = Instant::from_nanos(now.as_nanos().saturating_sub(duration_nanos(period)));
@@ -180,6 +208,7 @@ impl Swim {
         self.start_probe(accused, false, now, out);
     }
 
+    /// Processes a withdrawn suspicion. A member that was suspected only on the word of others is alive again.
     pub(super) fn on_withdrawal(&mut self, accused: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
         let Some(belief) = self.view.get(accused) else { return };
         let accused_still = self.peers.get(&accused).is_some_and(|peer| !peer.accusers.is_empty());
@@ -206,6 +235,7 @@ impl Swim {
         if incarnation > self.incarnation.saturating_add(LEAP_MAX) {
             return;
         }
+
         // R9: nobody else raises this member's incarnation, and others see none that is not durable.
         self.knows_later_run |= RISING_COUNTERS.forbids(incarnation > self.incarnation);
         self.accusers.insert(accuser);

@@ -16,7 +16,7 @@ impl Swim {
                 self.escalate(id, out);
             }
             if self.probes.get(id).is_some_and(|probe| probe.deadline <= now) {
-                self.fail(id, now, out);
+                self.fail_probe(id, now, out);
             }
         }
     }
@@ -41,24 +41,31 @@ impl Swim {
     }
 
     /// Ends a probe without an answer.
-    pub(super) fn fail(&mut self, id: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
+    pub(super) fn fail_probe(&mut self, id: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
         let Some(probe) = self.probes.remove(id) else { return };
+        debug_assert!(probe.deadline <= now, "a probe must not fail before its deadline");
         if probe.is_scheduled {
             // Lifeguard 4.1: if helpers are silent too, this member itself may be at fault; without helpers, any
             // failure counts.
             let silent = probe.helpers.values().filter(|has_reported| !**has_reported).count();
             self.adjust_health(if probe.helpers.is_empty() { 1 } else { i32::try_from(silent).unwrap_or(i32::MAX) });
         }
+
         let Some(belief) = self.view.get(id).copied() else { return };
         // The failure proves nothing new if the member is already down, or has sent another frame meanwhile.
         if !belief.state.is_up() || belief.last_heard.is_some_and(|heard| heard >= probe.started) {
             return;
         }
+
+        // The suspicion now rests on this member's own probe, so it may lead to a verdict. Its timeout counts from when
+        // the first ping was overdue.
         let through: Vec<_> = probe.helpers.into_keys().collect();
         let since = probe.started + self.timeout();
         let silence = belief.last_heard.map(|heard| now.since(heard));
         self.suspect(id, since, Cause::Silent { through: through.clone(), silence }, now, out);
         self.suspicions.make_own(id, through);
+
+        // Gossip makes the other members probe the suspect too.
         if self.should_publish(id, belief.incarnation)
             && let Some(peer) = self.peers.get_mut(&id)
         {
@@ -67,6 +74,8 @@ impl Swim {
             // Lifeguard 4.3: the accused is informed first, on a stream so that the frame is not lost.
             self.send_ping(id, Some(belief.incarnation), true, out);
         }
+
+        // Probing continues, because any answer ends the suspicion.
         self.start_probe(id, false, now, out);
         // Total silence or a second suspect suggests a partition rather than a single failure.
         if self.heard < probe.started || self.suspicions.own().len() > 1 {
@@ -141,6 +150,8 @@ impl Swim {
         let period = self.period();
         let timeout = self.timeout();
         let soon = now + period / SCANS_PER_PERIOD;
+
+        // Find the members that are due for a probe, and stop watching those that need none.
         let mut next = None;
         let mut to_probe = Vec::new();
         for id in std::mem::take(&mut self.watched) {
@@ -152,6 +163,7 @@ impl Swim {
                 continue;
             }
             self.watched.insert(id);
+
             let due = match belief.state {
                 Liveness::Alive if peer.link_down => Some(now),
                 // An overdue member is probed once, until a frame arrives from it.
@@ -168,6 +180,8 @@ impl Swim {
             next = [next, due.map(|due| if is_due { soon } else { due })].into_iter().flatten().min();
         }
         self.next_scan = next.unwrap_or(Instant::from_nanos(u64::MAX));
+
+        // Each reason triggers one probe, so it is reset here.
         for (id, state) in to_probe {
             let jitter = 750 + self.random_below(500);
             if let Some(peer) = self.peers.get_mut(&id) {
