@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::endpoint::{Agreed, Inner, canonical};
 use super::frames::FrameError;
 use super::limits::{
-    ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, LOOK_FIRST, LOOK_MAX, RELINK_SILENCE,
+    ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, RELINK_SILENCE, SEED_PAUSE_FIRST, SEED_PAUSE_MAX,
 };
 use super::link::{Ending, send_hello};
 use super::mismatches::rejected_key;
@@ -24,6 +24,7 @@ use super::{CloseCode, DialError, NetEvent, RefusedPeer, look_up};
 pub(crate) async fn dial(inner: Arc<Inner>, slot: Arc<Slot>) {
     let mut changed = slot.watch();
     loop {
+        // The state is marked as seen before it is read, so that any later change ends the waits below.
         changed.borrow_and_update();
         let due = {
             let state = slot.lock();
@@ -34,6 +35,7 @@ pub(crate) async fn dial(inner: Arc<Inner>, slot: Arc<Slot>) {
             let wanted = state.link.is_none() && reachable;
             wanted.then(|| if state.dial_at_once { Instant::now() } else { state.next_dial })
         };
+
         match due {
             Some(due) if due <= Instant::now() => attempt(&inner, &slot).await,
             Some(due) => tokio::select! {
@@ -62,17 +64,22 @@ enum Failure {
 /// The addresses at which a dial failed because of a key.
 type Rejections = Vec<(SocketAddr, RejectedKey)>;
 
+/// Dials a peer once, records the result in its slot, and reports a failure.
 async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
     slot.change(|state| {
         state.dialling = true;
         state.dial_at_once = false;
     });
     let mut rejections = Rejections::new();
-    let result = call(inner, slot, &mut rejections).await;
+    let result = dial_and_link(inner, slot, &mut rejections).await;
+
+    // If another key answers at its address, two members may have exchanged their addresses.
     let taken: Vec<_> = rejections.iter().filter(|(_, key)| *key == RejectedKey::Theirs).map(|(at, _)| *at).collect();
     if !taken.is_empty() {
         search_exchanged(inner, taken);
     }
+
+    // A failure lengthens the back-off. An unreachable peer is reported only when the reason changes.
     let now = Instant::now();
     let event = slot.change(|state| {
         state.dialling = false;
@@ -103,16 +110,19 @@ async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
             }
         }
     });
+
+    // Reporting may wait, so it happens after the slot is unlocked.
     if let Some(event) = event {
         inner.report(event).await;
     }
 }
 
-async fn call(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections) -> Result<(), Failure> {
-    let connection = reach(inner, slot, rejections).await?;
+/// Connects to a peer and makes the connection their link.
+async fn dial_and_link(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections) -> Result<(), Failure> {
+    let connection = dial_addresses(inner, slot, rejections).await?;
     // The peer was found, so the servers at its other addresses do not matter.
     rejections.clear();
-    let result = agree(inner, slot, connection.clone()).await;
+    let result = exchange_hellos(inner, slot, connection.clone()).await;
     // In TLS 1.3, the server checks the client's key after the client has finished its handshake.
     if let Some(rejected) = connection.close_reason().as_ref().and_then(rejected_key) {
         rejections.push((canonical(connection.remote_address()), rejected));
@@ -121,28 +131,34 @@ async fn call(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections)
 }
 
 /// Offers a connection that this side dialled to the peer as their link.
-async fn agree(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connection) -> Result<(), Failure> {
+async fn exchange_hellos(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connection) -> Result<(), Failure> {
     let address = canonical(connection.remote_address());
-    let (peer, door) = peer_of(&connection).ok_or(Failure::Superseded)?;
-    if door != Protocol::Member {
+    let (peer, protocol) = peer_of(&connection).ok_or(Failure::Superseded)?;
+    if protocol != Protocol::Member {
         return Err(Failure::Superseded);
     }
+
     // The deciding member offers a connection only while it has no link, and only one at a time.
     let guard = if inner.own < peer { Some(slot.handshake.lock().await) } else { None };
     if slot.live_link().is_some() {
         connection.close(CloseCode::Duplicate.into(), &[]);
         return Err(Failure::Superseded);
     }
+
+    // Only the answer to the hello shows that the peer has accepted the connection.
     let hello = inner.hello(slot);
     let (hello, control) = match timeout(HELLO_TIMEOUT, send_hello(&connection, &hello)).await {
         Ok(Ok(answered)) => answered,
-        Ok(Err(error)) => return Err(turned_away(&connection, address, error)),
+        Ok(Err(error)) => return Err(hello_failure(&connection, address, error)),
         Err(_) => {
             connection.close(CloseCode::Timeout.into(), b"no hello");
             let reason = "the peer accepted the connection but did not respond within 3 s".into();
             return Err(Failure::Unreachable(DialError { address: Some(address), reason }));
         }
     };
+
+    // The other member takes the lock only now. While it waited for the answer, it had to be free to accept the
+    // deciding member's connection instead.
     let _guard = match guard {
         Some(guard) => guard,
         None => slot.handshake.lock().await,
@@ -154,7 +170,8 @@ async fn agree(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connection) -> 
     Ok(())
 }
 
-fn turned_away(connection: &Connection, address: SocketAddr, error: FrameError) -> Failure {
+/// Returns why the peer did not answer a hello.
+fn hello_failure(connection: &Connection, address: SocketAddr, error: FrameError) -> Failure {
     match (connection.close_reason(), error) {
         (Some(error), _) | (None, FrameError::Lost(error)) => match Ending::of(&error) {
             Ending { code: Some(code), .. } if CloseCode::is_benign(code) => Failure::Superseded,
@@ -168,7 +185,11 @@ fn turned_away(connection: &Connection, address: SocketAddr, error: FrameError) 
 }
 
 /// Dials all addresses of a peer, each a little after the previous one, until one answers with the right key.
-async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections) -> Result<Connection, Failure> {
+async fn dial_addresses(
+    inner: &Arc<Inner>,
+    slot: &Arc<Slot>,
+    rejections: &mut Rejections,
+) -> Result<Connection, Failure> {
     let failed = |address, reason: String| Failure::Unreachable(DialError { address, reason });
     let mut changed = slot.watch();
     let (peer, addresses) = {
@@ -177,13 +198,17 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections
     };
     let crypto = inner.tls.member_client(peer.fingerprints.clone()).map_err(|error| failed(None, error.to_string()))?;
     let client = inner.client(crypto);
-    let (mut last, mut problems) = (None, Vec::new());
+
+    let mut last_failed = None;
+    let mut problems = Vec::new();
     let mut tried = addresses.clone();
-    let mut calls: FuturesUnordered<_> =
-        (0u32..).zip(addresses).map(|(place, address)| call_address(inner, &client, place, address)).collect();
+    let mut dials: FuturesUnordered<_> =
+        (0u32..).zip(addresses).map(|(position, address)| dial_address(inner, &client, position, address)).collect();
     // Names are resolved meanwhile, so that a silent name server does not delay peers whose address has not changed.
     let mut names: FuturesUnordered<_> = peer.names.iter().map(|name| look_up(&inner.resolver, name)).collect();
-    while !calls.is_empty() || !names.is_empty() {
+
+    // The first connection wins, and dropping the other dials cancels them.
+    while !dials.is_empty() || !names.is_empty() {
         tokio::select! {
             biased;
             _ = changed.changed() => {
@@ -195,34 +220,35 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections
             Some(found) = names.next(), if !names.is_empty() => match found {
                 Ok(found) => {
                     let new = found.into_iter().filter(|address| !tried.contains(address)).collect::<Vec<_>>();
-                    for (place, address) in (0u32..).zip(new.into_iter().take(ADDRESSES_MAX)) {
+                    for (position, address) in (0u32..).zip(new.into_iter().take(ADDRESSES_MAX)) {
                         tried.push(address);
-                        calls.push(call_address(inner, &client, place, address));
+                        dials.push(dial_address(inner, &client, position, address));
                     }
                 }
                 Err(reason) => problems.push(reason),
             },
-            Some((address, result)) = calls.next(), if !calls.is_empty() => match result {
+            Some((address, result)) = dials.next(), if !dials.is_empty() => match result {
                 Ok(connection) => return Ok(connection),
-                Err(CallError { reason, rejected }) => {
+                Err(ConnectFailure { reason, rejected }) => {
                     rejections.extend(rejected.map(|rejected| (canonical(address), rejected)));
                     problems.push(format!("{address}: {reason}"));
-                    last = Some(address);
+                    last_failed = Some(address);
                 }
             }
         }
     }
+
     // Sorted, so that the same problems always give the same text.
     problems.sort_unstable();
     let reason = if problems.is_empty() { "no address is known for it".to_owned() } else { problems.join("; ") };
-    Err(failed(last, reason))
+    Err(failed(last_failed, reason))
 }
 
 /// Dials the seed addresses repeatedly while any member has no link. This finds members even if all of their last known
 /// addresses have changed.
-pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
+pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, seeds: Vec<String>) {
     let mut stopped = inner.stopped.subscribe();
-    let mut pause = LOOK_FIRST;
+    let mut pause = SEED_PAUSE_FIRST;
     let mut logged = String::new();
     loop {
         tokio::select! {
@@ -230,32 +256,38 @@ pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
             _ = stopped.wait_for(|stopped| *stopped) => return,
             () = sleep(pause) => {}
         }
-        pause = (pause * 2).min(LOOK_MAX);
+        pause = (pause * 2).min(SEED_PAUSE_MAX);
+
+        // While every peer has a link, there is nobody to find.
         let slots = inner.slots();
         let links: Vec<_> = slots.iter().filter_map(|slot| slot.live_link()).collect();
         if links.len() == slots.len() {
-            pause = LOOK_MAX;
+            pause = SEED_PAUSE_MAX;
             continue;
         }
-        let (addresses, mut problems) = resolve(&inner, &places).await;
+
+        // Any member may answer at a seed address that no link uses.
+        let (addresses, mut problems) = resolve(&inner, &seeds).await;
         let is_free = |address: &SocketAddr| links.iter().all(|link| link.address != canonical(*address));
         let Some(client) = client_for_any_member(&inner) else { continue };
-        let mut calls: FuturesUnordered<_> = (0u32..)
+        let mut dials: FuturesUnordered<_> = (0u32..)
             .zip(addresses.into_iter().filter(is_free))
-            .map(|(place, address)| call_address(&inner, &client, place, address))
+            .map(|(position, address)| dial_address(&inner, &client, position, address))
             .collect();
-        while let Some((address, result)) = calls.next().await {
+        while let Some((address, result)) = dials.next().await {
             match result {
                 Ok(connection) => offer(&inner, connection).await,
                 // This is a member of another collective, or this member itself, which is usually among its own seeds.
-                Err(CallError { rejected: Some(RejectedKey::Theirs), .. }) => {}
-                Err(CallError { reason, .. }) => problems.push(format!("{address}: {reason}")),
+                Err(ConnectFailure { rejected: Some(RejectedKey::Theirs), .. }) => {}
+                Err(ConnectFailure { reason, .. }) => problems.push(format!("{address}: {reason}")),
             }
         }
+
+        // Failures matter only to a member without any link, and are logged once.
         problems.sort_unstable();
         let problems = problems.join("; ");
         if links.is_empty() && problems != logged {
-            tracing::info!(seeds = places.join(","), problems, "no other member found at the seed addresses yet");
+            tracing::info!(seeds = seeds.join(","), problems, "no other member found at the seed addresses yet");
             logged = problems;
         }
     }
@@ -268,11 +300,11 @@ fn client_for_any_member(inner: &Inner) -> Option<ClientConfig> {
 }
 
 /// Connects to whichever member has an address, unless a link already uses it.
-async fn call_any_member(inner: &Inner, address: SocketAddr) -> Option<Connection> {
+async fn dial_any_member(inner: &Inner, address: SocketAddr) -> Option<Connection> {
     if inner.slots().iter().filter_map(|slot| slot.live_link()).any(|link| link.address == canonical(address)) {
         return None;
     }
-    call_address(inner, &client_for_any_member(inner)?, 0, address).await.1.ok()
+    dial_address(inner, &client_for_any_member(inner)?, 0, address).await.1.ok()
 }
 
 /// Looks for members at addresses where another key has answered, and at those that members have left. After an exchange,
@@ -290,7 +322,7 @@ fn search_exchanged(inner: &Arc<Inner>, mut addresses: Vec<SocketAddr>) {
 }
 
 async fn link_to_any_member(inner: Arc<Inner>, address: SocketAddr) {
-    if let Some(connection) = call_any_member(&inner, address).await {
+    if let Some(connection) = dial_any_member(&inner, address).await {
         offer(&inner, connection).await;
     }
 }
@@ -310,7 +342,7 @@ pub(crate) async fn follow_new_ports(inner: Arc<Inner>) {
 
 /// Moves a link to an address at which its peer proves its key, unless the link still works.
 async fn relink(inner: Arc<Inner>, address: SocketAddr) {
-    let Some(connection) = call_any_member(&inner, address).await else { return };
+    let Some(connection) = dial_any_member(&inner, address).await else { return };
     if let Some(link) = peer_of(&connection).and_then(|(peer, _)| inner.slot(peer)?.live_link()) {
         let received = link.connection.stats().udp_rx.datagrams;
         sleep(RELINK_SILENCE).await;
@@ -326,7 +358,8 @@ async fn relink(inner: Arc<Inner>, address: SocketAddr) {
 async fn offer(inner: &Arc<Inner>, connection: Connection) {
     let slot = peer_of(&connection).and_then(|(peer, _)| inner.slot(peer));
     let Some(slot) = slot else { return connection.close(CloseCode::Duplicate.into(), &[]) };
-    if let Err(Failure::Refused(address, Ending { reason, code, message, .. })) = agree(inner, &slot, connection).await
+    if let Err(Failure::Refused(address, Ending { reason, code, message, .. })) =
+        exchange_hellos(inner, &slot, connection).await
     {
         let peer = slot.lock().peer.fingerprints.first().copied();
         let refusal = RefusedPeer { peer, address, dialled: true, reason, code, close_message: message, suppressed: 0 };
@@ -354,38 +387,38 @@ pub(crate) async fn resolve(inner: &Inner, names: &[String]) -> (Vec<SocketAddr>
 }
 
 /// Why there is no connection to an address.
-pub(crate) struct CallError {
+pub(crate) struct ConnectFailure {
     pub(crate) reason: String,
     /// Whose key was rejected, if that is the reason.
     pub(crate) rejected: Option<RejectedKey>,
 }
 
-impl From<&str> for CallError {
+impl From<&str> for ConnectFailure {
     fn from(reason: &str) -> Self {
         Self { reason: reason.to_owned(), rejected: None }
     }
 }
 
 /// Dials one address when its turn comes.
-pub(crate) async fn call_address(
+pub(crate) async fn dial_address(
     inner: &Inner,
     client: &ClientConfig,
-    place: u32,
+    position: u32,
     address: SocketAddr,
-) -> (SocketAddr, Result<Connection, CallError>) {
-    sleep(ADDRESS_STAGGER * place).await;
+) -> (SocketAddr, Result<Connection, ConnectFailure>) {
+    sleep(ADDRESS_STAGGER * position).await;
     let result = async {
         let connecting =
             inner.endpoint.connect_with(client.clone(), address, SERVER_NAME).map_err(|error| match error {
                 ConnectError::InvalidRemoteAddress(_) => {
                     "cannot connect to an IPv6 address: this member listens on IPv4 only".into()
                 }
-                error => CallError { reason: error.to_string(), rejected: None },
+                error => ConnectFailure { reason: error.to_string(), rejected: None },
             })?;
         match timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(connection)) => Ok(connection),
             Err(_) | Ok(Err(ConnectionError::TimedOut)) => Err("no response within 2 s".into()),
-            Ok(Err(error)) => Err(CallError { reason: Ending::of(&error).reason, rejected: rejected_key(&error) }),
+            Ok(Err(error)) => Err(ConnectFailure { reason: Ending::of(&error).reason, rejected: rejected_key(&error) }),
         }
     };
     (address, result.await)

@@ -129,10 +129,14 @@ struct Refusals {
 }
 
 impl Inner {
+    /// Opens the endpoint on its socket, and starts accepting connections.
     pub(crate) fn start(config: NetConfig, events: mpsc::Sender<NetEvent>) -> anyhow::Result<Arc<Self>> {
         let NetConfig { identity, socket, runtime, provider, time_source, resolver, seeds, hello, stall } = config;
         let pins = Pins::default();
         let tls = Tls::new(&identity, provider, time_source.clone(), pins.clone())?;
+
+        // The buffers for handshakes are bounded, because anybody can start one. QUIC does not migrate connections;
+        // `paths.rs` changes their addresses instead.
         let (first_crypto, _) = tls.server()?;
         let token_key = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&seeds.token_key);
         let mut server = ServerConfig::new(Arc::new(first_crypto), Arc::new(token_key));
@@ -143,6 +147,9 @@ impl Inner {
             .incoming_buffer_size(64 << 10)
             .incoming_buffer_size_total(4 << 20)
             .time_source(time_source);
+
+        // Connection IDs come from the seed. The routing layer shares their generator, to recognize this member's IDs
+        // in packets.
         let mut ids = ChaCha20Rng::from_seed(seeds.cid_seed);
         let mut local_ids = [0; 32];
         ids.fill_bytes(&mut local_ids);
@@ -153,6 +160,7 @@ impl Inner {
         endpoint.rng_seed(Some(seeds.rng_seed)).cid_generator(move || Box::new(local_ids.clone()));
         let endpoint =
             quinn::Endpoint::new_with_abstract_socket(endpoint, Some(server.clone()), socket, runtime.clone())?;
+
         let refusals = Refusals { bucket: TokenBucket::new(REFUSALS_PER_SECOND, Instant::now()), suppressed: 0 };
         let inner = Arc::new(Self {
             endpoint,
@@ -178,6 +186,7 @@ impl Inner {
             rejected_callers: Mutex::default(),
             stopped: watch::Sender::new(false),
         });
+
         inner.spawn(accept(inner.clone()));
         inner.spawn(follow_new_ports(inner.clone()));
         Ok(inner)
@@ -243,6 +252,7 @@ impl Inner {
 
     /// Applies the peers of a roster: dials new ones, and closes the links of those that are gone.
     pub(crate) fn set_peers(self: &Arc<Self>, peers: Vec<Peer>, removed: BTreeMap<Fingerprint, Vec<u8>>) {
+        // The pinned keys change first, so that a removed member cannot open a new link in the meantime.
         let members = peers.iter().flat_map(|peer| peer.fingerprints.iter().copied()).collect();
         let removed: BTreeMap<_, _> = removed
             .into_iter()
@@ -252,6 +262,8 @@ impl Inner {
             })
             .collect();
         self.pins.set(members, removed);
+
+        // A peer keeps its slot, and so its link, as long as one of its keys stays the same.
         let mut index = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::take(&mut *index);
         let mut kept = BTreeMap::new();
@@ -268,6 +280,8 @@ impl Inner {
             index.extend(peer.fingerprints.into_iter().map(|fingerprint| (fingerprint, slot.clone())));
         }
         drop(index);
+
+        // A link can lose its key even if its slot stays, as after a key rotation.
         for slot in old.values() {
             if !kept.contains_key(&slot.id) {
                 slot.change(|state| state.retired = true);
@@ -277,8 +291,9 @@ impl Inner {
                 self.close_unwelcome(&link, &standing);
             }
         }
+
         self.paths.set_peers(kept);
-        self.note_known();
+        self.update_known_addresses();
     }
 
     fn make_slot(self: &Arc<Self>, peer: Peer) -> Arc<Slot> {
@@ -297,7 +312,7 @@ impl Inner {
         }
     }
 
-    fn note_known(&self) {
+    fn update_known_addresses(&self) {
         let mut known = BTreeSet::new();
         for slot in self.slots() {
             let state = slot.lock();
@@ -338,18 +353,24 @@ impl Inner {
     ///
     /// The caller holds the slot's handshake lock. An acceptor answers the hello here, which admits the dialler.
     pub(crate) async fn establish(self: &Arc<Self>, slot: &Arc<Slot>, agreed: Agreed) {
+        debug_assert!(slot.handshake.try_lock().is_err(), "the caller must hold the handshake lock");
         let Agreed { connection, peer, dialled, hello, mut control } = agreed;
+
+        // A peer has one link at a time.
         let previous = slot.lock().link.clone();
         if let Some(previous) = previous {
             previous.close(CloseCode::Replaced, &[], "replaced by a newer connection from the same peer");
             previous.ended().await;
         }
+
         if !dialled {
             if answer(&mut control.0, &self.hello(slot)).await.is_err() {
                 return;
             }
             trust(&connection);
         }
+
+        // The roster may have changed during the handshake, so the key is checked again while the slot is locked.
         let address = canonical(connection.remote_address());
         let (link, outlets) = Link::new(connection, peer, address, dialled, hello.mark());
         let standing = slot.change(|state| {
@@ -365,7 +386,9 @@ impl Inner {
         }
         self.rejected_callers().forget(address);
         self.paths.link_up(slot.id, peer, address, self.own < peer);
-        self.note_known();
+        self.update_known_addresses();
+
+        // One task reports the start of the link, its frames and its end, so they arrive in that order.
         let (inner, slot) = (self.clone(), slot.clone());
         self.spawn(async move {
             inner.report(NetEvent::LinkUp { peer, address, hello: hello.body, dialled }).await;
@@ -394,7 +417,7 @@ async fn accept(inner: Arc<Inner>) {
         let address = canonical(incoming.remote_address());
         let validated = incoming.remote_address_validated();
         match gate.admit(address, inner.is_known(address), validated, Instant::now()) {
-            Admission::Enter(permit) => inner.spawn(welcome(inner.clone(), incoming, permit)),
+            Admission::Enter(permit) => inner.spawn(accept_connection(inner.clone(), incoming, permit)),
             Admission::Retry => {
                 // `retry` fails only if the address is validated already, and this one is not.
                 let _ = incoming.retry();
@@ -445,7 +468,7 @@ impl Gate {
 }
 
 /// Completes the handshake with a caller and passes the connection on by its protocol.
-async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePermit) {
+async fn accept_connection(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePermit) {
     let address = canonical(incoming.remote_address());
     let refused = |peer, reason: String| {
         inner.refused(RefusedPeer {
@@ -458,6 +481,8 @@ async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePe
             suppressed: 0,
         });
     };
+
+    // Each handshake has its own TLS configuration, which records the key that the caller presents.
     let (crypto, visit) = match inner.tls.server() {
         Ok(server) => server,
         Err(error) => return refused(None, format!("cannot set up TLS on this member: {error}")),
@@ -478,11 +503,13 @@ async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePe
                 let mismatch = KeyMismatch { address, direction: Direction::Incoming(visit.presented()), rejected };
                 inner.rejected_callers().record(mismatch, Instant::now());
             }
-            return refused(visit.presented(), refusal_words(&error));
+            return refused(visit.presented(), refusal_reason(&error));
         }
         Err(_) => return refused(visit.presented(), "its handshake timed out after 2 s".into()),
     };
     drop(permit);
+
+    // Any key may ask to join, but only the key of a member gets a link.
     match peer_of(&connection) {
         Some((peer, Protocol::Join)) => join::serve(&inner, connection, peer).await,
         Some((peer, Protocol::Member)) => match (inner.pins.standing(peer), inner.slot(peer)) {
@@ -498,7 +525,7 @@ async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePe
     }
 }
 
-fn refusal_words(error: &quinn::ConnectionError) -> String {
+fn refusal_reason(error: &quinn::ConnectionError) -> String {
     match rejected_key(error) {
         Some(RejectedKey::Theirs) => "its key is not on the member list".into(),
         _ => Ending::of(error).reason,
@@ -513,6 +540,9 @@ async fn accept_member(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connect
         Ok(Err(error)) => return tracing::debug!(%peer, %error, "no hello"),
         Err(_) => return connection.close(CloseCode::Timeout.into(), b"no hello"),
     };
+
+    // If both members dial at once, the one with the smaller fingerprint decides. It holds this connection until its
+    // own dial has ended, or until the deadline.
     let deadline = Instant::now() + HOLD_TIMEOUT;
     let mut changed = slot.watch();
     loop {
@@ -531,6 +561,7 @@ async fn accept_member(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connect
             Verdict::Duplicate => return connection.close(CloseCode::Duplicate.into(), &[]),
             Verdict::Hold => drop(guard),
         }
+
         tokio::select! {
             biased;
             _ = connection.closed() => return,

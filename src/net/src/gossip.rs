@@ -52,10 +52,10 @@ const FANOUT: usize = 3;
 /// For how many intervals updates are passed on.
 const UPDATE_INTERVALS: u32 = 5;
 /// How many intervals are between two of chitchat's own rounds, the only ones when there are no updates.
-const CALM_INTERVALS: u32 = 5;
+const IDLE_INTERVALS: u32 = 5;
 /// The number of members above which these rounds become less frequent, and the maximum slowdown factor.
-const CALM_MEMBERS: usize = 128;
-const CALM_FACTOR_MAX: u32 = 8;
+const IDLE_MEMBERS: usize = 128;
+const IDLE_FACTOR_MAX: u32 = 8;
 /// How many pauses between heartbeats chitchat remembers of each member. Every message carries a heartbeat, so updates
 /// shorten these pauses. If chitchat remembered more of them, an idle member would look dead.
 const HEARTBEATS: usize = 1;
@@ -98,7 +98,7 @@ pub struct Gossip {
     me: Fingerprint,
     handle: Arc<ChitchatHandle>,
     admission: Admission,
-    news: Updates,
+    updates: Updates,
     rejoin: Arc<Notify>,
     published: Arc<Published>,
     reader: JoinHandle<()>,
@@ -110,7 +110,7 @@ struct Published {
     /// A change that others should receive now.
     urgent: Notify,
     /// A change that can wait while other updates are being passed on.
-    patient: Notify,
+    deferrable: Notify,
 }
 
 impl Gossip {
@@ -125,17 +125,17 @@ impl Gossip {
     ) -> anyhow::Result<Self> {
         let GossipConfig { cluster, me, generation, interval, admission } = config;
         let address = address_of(me);
-        let calm_interval = interval * calm_intervals(admission.addresses().len());
+        let idle_interval = interval * idle_intervals(admission.addresses().len());
         let chitchat = ChitchatConfig {
             chitchat_id: ChitchatId::new(admission::name_of(me), generation, address),
             cluster_id: cluster.to_string(),
-            gossip_interval: calm_interval,
+            gossip_interval: idle_interval,
             listen_addr: address,
             seed_nodes: admission.addresses().iter().map(SocketAddr::to_string).collect(),
             failure_detector_config: FailureDetectorConfig {
-                initial_interval: calm_interval,
+                initial_interval: idle_interval,
                 // chitchat ignores a longer pause between heartbeats. One round may be lost.
-                max_interval: calm_interval * 3,
+                max_interval: idle_interval * 3,
                 dead_node_grace_period: GRACE,
                 sampling_window_size: HEARTBEATS,
                 ..FailureDetectorConfig::default()
@@ -150,18 +150,19 @@ impl Gossip {
         // Called under chitchat's lock, so it only counts and notifies. It is not called for deletions, so the records
         // are also read at every interval.
         let changed = Arc::new(Notify::new());
-        let news = transport.news().clone();
+        let updates = transport.updates().clone();
         let listener = handle
             .with_chitchat(|chitchat| {
-                let (ring, news) = (changed.clone(), news.clone());
+                let (notify, updates) = (changed.clone(), updates.clone());
                 chitchat.subscribe_event("", move |_| {
-                    news.add();
-                    ring.notify_one();
+                    updates.add();
+                    notify.notify_one();
                 })
             })
             .await;
         listener.forever();
 
+        // The reader's random choices differ for each member and each run, but are the same in every simulation.
         let mut seed = me.0;
         for (byte, of_generation) in seed.iter_mut().zip(generation.to_be_bytes()) {
             *byte ^= of_generation;
@@ -171,18 +172,18 @@ impl Gossip {
         let reader = Reader {
             handle: handle.clone(),
             admission: admission.clone(),
-            news: news.clone(),
+            updates: updates.clone(),
             me,
-            heard: events,
+            events,
             last_reported: BTreeMap::new(),
             live: BTreeSet::new(),
             rng: ChaCha8Rng::from_seed(seed),
             pause: REJOIN_FIRST,
             interval,
-            news_until: Instant::now(),
+            forward_until: Instant::now(),
         };
         let reader = tokio::spawn(reader.run(changed, rejoin.clone(), published.clone()));
-        Ok(Self { me, handle, admission, news, rejoin, published, reader })
+        Ok(Self { me, handle, admission, updates, rejoin, published, reader })
     }
 
     /// Sets whose records are accepted: all fingerprints of the roster. Gossip with new ones starts at once.
@@ -205,7 +206,7 @@ impl Gossip {
                 let withdrawn = facts.withdrawn(mine.key_values().map(|(key, _)| key));
                 for key in &withdrawn {
                     mine.delete(key);
-                    self.news.add();
+                    self.updates.add();
                 }
                 let mut is_urgent = !withdrawn.is_empty();
                 for (key, value) in &keys {
@@ -215,12 +216,12 @@ impl Gossip {
                 is_urgent
             })
             .await;
-        if is_urgent { self.published.urgent.notify_one() } else { self.published.patient.notify_one() }
+        if is_urgent { self.published.urgent.notify_one() } else { self.published.deferrable.notify_one() }
     }
 
     /// Gossips with a member now. Call this to inform it that it is suspected, or when it turns out to be alive.
     pub fn push(&self, to: Fingerprint) {
-        self.news.forget(address_of(to));
+        self.updates.forget(address_of(to));
         // This fails if chitchat has ended, which the reader reports.
         let _ = self.handle.gossip(address_of(to));
     }
@@ -263,38 +264,43 @@ impl Reported {
 struct Reader {
     handle: Arc<ChitchatHandle>,
     admission: Admission,
-    news: Updates,
+    updates: Updates,
     me: Fingerprint,
-    heard: mpsc::Sender<GossipEvent>,
+    events: mpsc::Sender<GossipEvent>,
     last_reported: BTreeMap<Fingerprint, Reported>,
     live: BTreeSet<SocketAddr>,
     rng: ChaCha8Rng,
     pause: Duration,
     interval: Duration,
     /// Until when updates are passed on.
-    news_until: Instant,
+    forward_until: Instant,
 }
 
 impl Reader {
+    /// Reads, forwards and retries until chitchat ends or nobody receives the events.
     async fn run(mut self, changed: Arc<Notify>, rejoin: Arc<Notify>, published: Arc<Published>) {
         let ended = self.handle.termination_watcher();
         tokio::pin!(ended);
         let mut every = interval(self.interval);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let mut rejoin_at = Instant::now();
         let mut read_at = Instant::now();
-        let mut pending = false;
+        let mut to_read = false;
         let mut published_at = Instant::now();
         let mut to_publish = false;
+
         loop {
             tokio::select! {
                 biased;
                 end = &mut ended => {
                     let reason = end.err().map_or_else(|| "it was stopped".to_owned(), |error| error.to_string());
-                    let _ = self.heard.send(GossipEvent::Ended(reason)).await;
+                    let _ = self.events.send(GossipEvent::Ended(reason)).await;
                     return;
                 }
-                () = self.heard.closed() => return,
+                () = self.events.closed() => return,
+
+                // Absent members are retried with a back-off, which a request to rejoin resets.
                 () = rejoin.notified() => {
                     self.pause = REJOIN_FIRST;
                     rejoin_at = Instant::now();
@@ -303,26 +309,33 @@ impl Reader {
                     self.retry_absent();
                     rejoin_at = Instant::now() + self.next_pause();
                 }
-                () = changed.notified(), if !pending => pending = true,
-                () = sleep_until(read_at + READ_PAUSE), if pending => {
-                    pending = false;
+
+                // A burst of changed keys causes one read.
+                () = changed.notified(), if !to_read => to_read = true,
+                () = sleep_until(read_at + READ_PAUSE), if to_read => {
+                    to_read = false;
                     read_at = Instant::now();
                     self.read().await;
                 }
+
+                // Our own changes are sent at once, unless they can wait for a forwarding round that is due anyway.
                 () = published.urgent.notified(), if !to_publish => to_publish = true,
-                () = published.patient.notified(), if !to_publish => {
-                    to_publish = Instant::now() >= self.news_until;
+                () = published.deferrable.notified(), if !to_publish => {
+                    to_publish = Instant::now() >= self.forward_until;
                     self.extend_forwarding();
                 }
                 () = sleep_until(published_at + PUBLISH_PAUSE), if to_publish => {
                     to_publish = false;
                     published_at = Instant::now();
                     self.extend_forwarding();
-                    self.pass_on();
+                    self.forward_updates();
                 }
+
+                // Each interval forwards recent updates. It also reads the records, because chitchat reports no
+                // deletions.
                 _ = every.tick() => {
-                    if Instant::now() < self.news_until {
-                        self.pass_on();
+                    if Instant::now() < self.forward_until {
+                        self.forward_updates();
                     }
                     read_at = Instant::now();
                     if self.read().await {
@@ -346,36 +359,39 @@ impl Reader {
             })
             .await;
         self.last_reported.retain(|member, _| self.admission.member_at(address_of(*member)).is_some());
+
+        // A record is reported only if its generation or its facts have changed.
         for (member, now) in records {
             let before = self.last_reported.get(&member);
             if before.is_none_or(|before| before.at.0 != now.at.0 || before.facts != now.facts) {
                 let event = GossipEvent::Facts { fingerprint: member, facts: Box::new(now.facts.clone()) };
-                if self.heard.try_send(event).is_err() {
+                if self.events.try_send(event).is_err() {
                     // The queue is full. The next read tries again.
                     continue;
                 }
                 if before.is_some_and(|before| now.withdraws(before)) {
                     // A deletion, of which chitchat did not notify us.
-                    self.news.add();
+                    self.updates.add();
                 }
                 self.extend_forwarding();
             }
             self.last_reported.insert(member, now);
         }
+
         let returned = live.difference(&self.live).next().is_some();
         self.live = live;
         returned
     }
 
     fn extend_forwarding(&mut self) {
-        self.news_until = Instant::now() + self.interval * UPDATE_INTERVALS;
+        self.forward_until = Instant::now() + self.interval * UPDATE_INTERVALS;
     }
 
     /// Gossips with a few random members that may lack updates.
-    fn pass_on(&mut self) {
+    fn forward_updates(&mut self) {
         let mut others = self.admission.addresses();
         others.retain(|address| *address != address_of(self.me));
-        self.news.retain_outdated(&mut others);
+        self.updates.retain_outdated(&mut others);
         self.gossip_with(others, FANOUT);
     }
 
@@ -431,8 +447,8 @@ fn changed(
 
 /// Returns the number of intervals between two of chitchat's own rounds. Each round lists all members, so in a large
 /// collective rounds become less frequent as they become longer.
-fn calm_intervals(members: usize) -> u32 {
-    CALM_INTERVALS * u32::try_from(members.div_ceil(CALM_MEMBERS)).unwrap_or(u32::MAX).clamp(1, CALM_FACTOR_MAX)
+fn idle_intervals(members: usize) -> u32 {
+    IDLE_INTERVALS * u32::try_from(members.div_ceil(IDLE_MEMBERS)).unwrap_or(u32::MAX).clamp(1, IDLE_FACTOR_MAX)
 }
 
 /// Returns whether an update of a key can wait a little. These keys change with every write or every change of a view.

@@ -17,7 +17,7 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::dial::{CallError, call_address, resolve};
+use super::dial::{ConnectFailure, dial_address, resolve};
 use super::endpoint::{Inner, canonical};
 use super::frames::{FrameError, read_frame, write_frame};
 use super::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DECISION_TIMEOUT, JOIN_FRAME_BYTES_MAX, JOIN_TIMEOUT};
@@ -259,19 +259,24 @@ pub(crate) async fn join(
     if addresses.is_empty() {
         return Err(JoinError::NoAddress(problems.join("; ")));
     }
-    let mut calls: FuturesUnordered<_> =
-        (0u32..).zip(addresses).map(|(place, address)| call_address(inner, &client, place, address)).collect();
-    let (mut other_key, mut too_busy) = (false, false);
-    while let Some((address, result)) = calls.next().await {
+
+    // The first address that answers with an acceptable key is used.
+    let mut dials: FuturesUnordered<_> =
+        (0u32..).zip(addresses).map(|(position, address)| dial_address(inner, &client, position, address)).collect();
+    let mut other_key = false;
+    let mut too_busy = false;
+    while let Some((address, result)) = dials.next().await {
         match result {
             Ok(connection) => return open(connection).await,
-            Err(CallError { reason, rejected }) => {
+            Err(ConnectFailure { reason, rejected }) => {
                 other_key |= rejected == Some(RejectedKey::Theirs);
                 too_busy |= reason == TOO_BUSY;
                 problems.push(format!("{address}: {reason}"));
             }
         }
     }
+
+    // A busy member takes precedence over the other failures, because a retry may succeed.
     let problems = problems.join("; ");
     Err(match (too_busy, other_key) {
         (true, _) => JoinError::Closed { reason: TOO_BUSY.into(), code: Some(CloseCode::Busy as u64) },

@@ -28,9 +28,9 @@ pub(crate) const ADDRESSES_MAX: usize = 16;
 pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many name lookups may run at once. An unanswered one counts until the operating system gives up.
 pub(crate) const LOOKUPS_MAX: usize = 16;
-/// The first and the longest pause between two rounds of looking for missing members.
-pub(crate) const LOOK_FIRST: Duration = Duration::from_millis(500);
-pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
+/// The first and the longest pause between two rounds of dialling the seed addresses.
+pub(crate) const SEED_PAUSE_FIRST: Duration = Duration::from_millis(500);
+pub(crate) const SEED_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long a link must be silent before it moves to a new port of its peer. Leases are renewed more often than this.
 pub(crate) const RELINK_SILENCE: Duration = Duration::from_millis(400);
 /// How long a shutdown waits for the peers to receive it.

@@ -116,8 +116,10 @@ impl Ending {
             ConnectionError::TimedOut => ("no packets received for 15 s".into(), None, Vec::new()),
             ConnectionError::Reset => ("the peer restarted and reset the connection".into(), None, Vec::new()),
             ConnectionError::LocallyClosed => ("this member closed the connection".into(), None, Vec::new()),
-            ConnectionError::ConnectionClosed(close) => (alert_words(close.error_code.into(), true), None, Vec::new()),
-            ConnectionError::TransportError(error) => (alert_words(error.code.into(), false), None, Vec::new()),
+            ConnectionError::ConnectionClosed(close) => {
+                (describe_error_code(close.error_code.into(), true), None, Vec::new())
+            }
+            ConnectionError::TransportError(error) => (describe_error_code(error.code.into(), false), None, Vec::new()),
             other => (other.to_string(), None, Vec::new()),
         };
         Self { reason, by_peer: code.is_some(), code, message }
@@ -134,7 +136,7 @@ pub(crate) const TOO_BUSY: &str = "the peer is too busy to accept connections fr
 pub(crate) const HUNG_UP: u64 = 0xc;
 
 /// Explains a QUIC error code. Codes from 0x100 on carry a TLS alert. `theirs` means that the peer raised it.
-fn alert_words(code: u64, theirs: bool) -> String {
+fn describe_error_code(code: u64, theirs: bool) -> String {
     match (code, theirs) {
         (0x131, true) => {
             "the peer rejected this member's key (check that this member is on the peer's member list)".into()
@@ -311,6 +313,7 @@ pub(crate) async fn run(
     events: &mpsc::Sender<NetEvent>,
     stall: Option<&Stall>,
 ) -> Ending {
+    // Each channel has its own writer, so that a slow one delays no other. The last lane is that of large datagrams.
     let inlet = Inlet { link, events, budget: Arc::new(Semaphore::new(BULK_BYTES_IN_FLIGHT_MAX)) };
     let mut outlets = outlets.0.into_iter();
     let streams = Channel::ALL.into_iter().zip(&mut outlets);
@@ -320,12 +323,16 @@ pub(crate) async fn run(
     let work = async {
         tokio::join!(inlet.read_datagrams(), inlet.read_large_datagrams(), inlet.read_streams(), writers, fallback)
     };
+
+    // The control stream stays open until the connection has ended.
     let error = tokio::select! {
         biased;
         error = link.connection.closed() => error,
         _ = work => link.connection.closed().await,
     };
     drop(control);
+
+    // quinn does not remember why this side closed a connection, but the link does.
     match (&error, link.closed.get()) {
         (ConnectionError::LocallyClosed, Some(ending)) => ending.clone(),
         _ => Ending::of(&error),
@@ -344,13 +351,17 @@ async fn write_channel(
         if let Some(until) = stall.and_then(|stall| stall(link.address, channel)) {
             sleep_until(until).await;
         }
-        let (mut length, mut frames) = (frame.len(), vec![frame]);
+
+        // Frames that are already waiting share one write, and so their packets.
+        let mut length = frame.len();
+        let mut frames = vec![frame];
         while length < COALESCED_BYTES_MAX
             && let Ok(frame) = outlet.try_recv()
         {
             length += frame.len();
             frames.push(frame);
         }
+
         let result = async {
             let open = match stream.as_mut() {
                 Some(open) => open,
@@ -367,6 +378,7 @@ async fn write_channel(
             Err(_) => return,
         }
     }
+
     // The peer is older than this channel. Its frames are dropped, so that they do not pile up.
     while let Some(frame) = outlet.recv().await {
         link.lanes[channel as usize].written(frame.len());
@@ -572,15 +584,15 @@ mod tests {
     #[test]
     fn quic_errors_have_readable_messages() {
         assert_data_eq!(
-            alert_words(0xc, true),
+            describe_error_code(0xc, true),
             str!["the peer closed the connection during the handshake, probably because it is shutting down"]
         );
         assert_data_eq!(
-            alert_words(0xa, true),
+            describe_error_code(0xa, true),
             str!["the peer reports a QUIC protocol violation by this member (error 0xa)"]
         );
-        assert_data_eq!(alert_words(0xa, false), str!["the peer violated the QUIC protocol (error 0xa)"]);
-        assert_eq!(alert_words(0x131, false), OTHER_KEY);
+        assert_data_eq!(describe_error_code(0xa, false), str!["the peer violated the QUIC protocol (error 0xa)"]);
+        assert_eq!(describe_error_code(0x131, false), OTHER_KEY);
     }
 
     #[test]

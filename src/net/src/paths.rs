@@ -102,7 +102,10 @@ impl Paths {
         let now = self.now();
         let table = self.lock();
         let links = table.links.values().filter(|link| link.route.has_choice());
-        Routes { sign_interval: table.pace.sign, links: links.map(|link| link.route.report(link.peer, now)).collect() }
+        Routes {
+            sign_interval: table.pace.heartbeat,
+            links: links.map(|link| link.route.report(link.peer, now)).collect(),
+        }
     }
 
     /// Waits until a packet for one of this member's connections comes from a new port of a linked host.
@@ -142,8 +145,8 @@ struct Table {
     slots: BTreeMap<SocketAddr, u64>,
     sources: SourceAddresses,
     /// When a handshake packet was last sent to each address. QUIC may have another connection to that address.
-    calls: BTreeMap<SocketAddr, Duration>,
-    /// When expired entries are next removed from `calls`.
+    handshakes: BTreeMap<SocketAddr, Duration>,
+    /// When expired entries are next removed from `handshakes`.
     tidy_at: Duration,
     /// The addresses of all routes.
     linked: BTreeSet<SocketAddr>,
@@ -156,12 +159,12 @@ impl Table {
     fn new(own_ids: SeededIds) -> Self {
         Self {
             own_ids,
-            pace: Pace { attempt: Timing::LAN.lease() / ATTEMPTS_PER_LEASE, sign: HEARTBEAT_INTERVAL },
+            pace: Pace { attempt: Timing::LAN.lease() / ATTEMPTS_PER_LEASE, heartbeat: HEARTBEAT_INTERVAL },
             published: BTreeMap::new(),
             links: BTreeMap::new(),
             slots: BTreeMap::new(),
             sources: SourceAddresses::default(),
-            calls: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
             tidy_at: Duration::ZERO,
             linked: BTreeSet::new(),
             new_port: None,
@@ -171,7 +174,7 @@ impl Table {
 
     fn set_peers(&mut self, published: BTreeMap<u64, Vec<SocketAddr>>, now: Duration) {
         let apart = published.len().div_ceil(HEARTBEAT_PEERS).max(1);
-        self.pace.sign = HEARTBEAT_INTERVAL * u32::try_from(apart).unwrap_or(u32::MAX);
+        self.pace.heartbeat = HEARTBEAT_INTERVAL * u32::try_from(apart).unwrap_or(u32::MAX);
         self.links.retain(|slot, _| published.contains_key(slot));
         self.published = published;
         self.index(now);
@@ -208,13 +211,13 @@ impl Table {
 
     /// Returns whether QUIC may have a connection to an address that is no link: a second dial, a join, or the next link
     /// after a restart of the peer.
-    fn was_called(&self, address: SocketAddr, now: Duration) -> bool {
-        self.calls.get(&address).is_some_and(|called| now < *called + NON_LINK_LIFETIME)
+    fn had_handshake(&self, address: SocketAddr, now: Duration) -> bool {
+        self.handshakes.get(&address).is_some_and(|sent| now < *sent + NON_LINK_LIFETIME)
     }
 
     /// Notes whether a packet comes from a new port of a linked host, and returns that. QUIC discards such a packet.
     fn note_new_port(&mut self, from: SocketAddr, packet: &[u8], now: Duration) -> bool {
-        if self.linked.contains(&from) || now < self.next_port_at || self.was_called(from, now) {
+        if self.linked.contains(&from) || now < self.next_port_at || self.had_handshake(from, now) {
             return false;
         }
         let is_linked_host =
@@ -232,10 +235,10 @@ impl Table {
     fn send(&mut self, to: SocketAddr, packet: &[u8], now: Duration) -> Option<(SocketAddr, Vec<SocketAddr>)> {
         if packet.first()? & LONG_HEADER != 0 {
             if now >= self.tidy_at {
-                self.calls.retain(|_, called| now < *called + NON_LINK_LIFETIME);
+                self.handshakes.retain(|_, sent| now < *sent + NON_LINK_LIFETIME);
                 self.tidy_at = now + NON_LINK_LIFETIME;
             }
-            self.calls.insert(to, now);
+            self.handshakes.insert(to, now);
             return None;
         }
         let link = self.links.get_mut(self.slots.get(&to)?).filter(|link| link.route.known_as() == to)?;
@@ -253,20 +256,25 @@ impl Table {
     fn receive(&mut self, from: SocketAddr, packet: &[u8], now: Duration) -> Option<SocketAddr> {
         let id = short_id(packet)?;
         let slot = self.slots.get(&from)?;
-        let was_called = self.was_called(from, now);
+        let had_handshake = self.had_handshake(from, now);
         let link = self.links.get_mut(slot)?;
         let known_as = link.route.known_as();
         let is_of_link = link.ids.contains(&id);
         let is_own = is_of_link || self.own_ids.is_own(id);
+
+        // A heartbeat only shows that its path works. It never reaches quinn.
         if is_heartbeat(packet) {
             if is_own {
                 link.route.on_heartbeat(from, self.pace, now);
             }
             return None;
         }
-        if !is_of_link && from != known_as && was_called {
+
+        // The packet may belong to another connection with that address, so quinn must see its real source.
+        if !is_of_link && from != known_as && had_handshake {
             return None;
         }
+
         // A packet without a connection ID of this member changes no route. It may still be the reset of a peer that
         // restarted.
         if is_own {
@@ -276,7 +284,7 @@ impl Table {
             }
             link.route.hear(from, self.pace, now);
         }
-        Some(known_as).filter(|known_as| *known_as != from)
+        (known_as != from).then_some(known_as)
     }
 }
 
@@ -323,12 +331,13 @@ impl AsyncUdpSocket for Routed {
             let destination = if is_known { known_as } else { in_form_of(address, known_as) };
             Transmit { destination, src_ip, ..transmit.clone() }
         };
-        let mut sign = [0; HEARTBEAT_BYTES];
-        sign[1..].copy_from_slice(&id);
+        let mut heartbeat = [0; HEARTBEAT_BYTES];
+        heartbeat[1..].copy_from_slice(&id);
         // A socket for IPv4 alone cannot send to IPv6.
         for address in signed.into_iter().filter(|address| address.is_ipv4() || known_as.is_ipv6()) {
             // Losing a heartbeat is harmless.
-            let _ = self.inner.try_send(&Transmit { contents: &sign, ecn: None, segment_size: None, ..to(address) });
+            let _ =
+                self.inner.try_send(&Transmit { contents: &heartbeat, ecn: None, segment_size: None, ..to(address) });
         }
         self.inner.try_send(&to(target))
     }
@@ -349,6 +358,8 @@ impl AsyncUdpSocket for Routed {
             if table.note_new_port(canonical(meta.addr), packet, now) {
                 self.paths.has_new_port.notify_one();
             }
+
+            // quinn sees the address under which it knows the link, and an empty packet in place of a heartbeat.
             if let Some(known_as) = table.receive(canonical(meta.addr), packet, now) {
                 meta.addr = in_form_of(known_as, meta.addr);
             }
@@ -460,7 +471,7 @@ mod tests {
         let (mut table, _) = linked();
         for (peers, seconds) in [(32, 5), (33, 10), (999, 160)] {
             table.set_peers((0..peers).map(|slot| (slot, Vec::new())).collect(), NOW);
-            assert_eq!(table.pace.sign, Duration::from_secs(seconds));
+            assert_eq!(table.pace.heartbeat, Duration::from_secs(seconds));
         }
     }
 

@@ -37,12 +37,12 @@ pub(crate) struct Pace {
     /// How long to wait for a response from one address before trying the next.
     pub(crate) attempt: Duration,
     /// The interval between heartbeats.
-    pub(crate) sign: Duration,
+    pub(crate) heartbeat: Duration,
 }
 
 /// One address of the peer.
 #[derive(Debug)]
-struct Place {
+struct Path {
     address: SocketAddr,
     /// Whether the peer publishes it. The address of the handshake counts even if it does not.
     is_published: bool,
@@ -52,13 +52,13 @@ struct Place {
     has_sent_signs: bool,
 }
 
-impl Place {
+impl Path {
     const fn new(address: SocketAddr, now: Duration) -> Self {
         Self { address, is_published: false, since: now, heard: None, has_sent_signs: false }
     }
 
     fn was_heard_lately(&self, pace: Pace, now: Duration) -> bool {
-        self.heard.is_some_and(|heard| now.saturating_sub(heard) < pace.sign * RECENT_HEARTBEATS)
+        self.heard.is_some_and(|heard| now.saturating_sub(heard) < pace.heartbeat * RECENT_HEARTBEATS)
     }
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct Route {
     known_as: SocketAddr,
     /// Whether this member chooses the address: the one with the smaller fingerprint does.
     chooses: bool,
-    places: Vec<Place>,
+    paths: Vec<Path>,
     in_use: SocketAddr,
     /// When the address in use last changed.
     changed: Option<Duration>,
@@ -98,7 +98,7 @@ impl Route {
         Self {
             known_as,
             chooses,
-            places: vec![Place { heard: Some(now), ..Place::new(known_as, now) }],
+            paths: vec![Path { heard: Some(now), ..Path::new(known_as, now) }],
             in_use: known_as,
             changed: None,
             unanswered: Unanswered::Nothing,
@@ -118,31 +118,31 @@ impl Route {
     }
 
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.places.iter().map(|place| place.address)
+        self.paths.iter().map(|path| path.address)
     }
 
     /// Returns whether there is more than one address. Otherwise the packets of the link need no route.
     pub(crate) const fn has_choice(&self) -> bool {
-        self.places.len() > 1
+        self.paths.len() > 1
     }
 
     /// Replaces the addresses that the peer publishes. What is known of those that stay is kept.
     pub(crate) fn publish(&mut self, published: &[SocketAddr], now: Duration) {
         if !self.has_choice() {
             // Packets were not tracked until now, but the link is up, so its address counts as recently heard.
-            self.places[0].heard = Some(now);
+            self.paths[0].heard = Some(now);
         }
-        self.places.retain(|place| place.address == self.known_as || published.contains(&place.address));
+        self.paths.retain(|path| path.address == self.known_as || published.contains(&path.address));
         for address in published {
-            if self.place(*address).is_none() {
-                self.places.push(Place::new(*address, now));
+            if self.path(*address).is_none() {
+                self.paths.push(Path::new(*address, now));
                 self.heartbeats_due = now;
             }
         }
-        self.places.iter_mut().for_each(|place| place.is_published = published.contains(&place.address));
-        if self.place(self.in_use).is_none() {
-            let latest = self.places.iter().max_by_key(|place| place.heard);
-            self.change_to(latest.map_or(self.known_as, |place| place.address), now);
+        self.paths.iter_mut().for_each(|path| path.is_published = published.contains(&path.address));
+        if self.path(self.in_use).is_none() {
+            let latest = self.paths.iter().max_by_key(|path| path.heard);
+            self.change_to(latest.map_or(self.known_as, |path| path.address), now);
         }
     }
 
@@ -162,11 +162,11 @@ impl Route {
     /// Records a heartbeat. It is not a response, because the peer sends it whether or not it receives this member's
     /// packets.
     pub(crate) fn on_heartbeat(&mut self, from: SocketAddr, pace: Pace, now: Duration) {
-        let Some(place) = self.note_heard(from, pace, now) else { return };
-        place.has_sent_signs = true;
-        let is_published = place.is_published;
+        let Some(path) = self.note_heard(from, pace, now) else { return };
+        path.has_sent_signs = true;
+        let is_published = path.is_published;
         // The link may have come up on a network that the peer's `advertise` rules out.
-        let is_unwanted = self.place(self.in_use).is_some_and(|place| !place.is_published);
+        let is_unwanted = self.path(self.in_use).is_some_and(|path| !path.is_published);
         if is_published && is_unwanted && self.leavings < LEAVINGS_MAX {
             (self.leavings, self.is_leaving) = (self.leavings + 1, true);
             self.change_to(from, now);
@@ -175,6 +175,9 @@ impl Route {
 
     /// Returns the address for the next packet, and those that get a heartbeat with it.
     pub(crate) fn target(&mut self, pace: Pace, now: Duration) -> (SocketAddr, Vec<SocketAddr>) {
+        debug_assert!(self.path(self.in_use).is_some(), "the address in use must be one of the peer's");
+
+        // An address that stays silent for one attempt gives way to the next.
         self.unanswered = match self.unanswered {
             Unanswered::Nothing => Unanswered::One,
             Unanswered::One => Unanswered::More(self.in_use, now),
@@ -192,40 +195,42 @@ impl Route {
             Unanswered::More(tried, _) => tried,
             _ => self.in_use,
         };
+
+        // Heartbeats go to the other published addresses, and in some rounds to the target too.
         if now < self.heartbeats_due {
             return (target, Vec::new());
         }
-        self.heartbeats_due = now + pace.sign;
+        self.heartbeats_due = now + pace.heartbeat;
         let is_for_all = self.rounds.is_multiple_of(HEARTBEATS_IN_USE_APART);
         self.rounds = self.rounds.wrapping_add(1);
-        let signed = self.places.iter().filter(|place| place.is_published && (is_for_all || place.address != target));
-        (target, signed.map(|place| place.address).collect())
+        let targets = self.paths.iter().filter(|path| path.is_published && (is_for_all || path.address != target));
+        (target, targets.map(|path| path.address).collect())
     }
 
     /// Returns how long ago a packet last arrived from each address of the peer.
     pub(crate) fn report(&self, peer: Fingerprint, now: Duration) -> RouteReport {
-        let heard_at = |place: &Place| HeardAt {
-            address: place.address,
-            silent: now.saturating_sub(place.heard.unwrap_or(place.since)),
-            was_heard: place.heard.is_some(),
-            has_sent_signs: place.has_sent_signs,
+        let heard_at = |path: &Path| HeardAt {
+            address: path.address,
+            silent: now.saturating_sub(path.heard.unwrap_or(path.since)),
+            was_heard: path.heard.is_some(),
+            has_sent_signs: path.has_sent_signs,
         };
-        let shown = self.places.iter().filter(|place| place.is_published || place.address == self.in_use);
+        let shown = self.paths.iter().filter(|path| path.is_published || path.address == self.in_use);
         RouteReport { peer, in_use: self.in_use, addresses: shown.map(heard_at).collect() }
     }
 
-    fn place(&self, address: SocketAddr) -> Option<&Place> {
-        self.places.iter().find(|place| place.address == address)
+    fn path(&self, address: SocketAddr) -> Option<&Path> {
+        self.paths.iter().find(|path| path.address == address)
     }
 
-    fn note_heard(&mut self, from: SocketAddr, pace: Pace, now: Duration) -> Option<&mut Place> {
-        let place = self.places.iter_mut().find(|place| place.address == from)?;
-        if !place.was_heard_lately(pace, now) {
+    fn note_heard(&mut self, from: SocketAddr, pace: Pace, now: Duration) -> Option<&mut Path> {
+        let path = self.paths.iter_mut().find(|path| path.address == from)?;
+        if !path.was_heard_lately(pace, now) {
             // This path is new or has recovered, so the peer should learn of it promptly.
             self.heartbeats_due = now;
         }
-        place.heard = Some(now);
-        Some(place)
+        path.heard = Some(now);
+        Some(path)
     }
 
     const fn change_to(&mut self, address: SocketAddr, now: Duration) {
@@ -234,11 +239,11 @@ impl Route {
 
     /// Returns the next address to try after the given one.
     fn next_after(&self, tried: SocketAddr, pace: Pace, now: Duration) -> SocketAddr {
-        let has_turn = |place: &&Place| place.address == self.in_use || place.was_heard_lately(pace, now);
-        let mut turns: Vec<_> = self.places.iter().filter(has_turn).map(|place| place.address).collect();
+        let is_candidate = |path: &&Path| path.address == self.in_use || path.was_heard_lately(pace, now);
+        let mut rotation: Vec<_> = self.paths.iter().filter(is_candidate).map(|path| path.address).collect();
         // One cable often carries both IPv4 and IPv6, so an address of the same family is more likely to use another
         // cable.
-        turns.sort_by_key(|address| (*address != self.in_use, address.is_ipv4() != self.in_use.is_ipv4()));
-        turns.into_iter().skip_while(|address| *address != tried).nth(1).unwrap_or(self.in_use)
+        rotation.sort_by_key(|address| (*address != self.in_use, address.is_ipv4() != self.in_use.is_ipv4()));
+        rotation.into_iter().skip_while(|address| *address != tried).nth(1).unwrap_or(self.in_use)
     }
 }

@@ -177,14 +177,14 @@ pub(crate) enum Protocol {
 /// The information that an incoming handshake has provided so far.
 #[derive(Debug, Default)]
 pub(crate) struct HandshakeInfo {
-    door: OnceLock<Protocol>,
+    protocol: OnceLock<Protocol>,
     fingerprint: OnceLock<Fingerprint>,
 }
 
 impl HandshakeInfo {
     /// Returns whether the caller asked for the protocol between members.
     pub(crate) fn is_for_link(&self) -> bool {
-        self.door.get() == Some(&Protocol::Member)
+        self.protocol.get() == Some(&Protocol::Member)
     }
 
     /// Returns the key that the caller presented, even if it was refused. The caller may not own it.
@@ -269,12 +269,12 @@ impl Tls {
 pub(crate) fn peer_of(connection: &quinn::Connection) -> Option<(Fingerprint, Protocol)> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     let handshake = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
-    let door = match handshake.protocol.as_deref() {
+    let protocol = match handshake.protocol.as_deref() {
         Some(protocol) if protocol == ALPN_MEMBER => Protocol::Member,
         Some(protocol) if protocol == ALPN_JOIN => Protocol::Join,
         _ => return None,
     };
-    Some((fingerprint_of(chain.first()?).ok()?, door))
+    Some((fingerprint_of(chain.first()?).ok()?, protocol))
 }
 
 /// The wall clock for rustls. No decision depends on it, because certificate dates are ignored.
@@ -334,7 +334,7 @@ impl ResolvesServerCert for ProtocolRecorder {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let wants_member = hello.alpn().is_some_and(|mut offered| offered.any(|alpn| alpn == ALPN_MEMBER));
         // A second hello, after a retry request, cannot change the protocol that was noted first.
-        self.visit.door.get_or_init(|| if wants_member { Protocol::Member } else { Protocol::Join });
+        self.visit.protocol.get_or_init(|| if wants_member { Protocol::Member } else { Protocol::Join });
         Some(self.own.clone())
     }
 }
@@ -360,7 +360,7 @@ impl ClientCertVerifier for ClientPin {
     ) -> Result<ClientCertVerified, TlsError> {
         let fingerprint = read_fingerprint(certificate)?;
         self.visit.fingerprint.get_or_init(|| fingerprint);
-        let accepted = match self.visit.door.get() {
+        let accepted = match self.visit.protocol.get() {
             // A joiner has no standing yet. Its token is checked after the handshake.
             Some(Protocol::Join) => true,
             // A removed member may finish the handshake, but only to learn that it was removed.

@@ -96,6 +96,9 @@ impl Admission {
         if record.name != name_of(member).as_bytes() || record.generation > GENERATION_MAX {
             return false;
         }
+
+        // A known generation is accepted unless its heartbeat leaps. chitchat would ignore all lower ones afterwards,
+        // and take the member for dead.
         let room = state.room;
         let generations = state.heartbeats.entry(member).or_default();
         let now = Instant::now();
@@ -109,6 +112,8 @@ impl Admission {
             }
             return true;
         }
+
+        // A new generation needs room, and displaces the member's oldest one unless it is older still.
         let oldest = generations.first_key_value().map(|(generation, _)| *generation);
         if room == 0 || (generations.len() >= GENERATIONS && oldest > Some(record.generation)) {
             return false;
@@ -121,6 +126,7 @@ impl Admission {
             return false;
         }
         generations.insert(record.generation, (record.heartbeat, now));
+        debug_assert!(generations.len() <= GENERATIONS, "restarts must not accumulate records");
         state.room -= 1;
         true
     }

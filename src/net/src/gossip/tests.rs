@@ -342,5 +342,5 @@ async fn an_idle_member_is_not_considered_dead() {
 
 #[test]
 fn gossip_rounds_are_less_frequent_with_a_thousand_members() {
-    assert_eq!([0, 1, 128, 129, 256, 300, 1_000].map(calm_intervals), [5, 5, 5, 10, 10, 15, 40]);
+    assert_eq!([0, 1, 128, 129, 256, 300, 1_000].map(idle_intervals), [5, 5, 5, 10, 10, 15, 40]);
 }

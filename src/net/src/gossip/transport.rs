@@ -21,7 +21,7 @@ pub type Outgoing = dyn Fn(Fingerprint, Bytes) + Send + Sync;
 /// Carries gossip over links that the caller maintains.
 pub struct PeerTransport {
     admission: Admission,
-    news: Updates,
+    updates: Updates,
     outgoing: Arc<Outgoing>,
     incoming: Arc<Mutex<mpsc::Receiver<(Fingerprint, Bytes)>>>,
 }
@@ -37,12 +37,12 @@ impl PeerTransport {
         incoming: mpsc::Receiver<(Fingerprint, Bytes)>,
     ) -> Self {
         let (outgoing, incoming) = (Arc::new(outgoing), Arc::new(Mutex::new(incoming)));
-        Self { admission, news: Updates::default(), outgoing, incoming }
+        Self { admission, updates: Updates::default(), outgoing, incoming }
     }
 
     /// Returns the record of which member has which updates.
-    pub(super) fn news(&self) -> &Updates {
-        &self.news
+    pub(super) fn updates(&self) -> &Updates {
+        &self.updates
     }
 }
 
@@ -54,7 +54,7 @@ impl Transport for PeerTransport {
         };
         Ok(Box::new(PeerSocket {
             admission: self.admission.clone(),
-            news: self.news.clone(),
+            updates: self.updates.clone(),
             outgoing: self.outgoing.clone(),
             incoming,
             codec: Codec::default(),
@@ -66,7 +66,7 @@ impl Transport for PeerTransport {
 /// A socket for chitchat. After an exchange of three messages, Syn, SynAck and Ack, both sides have the same records.
 struct PeerSocket {
     admission: Admission,
-    news: Updates,
+    updates: Updates,
     outgoing: Arc<Outgoing>,
     incoming: OwnedMutexGuard<mpsc::Receiver<(Fingerprint, Bytes)>>,
     codec: Codec,
@@ -80,7 +80,7 @@ impl Socket for PeerSocket {
         if let Some(member) = self.admission.member_at(to) {
             (self.outgoing)(member, self.codec.encode(&message).into());
             if matches!(message, ChitchatMessage::Ack { .. }) {
-                self.news.exchanged(to);
+                self.updates.exchanged(to);
             }
         }
         Ok(())
@@ -88,7 +88,7 @@ impl Socket for PeerSocket {
 
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         if let Some(with) = self.ending.take() {
-            self.news.exchanged(with);
+            self.updates.exchanged(with);
         }
         loop {
             // Cancel-safe: nothing is awaited between taking a message and returning it.

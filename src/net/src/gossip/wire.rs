@@ -32,6 +32,13 @@ const BLOCKS_MAX: usize = 64;
 const PLAIN: u8 = 0;
 const DEFLATED: u8 = 1;
 
+/// The first two bytes of a chitchat message, and the kinds of message.
+const MAGIC: u16 = 45_139;
+const SYN: u8 = 0;
+const SYN_ACK: u8 = 1;
+const ACK: u8 = 2;
+const BAD_CLUSTER: u8 = 3;
+
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -129,32 +136,36 @@ impl Codec {
 /// Parses a message from end to end, and returns it without the records of unknown members.
 fn vet(plain: &[u8], admission: &Admission) -> Result<Vec<u8>, WireError> {
     let mut rest = plain;
-    if take::<2>(&mut rest)? != 45_139_u16.to_le_bytes() || take::<1>(&mut rest)? != [0] {
+    if take::<2>(&mut rest)? != MAGIC.to_le_bytes() || take::<1>(&mut rest)? != [0] {
         return Err(WireError::Unknown);
     }
     let [kind] = take::<1>(&mut rest)?;
     let mut vetted = plain[..4].to_vec();
+
+    // A digest is filtered. What follows it is only checked, and then copied unchanged.
     let tail = match kind {
-        0 => {
+        SYN => {
             vet_digest(&mut rest, admission, &mut vetted)?;
             let tail = rest;
             skip_text(&mut rest)?;
             tail
         }
-        1 => {
+        SYN_ACK => {
             vet_digest(&mut rest, admission, &mut vetted)?;
             let tail = rest;
             skip_delta(&mut rest)?;
             tail
         }
-        2 => {
+        ACK => {
             let tail = rest;
             skip_delta(&mut rest)?;
             tail
         }
-        3 => rest,
+        BAD_CLUSTER => rest,
         _ => return Err(WireError::Unknown),
     };
+
+    // No unchecked byte may reach chitchat.
     if !rest.is_empty() {
         return Err(WireError::Length);
     }

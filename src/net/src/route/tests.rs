@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PACE: Pace = Pace { attempt: Duration::from_millis(80), sign: Duration::from_secs(5) };
+const PACE: Pace = Pace { attempt: Duration::from_millis(80), heartbeat: Duration::from_secs(5) };
 
 /// Returns the address that a letter stands for. `x` and `y` are IPv6.
 fn address(letter: char) -> SocketAddr {

@@ -7,7 +7,7 @@ use super::*;
 /// Long enough for everything that happens at once.
 const MOMENT: Duration = Duration::from_millis(10);
 /// The time between two of chitchat's own rounds.
-const ROUND: Duration = INTERVAL.saturating_mul(CALM_INTERVALS);
+const ROUND: Duration = INTERVAL.saturating_mul(IDLE_INTERVALS);
 
 impl Net {
     async fn sent_during(&self, time: Duration) -> usize {
