@@ -98,7 +98,13 @@ impl Lone {
     }
 
     /// Sends the hello of a joiner, and returns the event with its proof.
-    fn prepare_proof(&mut self, token: &InviteToken, id: JoinId, peer: Fingerprint, software: &str) -> Event {
+    pub(super) fn prepare_proof(
+        &mut self,
+        token: &InviteToken,
+        id: JoinId,
+        peer: Fingerprint,
+        software: &str,
+    ) -> Event {
         let name = token.name.clone();
         let hello =
             JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: token.id, name: name.clone(), invited: None };

@@ -18,6 +18,7 @@ mod roles;
 mod routing;
 mod site_jobs;
 mod sites;
+mod tour;
 
 use std::collections::BTreeSet;
 
@@ -121,14 +122,16 @@ impl Mesh {
 
     fn boot(&mut self, number: u8, stored: InitialState) {
         let session = (stored.stamp.incarnation * 256 + u64::from(number)).to_le_bytes();
+        // A member that has joined by an invitation has the ID that the roster gave it.
+        let me = stored.roster.by_fingerprint(key(number)).map_or_else(|| id(number), |member| member.id);
         let initial = InitialState {
-            me: id(number),
+            me,
             session: SessionId(session),
             fingerprint: key(number),
             addresses: vec![address(number)],
             seed: [number; 32],
             member_key: MemberKey::new(&[number; 32]),
-            actor: Actor::new(id(number), session),
+            actor: Actor::new(me, session),
             ..stored
         };
         let others: Vec<_> = self.running.keys().copied().collect();
