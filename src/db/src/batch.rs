@@ -85,11 +85,19 @@ impl Batch {
         self.shard
     }
 
+    const fn empty(shard: ShardId, time: LogicalTime) -> Self {
+        Self { shard, ops: Vec::new(), time, bytes: 0, is_audited: false }
+    }
+
+    /// Returns whether these operations fit. An empty batch takes any, so that a single large put can be written.
     fn has_room(&self, ops: &[Op]) -> bool {
         self.ops.is_empty()
-            || (self.ops.len() + ops.len() <= PUTS_MAX
-                && self.bytes + ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX)
+            || (self.ops.len() + ops.len() <= PUTS_MAX && self.bytes + size_of_ops(ops) <= PUT_BYTES_MAX)
     }
+}
+
+fn size_of_ops(ops: &[Op]) -> usize {
+    ops.iter().map(Op::size).sum()
 }
 
 /// A put whose names are translated to IDs. Its value has the stored form, in which most need no allocation.
@@ -122,29 +130,29 @@ impl Values {
             puts.reverse();
             puts.sort_by(|a, b| position(a).cmp(&position(b)));
             puts.dedup_by(|a, b| a.entity == b.entity && a.attribute == b.attribute);
-            let mut batch = Batch { shard, ops: Vec::new(), time: options.time, bytes: 0, is_audited: false };
+
+            let mut batch = Batch::empty(shard, options.time);
             for puts in puts.chunk_by_mut(|a, b| a.entity == b.entity) {
                 let (ops, time) = self.ops_of(puts, options, document(shard));
                 // An entity changes atomically, unless it alone needs several changes.
-                let piece_len = if ops.len() <= PUTS_MAX && ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX {
-                    ops.len().max(1)
-                } else {
-                    1
-                };
+                let fits_one_change = ops.len() <= PUTS_MAX && size_of_ops(&ops) <= PUT_BYTES_MAX;
+                let piece_len = if fits_one_change { ops.len().max(1) } else { 1 };
+
                 let mut ops = ops.into_iter();
                 let mut earliest = options.time;
                 while let Some(piece) = ops.as_slice().get(..piece_len) {
                     if !batch.has_room(piece) {
-                        let next = Batch { shard, ops: Vec::new(), time: earliest, bytes: 0, is_audited: false };
-                        batches.push_back(std::mem::replace(&mut batch, next));
+                        batches.push_back(std::mem::replace(&mut batch, Batch::empty(shard, earliest)));
                     }
-                    batch.bytes += piece.iter().map(Op::size).sum::<usize>();
+                    batch.bytes += size_of_ops(piece);
                     batch.ops.extend(ops.by_ref().take(piece_len));
                     batch.time = batch.time.max(time);
                     // No value may be older than the definition of its entity.
                     earliest = batch.time;
                 }
+                debug_assert!(batch.ops.len() <= PUTS_MAX, "a batch must fit into one change");
             }
+
             // An empty batch is needed too: its acknowledgement waits for the values that already exist (I3).
             batches.push_back(batch);
         }
@@ -160,6 +168,7 @@ impl Values {
         let mut by_shard: BTreeMap<ShardId, Vec<PutById>> = BTreeMap::new();
         // Puts of one entity usually follow each other, and finding its document is most of the work.
         let mut last: Option<(Entity, Entity, ShardId)> = None;
+
         // The list shrinks as it is taken apart, so that a large write is never in memory twice.
         puts.reverse();
         while let Some(put) = puts.pop() {
@@ -168,10 +177,13 @@ impl Values {
             }
             check(&put)?;
             let Put { entity, attribute, mut value } = put;
+
             // A removal clears everything that is stored, but these outlive the entity.
             if &*attribute == REQUESTER || (value.is_none() && (&*attribute == NAME || belongs_to_name(&attribute))) {
                 continue;
             }
+
+            // These keys describe the name itself, whichever entity has it, so they are not translated.
             if belongs_to_name(&attribute) {
                 by_shard.entry(entity.shard()).or_default().push(PutById {
                     entity,
@@ -180,11 +192,14 @@ impl Values {
                 });
                 continue;
             }
+
             let (name, id, shard) = last.take().filter(|(name, ..)| *name == entity).unwrap_or_else(|| {
                 let id = self.id(&entity);
                 let shard = self.by_id(&id).and_then(|record| record.shard).unwrap_or_else(|| id.shard());
                 (entity, id, shard)
             });
+
+            // Definitions, removals and renames also write the keys that map names to IDs.
             let mut add = |shard, entity: &Entity, attribute: &str, value: &str| {
                 let put = PutById { entity: entity.clone(), attribute: attribute.into(), value: Some(value.into()) };
                 by_shard.entry(shard).or_default().push(put);
@@ -209,6 +224,7 @@ impl Values {
                 // A rename also stores the old name, to which the entity returns if it loses the new one.
                 *new = format!("{new} {}", name.name());
             }
+
             by_shard.entry(shard).or_default().push(PutById {
                 entity: id.clone(),
                 attribute,
@@ -239,7 +255,9 @@ impl Values {
     fn ops_of(&self, puts: &mut [PutById], options: WriteOptions, document: Option<&Shard>) -> (Vec<Op>, LogicalTime) {
         let has_time = options.time != LogicalTime::NONE;
         let defined_at = self.by_id(&puts[0].entity).and_then(|record| record.defined_at()).unwrap_or_default();
+        // Whether these puts define or remove the entity. That put is sorted first.
         let presence = (&*puts[0].attribute == PRESENT).then(|| puts[0].value.is_some());
+
         let mut ops = Vec::with_capacity(puts.len());
         let mut time = defined_at;
         for PutById { entity, attribute, value } in puts {
@@ -247,8 +265,11 @@ impl Values {
             if let Some(document) = document {
                 document.add_pending(&mut versions, entity, attribute);
             }
+
             // The definition of an entity hides all older values, so those need no tombstones of their own.
             let needs_tombstone = options.has_tombstones() && (presence.is_none() || &**attribute == PRESENT);
+
+            // A put that changes nothing needs no operation.
             let is_unchanged = match (&versions[..], value.as_deref()) {
                 ([], None) => true,
                 ([only], None) => needs_tombstone && only.value == TOMBSTONE,
@@ -261,11 +282,14 @@ impl Values {
             if (is_unchanged && !is_rewritten) || (value.is_none() && versions.is_empty()) {
                 continue;
             }
+
+            // R18: the operation replaces all known versions, and must be later than each of them.
             time = versions.iter().map(|version| version.time.next()).fold(time, LogicalTime::max);
             let mut preds: Preds = versions.iter().map(|version| version.op).collect();
             preds.sort_unstable_by_key(|op| (op.counter, op.actor));
             ops.push(Op { entity: entity.clone(), attribute: attribute.as_ref().into(), value, preds });
         }
+
         (ops, if has_time { time } else { LogicalTime::NONE })
     }
 }

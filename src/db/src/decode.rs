@@ -118,23 +118,17 @@ impl Parsed {
     /// Returns the change as Automerge writes it; none when the first operation has the counter zero.
     pub(super) fn change(&self) -> Option<Change> {
         let genesis = ActorId::from(GENESIS.0);
-        let operations = self
-            .ops
-            .iter()
-            .map(|op| legacy::Op {
-                action: op.value.as_deref().map_or(OpType::Delete, |value| OpType::Put(ScalarValue::Str(value.into()))),
-                obj: ObjectId::Id(legacy::OpId::new(bucket_counter(op.entity.bucket()), &genesis)),
-                key: legacy::Key::Map(op.entity.key(&op.attribute).into()),
-                pred: op
-                    .preds
-                    .iter()
-                    .map(|pred| legacy::OpId::new(u64::from(pred.counter), &ActorId::from(pred.actor.0)))
-                    .collect(),
-                insert: false,
-            })
-            .collect();
+        let library_id = |id: &OpId| legacy::OpId::new(u64::from(id.counter), &ActorId::from(id.actor.0));
+        let library_op = |op: &Op| legacy::Op {
+            action: op.value.as_deref().map_or(OpType::Delete, |value| OpType::Put(ScalarValue::Str(value.into()))),
+            obj: ObjectId::Id(legacy::OpId::new(bucket_counter(op.entity.bucket()), &genesis)),
+            key: legacy::Key::Map(op.entity.key(&op.attribute).into()),
+            pred: op.preds.iter().map(library_id).collect(),
+            insert: false,
+        };
+
         Some(Change::from(ExpandedChange {
-            operations,
+            operations: self.ops.iter().map(library_op).collect(),
             actor_id: ActorId::from(self.actor.0),
             hash: None,
             seq: self.seq,
@@ -377,11 +371,14 @@ impl<'a> Columns<'a> {
 
     fn raw_ops(&self, actors: &[Actor]) -> Result<RawOps<'a>, Malformed> {
         const NULL: u64 = 0;
+
+        // The actions give the number of operations, which bounds the memory for all other columns.
         let actions = runs(self.action, OPS_MAX, Reader::unsigned).ok_or("has bad or too many operations")?;
         let count = actions.len();
         if count == 0 {
             return Err("has no operations");
         }
+
         let column = |data| runs(data, count, Reader::unsigned).filter(|column| column.len() == count);
         let object_actors = column(self.object_actor).ok_or("has a bad object column")?;
         let object_counters = column(self.object_counter).ok_or("has a bad object column")?;
@@ -389,6 +386,8 @@ impl<'a> Columns<'a> {
         let pred_counts = column(self.pred_count).ok_or("has a bad predecessor column")?;
         let keys = runs(self.key, count, Reader::text).filter(|keys| keys.len() == count).ok_or("has a bad key")?;
         let preds = self.preds(actors).ok_or("has bad predecessors")?;
+
+        // Values and predecessors are concatenated, so each operation takes its share from the front.
         let mut values = Reader(self.value);
         let mut end = 0;
         let mut ops = Few::with_capacity(count);
@@ -404,12 +403,14 @@ impl<'a> Columns<'a> {
                 (DELETE, NULL) if len == 0 => None,
                 _ => return Err("does something other than put or delete a string"),
             };
-            let own = usize::try_from(pred_counts[index]).ok().filter(|own| *own <= preds.len() - end);
+
+            let pred_count = usize::try_from(pred_counts[index]).ok().filter(|count| *count <= preds.len() - end);
             let start = end;
-            end += own.ok_or("has too few predecessors")?;
+            end += pred_count.ok_or("has too few predecessors")?;
             let object = (object_actor.copied(), object_counters[index]);
             ops.push(RawOp { object, key, value, preds: start..end });
         }
+
         if !values.0.is_empty() || end < preds.len() {
             return Err("has more values or predecessors than operations");
         }

@@ -251,9 +251,11 @@ pub(super) fn writings_in(
     is_wanted: impl Fn(&Entity, &str) -> bool,
     found: &mut Vec<Writing>,
 ) {
+    // The changes are replayed, because only the state at each write tells what it replaced and whether it won.
     let mut values = Values::default();
     let mut written: BTreeMap<(u32, Actor), String> = BTreeMap::new();
     let value_of = |values: &Values, op: &Op| Some(values.by_id(&op.entity)?.get(&op.attribute)?.to_owned());
+
     for change in changes {
         let requester = Requester::from_change(change);
         let ops = change.ops.iter().enumerate();
@@ -261,6 +263,8 @@ pub(super) fn writings_in(
             let before = value_of(&values, op);
             let op_id = change.op_id(index);
             values.apply(op, op_id, change.time);
+
+            // The replaced value is what the author saw. After a concurrent write, it differs from `before`.
             let versions = op.preds.iter().map(|pred| (pred.counter, pred.actor));
             let replaced: Option<String> = versions.max().and_then(|version| written.get(&version)).cloned();
             // A hidden value that was written again took the place of the one that hid it.
@@ -271,6 +275,7 @@ pub(super) fn writings_in(
             };
             let value = op.value.as_deref().filter(|value| *value != TOMBSTONE).map(str::to_owned);
             written.extend(value.clone().map(|value| ((op_id.counter, op_id.actor), value)));
+
             // Skip synthetic deletions, whose author is unknown, and writes that only confirmed a value.
             if change.actor == GENESIS || (value == before && value == replaced && op.value.is_some()) {
                 continue;

@@ -373,7 +373,7 @@ impl Documents {
         (documents, damages)
     }
 
-    fn empty(&mut self, shard: ShardId) {
+    fn reset_to_genesis(&mut self, shard: ShardId) {
         self.read.forget(shard);
         self.shards[shard.index()] = Arc::new(Shard::genesis(shard));
         self.update_digest(shard);
@@ -386,12 +386,13 @@ impl Documents {
         snapshot: Option<(Generation, Result<load::Opened, String>)>,
         changes: &[(ChangeId, Vec<u8>)],
     ) -> Result<(), Damage> {
-        let generation = Generation::default();
+        // Another generation can only have been written by a later release.
         let of_snapshot = snapshot.as_ref().map(|(generation, _)| *generation);
-        let mut generations = of_snapshot.into_iter().chain(changes.iter().map(|c| c.0.generation));
-        if let Some(other) = generations.find(|other| *other != generation) {
+        let mut generations = of_snapshot.into_iter().chain(changes.iter().map(|(id, _)| id.generation));
+        if let Some(other) = generations.find(|generation| *generation != Generation::default()) {
             return Err(Damage { shard, reason: format!("unknown generation {other}") });
         }
+
         match Shard::load(shard, snapshot.map(|(_, opened)| opened), changes, &mut self.read) {
             Ok(loaded) => {
                 self.shards[shard.index()] = Arc::new(loaded);
@@ -400,7 +401,7 @@ impl Documents {
             }
             Err(reason) => {
                 // Some of the document's values may already be in the read map.
-                self.empty(shard);
+                self.reset_to_genesis(shard);
                 Err(Damage { shard, reason })
             }
         }

@@ -87,8 +87,11 @@ impl Values {
     fn ended_renames(&self) -> Vec<Put> {
         let nodes = self.rows().filter(|(_, row)| row.get(FORMERLY).is_some());
         let nodes = nodes.map(|(node, _)| Entity::Node(node.clone()));
+        let copies = nodes.chain(self.groups().cloned().map(Entity::Group));
+
         let mut puts = Vec::new();
-        for copy in nodes.chain(self.groups().cloned().map(Entity::Group)) {
+        for copy in copies {
+            // A former name may have been defined again. Only the definition that the rename ended is the original.
             let still_defined = |former: &str| {
                 let (name, definition) = former.split_once(' ')?;
                 let original = copy.namesake(name)?;
@@ -99,6 +102,8 @@ impl Values {
             else {
                 continue;
             };
+
+            // The original is removed, and the values that it got after the copy was made move to the copy.
             let time = |entity: &Entity, attribute: &str| self.author(entity, attribute).map(|(_, time)| time);
             for (attribute, value) in self.entity(&original).into_iter().flatten() {
                 puts.push(Put::new(original.clone(), attribute, None));

@@ -20,7 +20,7 @@ use super::internal_keys::{NAME, PRESENT};
 use super::key::{Actor, Entity, SHARDS, ShardId};
 use super::log::Replaced;
 use super::logical_time::{LogicalTime, Timestamp};
-use super::record::{Cell, Record};
+use super::record::{Cell, Record, Versions};
 use super::shared_map::Seen;
 use super::size::value_bytes;
 use super::snapshot::WrittenValue;
@@ -143,6 +143,15 @@ impl ValueState {
     }
 }
 
+/// What one operation did to an attribute.
+struct WriteOutcome {
+    replaced: Versions,
+    /// Whether the visible value changed.
+    is_changed: bool,
+    /// Whether concurrent versions remain.
+    is_contested: bool,
+}
+
 impl Values {
     /// Applies one durable operation, and returns the values that it replaced.
     pub(super) fn apply(&mut self, op: &Op, id: OpId, time: Timestamp) -> Vec<Replaced> {
@@ -166,6 +175,8 @@ impl Values {
             seconds: u32::try_from(time.seconds.max(0)).unwrap_or(u32::MAX),
         });
         self.latest = self.latest.max(time.logical);
+
+        // Writes the new version to a record, and keeps the size of its document up to date.
         let Self { nodes, groups, settings, actors, bytes, .. } = self;
         bytes.resize(SHARDS, 0);
         let write = |record: &mut Record| {
@@ -174,17 +185,19 @@ impl Values {
             if let Some(cell) = new.take_if(|cell| record.can_append(cell)) {
                 bytes[shard.index()] += value_bytes(&op.entity, &op.attribute, &cell.value);
                 record.show(record.visible.len(), cell);
-                return (SmallVec::new(), true, false);
+                return WriteOutcome { replaced: Versions::new(), is_changed: true, is_contested: false };
             }
             let before = ValueState::new(record, op);
             let replaced = record.write(&op.attribute, new, &op.preds, actors);
             let after = ValueState::new(record, op);
             bytes[shard.index()] = (bytes[shard.index()] + after.bytes).saturating_sub(before.bytes);
-            (replaced, after.visible != before.visible, after.versions > 1)
+            WriteOutcome { replaced, is_changed: after.visible != before.visible, is_contested: after.versions > 1 }
         };
+
+        // A definition, removal or rename may change which entity has which name, so it is reported by name.
         let affects_name = [PRESENT, NAME].contains(&op.attribute.as_str());
         let mut report_name = |entity| report(Touched { entity, attribute: PRESENT.into(), is_changed: true });
-        let ((replaced, is_changed, is_contested), entity) = match &op.entity {
+        let (WriteOutcome { replaced, is_changed, is_contested }, entity) = match &op.entity {
             Entity::Node(id) if affects_name => {
                 let (written, names) = nodes.reindex(id, write);
                 names.into_iter().map(Entity::Node).for_each(&mut report_name);
@@ -210,6 +223,7 @@ impl Values {
         {
             report(Touched { entity, attribute: op.attribute.clone(), is_changed });
         }
+
         self.has_ids |= op.attribute == NAME;
         // A renamed group makes cached lists wrong. A changed list only leaves an unused entry, but those would
         // accumulate.
@@ -217,6 +231,8 @@ impl Values {
         if self.has_ids && outdates_lists {
             self.group_lists = Arc::default();
         }
+
+        // The history keeps the replaced values, because their own changes may expire.
         let replaced = replaced.into_iter().map(|cell| Replaced {
             counter: cell.counter,
             actor: self.actors[cell.actor as usize],

@@ -64,7 +64,7 @@ impl Cell {
 }
 
 /// Versions of one attribute, in the order of their precedence.
-type Versions = SmallVec<[Cell; 1]>;
+pub(super) type Versions = SmallVec<[Cell; 1]>;
 
 /// The attributes of one entity.
 #[derive(Clone, Debug, Default)]
@@ -133,10 +133,17 @@ impl Record {
                 kept.insert(at, new);
             }
         }
+        debug_assert!(
+            kept.is_sorted_by_key(|cell| precedence(cell.time, cell.op(actors))),
+            "the version with the highest precedence must be last"
+        );
         self.store(kept);
+
+        // A definition or removal decides which of the other values belong to the entity.
         if attribute == PRESENT {
             self.apply_definition();
         }
+
         if self.visible.capacity() > 2 * self.visible.len() + 4 {
             // The record of a removed node is nearly empty, but is never dropped.
             self.visible.shrink_to_fit();

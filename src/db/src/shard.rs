@@ -75,18 +75,19 @@ struct Pending {
     written: Vec<WrittenValue>,
     /// The positions in `written`, ordered by entity; built at the first search.
     by_entity: OnceLock<Vec<usize>>,
-    adds: Adds,
+    origin: Origin,
 }
 
+/// Where pending values come from, with what is needed to advance the durable version vector and heads.
 #[derive(Clone, Debug)]
-enum Adds {
+enum Origin {
     Change { hash: ChangeHash, deps: Vec<ChangeHash>, tip: Tip },
     Snapshot { reached: Reached, heads: Tips },
 }
 
 impl Pending {
-    fn new(written: Vec<WrittenValue>, adds: Adds) -> Self {
-        Self { written, by_entity: OnceLock::new(), adds }
+    fn new(written: Vec<WrittenValue>, origin: Origin) -> Self {
+        Self { written, by_entity: OnceLock::new(), origin }
     }
 
     /// Returns what it writes to one attribute, in order.
@@ -104,9 +105,9 @@ impl Pending {
     }
 
     fn has(&self, id: &ChangeId) -> bool {
-        match &self.adds {
-            Adds::Change { tip, .. } => tip.actor == id.actor && tip.seq == id.seq,
-            Adds::Snapshot { reached, .. } => reached.get(&id.actor).is_some_and(|reach| reach.seq == id.seq),
+        match &self.origin {
+            Origin::Change { tip, .. } => tip.actor == id.actor && tip.seq == id.seq,
+            Origin::Snapshot { reached, .. } => reached.get(&id.actor).is_some_and(|reach| reach.seq == id.seq),
         }
     }
 }
@@ -167,12 +168,15 @@ impl Shard {
         read: &Values,
     ) -> Result<NewChange, DocumentError> {
         self.check_writable(batch.ops.len())?;
+
         let mut ops = Vec::with_capacity(batch.ops.len() + 1);
         ops.extend_from_slice(&batch.ops);
         // The commands of one turn are prepared from the same snapshot, and their marks must not pile up as conflicts.
         for op in ops.iter_mut().filter(|op| op.attribute == MOVED && op.value.is_some()) {
             op.preds = self.current_versions(read, &op.entity, MOVED);
         }
+
+        // The requester is the last operation, where the history finds it without decoding the others.
         if let Some((requester, first)) = requester.zip(batch.ops.first()) {
             let entity = first.entity.clone();
             let preds = self.current_versions(read, &entity, REQUESTER);
@@ -183,6 +187,7 @@ impl Shard {
                 preds,
             });
         }
+
         // Automerge's convention for the time of a change is whole seconds.
         let seconds = i64::try_from(wall.0 / 1000).unwrap_or(i64::MAX);
         self.compose(ops, actor, Timestamp { seconds, logical: batch.time })
@@ -204,10 +209,13 @@ impl Shard {
         // Like Automerge: a change always depends on the last change of the same actor.
         deps.extend(self.log.hash_of(actor, last).filter(|hash| !self.tips.contains_key(hash)));
         deps.sort_unstable();
+
+        // The hash covers the encoded change, so it is filled in afterwards.
         let mut change =
             Parsed { hash: ChangeHash([0; 32]), actor, seq: last + 1, start_op: self.max_op() + 1, time, deps, ops };
         let (hash, bytes) = change.hash_and_bytes();
         change.hash = hash;
+
         // A change that peers would reject must not be stored, because this member could never converge with them
         // again. Keys and values are already validated, so only a large change can exceed a limit.
         if change.is_small(&bytes) {
@@ -248,6 +256,8 @@ impl Shard {
         if actor == GENESIS || !known_actor(actor) {
             return Err(Rejected::UnknownActor(actor));
         }
+
+        // An actor's changes are applied in sequence, so only the next one is new.
         let last = self.last_seq(actor);
         if seq == 0 || seq > last + 1 {
             return Err(Rejected::Missing);
@@ -260,12 +270,15 @@ impl Shard {
                 _ => Ok(Received::Duplicate { id, durable: self.is_durable(&id) }),
             };
         }
+
         // A dependency may have been compacted, so that its hash is unknown. Only the answer to a pull guarantees that
         // it is not simply missing.
         let allow_compacted = is_answer && !self.compacted.is_empty();
         if !allow_compacted && !opened.deps.iter().all(|dep| self.max_op_of(dep).is_some()) {
             return Err(Rejected::Missing);
         }
+
+        // Only a new change whose dependencies are here is worth decoding and validating in full.
         let parsed = opened.parse(own_hash).map_err(Rejected::Malformed)?;
         // An invalid start would ruin the document, because all later writes would have to continue from it.
         if parsed.deps.is_empty() || !self.follows(&parsed, allow_compacted) || parsed.max_op() > COUNTER_MAX {
@@ -275,6 +288,7 @@ impl Shard {
         if !parsed.has_canonical_encoding(bytes) {
             return Err(Rejected::Malformed("is not in canonical Automerge encoding"));
         }
+
         Ok(Received::New(self.add(parsed, bytes.to_vec())))
     }
 
@@ -291,6 +305,7 @@ impl Shard {
                 return Err("deletes a value that does not exist");
             }
         }
+
         let mut keys: Vec<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
         // The keys are nearly in order, which only the stable sort exploits.
         keys.sort();
@@ -304,10 +319,13 @@ impl Shard {
     /// to `apply`, which returns the values that it replaces.
     pub(super) fn durable(&mut self, id: &ChangeId, mut apply: impl FnMut(&WrittenValue) -> Vec<Replaced>) {
         let Some(position) = self.pending.iter().position(|pending| pending.has(id)) else { return };
-        for Pending { written, adds, .. } in self.pending.drain(..=position) {
+
+        for Pending { written, origin, .. } in self.pending.drain(..=position) {
             let replaced: Vec<_> = written.iter().flat_map(&mut apply).collect();
-            match adds {
-                Adds::Change { hash, deps, tip } => {
+
+            // The heads and the version vector follow the values, so that they always describe what is visible.
+            match origin {
+                Origin::Change { hash, deps, tip } => {
                     debug_assert_eq!(
                         tip.seq,
                         self.durable.get(&tip.actor).map_or(1, |seq| seq + 1),
@@ -321,7 +339,7 @@ impl Shard {
                     self.durable_ops.insert(tip.actor, tip.max_op);
                     self.log.set_replaced(tip.actor, tip.seq, replaced);
                 }
-                Adds::Snapshot { reached, heads } => {
+                Origin::Snapshot { reached, heads } => {
                     self.heads = merge_heads(&self.heads, &self.durable, &heads, &vector_of(&reached));
                     for (actor, reach) in reached {
                         let seq = self.durable.entry(actor).or_default();
@@ -333,6 +351,11 @@ impl Shard {
                 }
             }
         }
+
+        debug_assert!(
+            self.durable.iter().all(|(actor, seq)| *seq <= self.last_seq(*actor)),
+            "only applied changes may become durable"
+        );
     }
 
     pub(super) fn is_durable(&self, id: &ChangeId) -> bool {
@@ -380,12 +403,13 @@ impl Shard {
         if !self.has_all_after(theirs) {
             return Lacking::Snapshot;
         }
+
         let mut missing = Missing { changes: Vec::new(), more: false };
-        let mut sum = 0;
+        let mut bytes = 0;
         for change in self.log.iter().filter(|change| change.seq > has(&change.actor)) {
-            sum += change.entry.bytes.len();
+            bytes += change.entry.bytes.len();
             // At least one change is sent, so that every pull makes progress.
-            if sum > bytes_max && !missing.changes.is_empty() {
+            if bytes > bytes_max && !missing.changes.is_empty() {
                 missing.more = true;
                 break;
             }
@@ -435,11 +459,15 @@ impl Shard {
     /// Completes the snapshot of the latest draft. Later changes stay in the log and in the store.
     pub(super) fn finish_snapshot(&mut self, EncodedSnapshot { basis, bytes }: EncodedSnapshot) -> FinishedSnapshot {
         debug_assert!(self.is_latest(&basis), "an outdated draft would overwrite a newer snapshot");
+
+        // The durable changes since the last snapshot leave the store, so they move to the history.
         let covers =
             |vector: &Vector, change: &Logged| vector.get(&change.actor).is_some_and(|last| change.seq <= *last);
         let new = self.log.iter().filter(|change| covers(&basis.durable, change) && !covers(&self.in_snapshot, change));
         let mut history = std::mem::take(&mut self.unsaved_history);
         history.extend(new.map(|change| change.entry.clone()));
+
+        // The log keeps the changes of this snapshot until the next one, for peers that are only slightly behind.
         self.forget_stored();
         self.in_snapshot.clone_from(&basis.durable);
         self.new_bytes -= basis.new_bytes;
@@ -479,8 +507,11 @@ impl Shard {
         if theirs.reached.iter().all(is_here) {
             return None;
         }
+
+        // Changes that are being saved count, because they become durable before the snapshot does.
         let merged = theirs.merge(&self.ahead(read).of_shard(self.id), &self.applied);
 
+        // The document now contains the union of both version vectors.
         self.tips = merge_heads(&self.tips, &self.applied(), &theirs.heads, &vector_of(&theirs.reached));
         let mut skipped = Vector::new();
         for (actor, reach) in &theirs.reached {
@@ -490,6 +521,7 @@ impl Shard {
                 skipped.insert(*actor, reach.seq);
             }
         }
+
         // The merge skips changes of these authors. The log must have no gaps, so their earlier changes leave it too.
         let is_skipped = |change: &&Logged| {
             skipped.contains_key(&change.actor)
@@ -499,8 +531,10 @@ impl Shard {
         self.log.forget(&skipped);
         let new = skipped.iter().map(|(actor, seq)| self.change_id(*actor, *seq)).collect();
         self.compacted.extend(skipped);
-        let adds = Adds::Snapshot { reached: theirs.reached.clone(), heads: theirs.heads.clone() };
-        self.pending.push_back(Pending::new(merged, adds));
+
+        // The merged values become visible like a change: once the store has the result.
+        let origin = Origin::Snapshot { reached: theirs.reached.clone(), heads: theirs.heads.clone() };
+        self.pending.push_back(Pending::new(merged, origin));
         self.has_history_gap = true;
         Some((self.take_snapshot(read), new))
     }
@@ -544,7 +578,7 @@ impl Shard {
         let tip = Tip { actor: parsed.actor, seq: parsed.seq, max_op: parsed.max_op() };
         let ops = std::mem::take(&mut parsed.ops).into_iter().enumerate();
         let written = ops.map(|(index, op)| WrittenValue { op, id: parsed.op_id(index), time: parsed.time }).collect();
-        self.pending.push_back(Pending::new(written, Adds::Change { hash: parsed.hash, deps: parsed.deps, tip }));
+        self.pending.push_back(Pending::new(written, Origin::Change { hash: parsed.hash, deps: parsed.deps, tip }));
         NewChange { id, bytes }
     }
 

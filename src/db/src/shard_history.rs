@@ -70,7 +70,7 @@ impl Header {
     }
 
     /// Returns whether the change is original rather than synthetic.
-    fn is_kept(&self) -> bool {
+    fn is_original(&self) -> bool {
         self.summary.change.is_kept()
     }
 }
@@ -138,16 +138,16 @@ impl ShardHistory {
 
     /// Returns the original changes.
     pub fn changes(&self) -> impl Iterator<Item = &Summary> {
-        self.kept().map(|change| &change.summary)
+        self.originals().map(|change| &change.summary)
     }
 
-    fn kept(&self) -> impl Iterator<Item = &Header> {
-        self.changes.iter().map(|(known, _)| known).filter(|known| known.is_kept())
+    fn originals(&self) -> impl Iterator<Item = &Header> {
+        self.changes.iter().map(|(header, _)| header).filter(|header| header.is_original())
     }
 
     /// Returns the operations of all original changes.
     fn covered(&self) -> Covered {
-        Covered::by(self.kept().map(|known| (known.summary.change.actor, known.first_op, known.last_op)))
+        Covered::by(self.originals().map(|header| (header.summary.change.actor, header.first_op, header.last_op)))
     }
 
     /// Returns the extent of the values whose original changes are missing.
@@ -164,12 +164,12 @@ impl ShardHistory {
             }
         };
         self.present.iter().for_each(|value| add(value.id.actor, value.id.counter, value.time.seconds));
-        for (known, change) in &self.changes {
+        for (header, change) in &self.changes {
             change.replaced.iter().for_each(|one| add(one.actor, one.counter, one.time.into()));
-            if !known.is_kept() && known.summary.change.actor != GENESIS {
-                let ops = (known.first_op..=known.last_op).filter_map(|op| u32::try_from(op).ok());
-                let time = i64::try_from(known.summary.time.0 / 1_000).unwrap_or(i64::MAX);
-                ops.for_each(|op| add(known.summary.change.actor, op, time));
+            if !header.is_original() && header.summary.change.actor != GENESIS {
+                let ops = (header.first_op..=header.last_op).filter_map(|op| u32::try_from(op).ok());
+                let time = i64::try_from(header.summary.time.0 / 1_000).unwrap_or(i64::MAX);
+                ops.for_each(|op| add(header.summary.change.actor, op, time));
             }
         }
         unknown
@@ -180,7 +180,7 @@ impl ShardHistory {
         let (first, last) = self.unknown().times?;
         let (first, last) = (wall_time_from_seconds(first), wall_time_from_seconds(last));
         // Overwritten values leave no trace, so the gap may begin right after the preceding known change.
-        let is_from_beginning = self.kept().any(|known| known.first_op == u64::from(BUCKETS) + 1);
+        let is_from_beginning = self.originals().any(|header| header.first_op == u64::from(BUCKETS) + 1);
         let before = self.changes().map(|change| change.time).filter(|time| *time <= first).max();
         let start = if is_from_beginning { before.unwrap_or_default() } else { WallTime::default() };
         Some(start..=last)
@@ -194,7 +194,8 @@ impl ShardHistory {
         is_of_command: impl Fn(&Summary) -> bool,
         is_wanted: impl Fn(&Entity, &str) -> bool,
     ) -> Option<Vec<Writing>> {
-        let first = self.kept().filter(|known| is_of_command(&known.summary)).map(|known| known.first_op).min();
+        let first =
+            self.originals().filter(|header| is_of_command(&header.summary)).map(|header| header.first_op).min();
         // Values whose changes are missing may also belong to the command.
         let unknown = self.unknown().first_ops.get(&author).copied();
         let first = first.into_iter().chain(unknown).min()?;
@@ -225,46 +226,47 @@ impl ShardHistory {
     ///
     /// If two members replaced a value concurrently, it may appear to last until the later of the two changes.
     fn parsed_since(&self, first: u64) -> Vec<Parsed> {
-        let (later, earlier): (Vec<_>, Vec<_>) = self.changes.iter().partition(|(known, _)| known.last_op >= first);
+        let (later, earlier): (Vec<_>, Vec<_>) = self.changes.iter().partition(|(header, _)| header.last_op >= first);
         let chosen: Vec<_> = later.into_iter().filter_map(|(_, change)| parse(change)).collect();
+
+        // A change does not record a replaced value if another change replaced it first, or if an earlier release
+        // stored the change.
         let recorded = chosen.iter().flat_map(|(_, replaced)| *replaced).map(|one| (one.actor, one.counter));
         let recorded: BTreeSet<_> = recorded.collect();
         let preds = chosen.iter().flat_map(|(change, _)| &change.ops).flat_map(|op| &op.preds).map(|id| key_of(*id));
         let unrecorded: BTreeSet<_> = preds.filter(|id| u64::from(id.1) < first && !recorded.contains(id)).collect();
-        // A change does not record a replaced value if another change replaced it first, or if an earlier release
-        // stored the change. Such values are read from the changes that wrote them.
-        let has_unrecorded = |known: &Header| {
-            let [from, to] = [known.first_op, known.last_op].map(|op| u32::try_from(op).unwrap_or(u32::MAX));
-            let author = known.summary.change.actor;
+
+        // Such values are read from the changes that wrote them. The headers show which of those must be decoded.
+        let wrote_unrecorded = |header: &Header| {
+            let [from, to] = [header.first_op, header.last_op].map(|op| u32::try_from(op).unwrap_or(u32::MAX));
+            let author = header.summary.change.actor;
             unrecorded.range((author, from)..=(author, to)).next().is_some()
         };
+        let sources = earlier.into_iter().filter(|(header, _)| wrote_unrecorded(header));
         let mut replaced = Vec::new();
-        for (change, _) in
-            earlier.into_iter().filter(|(known, _)| has_unrecorded(known)).filter_map(|(_, one)| parse(one))
-        {
+        for (change, _) in sources.filter_map(|(_, source)| parse(source)) {
             let time = u32::try_from(change.time.seconds).unwrap_or_default();
             let logical_time = Some(change.time.logical);
-            let ids: Vec<_> = (0..change.ops.len()).map(|index| key_of(change.op_id(index))).collect();
-            for (op, (actor, counter)) in change.ops.into_iter().zip(ids).filter(|(_, id)| unrecorded.contains(id)) {
-                replaced.extend(op.value.map(|value| Replaced {
-                    counter,
-                    actor,
-                    value: value.into(),
-                    time,
-                    logical_time,
-                }));
+            for (index, op) in change.ops.iter().enumerate() {
+                let (actor, counter) = key_of(change.op_id(index));
+                if let Some(value) = &op.value
+                    && unrecorded.contains(&(actor, counter))
+                {
+                    replaced.push(Replaced { counter, actor, value: value.to_string(), time, logical_time });
+                }
             }
         }
+
         self.complete(chosen, &replaced)
     }
 
     /// Adds synthetic changes for the values that `changes` did not write, and returns all in causal order. `more`
     /// holds replaced values that the changes do not record themselves.
     fn complete(&self, changes: Vec<(Parsed, &[Replaced])>, more: &[Replaced]) -> Vec<Parsed> {
-        let kept = changes.iter().map(|(change, _)| change).filter(|change| is_kept(change));
+        let kept = changes.iter().map(|(change, _)| change).filter(|change| is_original(change));
         let covered = Covered::by(kept.map(|change| (change.actor, change.start_op, change.max_op())));
         let others = self.synthetic_changes(&changes, more, &covered);
-        let mut known: Vec<_> = changes.into_iter().map(|(change, _)| change).filter(is_kept).collect();
+        let mut known: Vec<_> = changes.into_iter().map(|(change, _)| change).filter(is_original).collect();
         known.extend(others);
         // This order is the same on every member, even for concurrent changes.
         let order = |change: &Parsed| (change.start_op, change.actor, change.seq, change.hash);
@@ -281,42 +283,47 @@ impl ShardHistory {
         covered: &Covered,
     ) -> Vec<Parsed> {
         let is_covered = |id: OpId| covered.has(id.actor, id.counter);
+        let present = self.present.iter().filter(|value| !is_covered(value.id)).cloned();
+        let mut uncovered: BTreeMap<_, _> = present.map(|value| (key_of(value.id), value)).collect();
+
+        // A replaced value is recorded without its key, which the operation that replaced it supplies.
         let replaced = changes.iter().flat_map(|(_, replaced)| *replaced).chain(more);
         let replaced = replaced.filter(|one| !covered.has(one.actor, one.counter));
         let replaced: BTreeMap<_, &Replaced> = replaced.map(|one| ((one.actor, one.counter), one)).collect();
-        let present = self.present.iter().filter(|value| !is_covered(value.id)).cloned();
-        let mut older: BTreeMap<_, _> = present.map(|value| (key_of(value.id), value)).collect();
         let changes = || changes.iter().map(|(change, _)| change);
         if !replaced.is_empty() {
             for op in changes().flat_map(|change| &change.ops) {
                 for id in &op.preds {
                     if let Some(one) = replaced.get(&key_of(*id)) {
                         let op = Op { value: Some(one.value.as_str().into()), preds: Default::default(), ..op.clone() };
-                        older.insert(key_of(*id), WrittenValue { op, id: *id, time: one.timestamp() });
+                        uncovered.insert(key_of(*id), WrittenValue { op, id: *id, time: one.timestamp() });
                     }
                 }
             }
         }
+
+        // Merged snapshots left synthetic changes. Their values are preferred, because they name what they replaced.
         let (deleted, merged): (Vec<_>, Vec<_>) =
-            changes().filter(|change| !is_kept(change)).partition(|change| change.actor == GENESIS);
+            changes().filter(|change| !is_original(change)).partition(|change| change.actor == GENESIS);
         for change in merged {
             let written = change.ops.iter().enumerate().map(|(index, op)| (op, change.op_id(index)));
-            older.extend(written.filter(|(_, id)| !is_covered(*id)).map(|(op, id)| {
+            uncovered.extend(written.filter(|(_, id)| !is_covered(*id)).map(|(op, id)| {
                 let value = WrittenValue { op: op.clone(), id, time: change.time };
                 (key_of(id), value)
             }));
         }
-        let mut left = changes_of(older.into_values().collect());
+        let mut synthetic = changes_of(uncovered.into_values().collect());
+
         if !deleted.is_empty() {
             // A synthetic deletion is redundant if the original change was backfilled later.
             let preds_of = |change: &Parsed| -> Vec<_> {
                 change.ops.iter().flat_map(|op| &op.preds).map(|id| key_of(*id)).collect()
             };
-            let recorded: BTreeSet<_> = changes().filter(|change| is_kept(change)).flat_map(preds_of).collect();
+            let recorded: BTreeSet<_> = changes().filter(|change| is_original(change)).flat_map(preds_of).collect();
             let is_new = |change: &&Parsed| !preds_of(change).iter().all(|id| recorded.contains(id));
-            left.extend(deleted.into_iter().filter(is_new).cloned());
+            synthetic.extend(deleted.into_iter().filter(is_new).cloned());
         }
-        left
+        synthetic
     }
 
     /// Returns the document with its known history, in Automerge's format. It has names instead of IDs, and any
@@ -325,28 +332,34 @@ impl ShardHistory {
     /// It reads one file at a time, because decoded changes take several times the memory of the result.
     pub(super) fn archive(shard: &Shard, now: &Values, read: Option<&ReadHistory>) -> Option<Archive> {
         let id = shard.id();
+
         let mut collector = Collector::default();
         let mut covered = Covered::default();
         let mut beside_gaps = Vec::new();
         for change in read.into_iter().flat_map(|read| read.changes(id)).chain(shard.recent().cloned()) {
             let Some(header) = Header::from_change(id, &change) else { continue };
-            if header.is_kept() {
+            if header.is_original() {
                 // The files may have gained later changes meanwhile, and a crash may have stored a change twice.
                 if !shard.is_durable(&header.summary.change) || !covered.insert(&header) {
                     continue;
                 }
                 collect(&mut collector, &change.bytes, now)?;
             }
-            if !header.is_kept() || !change.replaced.iter().all(|one| covered.has(one.actor, one.counter)) {
+
+            // Only these changes say something about values whose original changes are missing.
+            if !header.is_original() || !change.replaced.iter().all(|one| covered.has(one.actor, one.counter)) {
                 beside_gaps.push(change);
             }
         }
+
+        // The gaps are filled with synthetic changes.
         let document = Self { id, changes: Vec::new(), present: now.of_shard(id), unknown: OnceCell::new() };
         let parsed: Vec<_> = beside_gaps.iter().filter_map(parse).collect();
         // The collector adds the deletions that are needed.
         for change in document.synthetic_changes(&parsed, &[], &covered).iter().filter(|it| it.actor != GENESIS) {
             collect(&mut collector, &change.bytes(), now)?;
         }
+
         // Automerge ignores logical time, so the hidden versions that it would show must be deleted.
         let overruled: BTreeSet<_> = now.overruled_in(id).iter().map(|value| key_of(value.id)).collect();
         let current = document.present.iter().map(|value| value.id).filter(|id| !overruled.contains(&key_of(*id)));
@@ -365,7 +378,7 @@ fn collect(collector: &mut Collector, change: &[u8], now: &Values) -> Option<()>
 }
 
 /// Returns whether the change is original rather than synthetic.
-fn is_kept(change: &Parsed) -> bool {
+fn is_original(change: &Parsed) -> bool {
     change.seq <= SYNTHETIC_SEQ_BASE
 }
 
@@ -521,13 +534,13 @@ pub(super) mod tests {
         let history = pair.history(0);
         let document = history.shard_histories().next().expect("one");
         assert!(document.changes.len() > 30);
-        for (known, change) in &document.changes {
+        for (header, change) in &document.changes {
             let parsed = decode::read(&change.bytes).expect("sound");
             let requester = Requester::from_change(&parsed).expect("signed");
-            assert_eq!(known.summary.change, ChangeId::new(SHARD, parsed.actor, parsed.seq));
-            assert_eq!((known.first_op, known.last_op), (parsed.start_op, parsed.max_op()));
+            assert_eq!(header.summary.change, ChangeId::new(SHARD, parsed.actor, parsed.seq));
+            assert_eq!((header.first_op, header.last_op), (parsed.start_op, parsed.max_op()));
             assert_eq!(
-                (known.summary.request, known.summary.time),
+                (header.summary.request, header.summary.time),
                 (requester.request, wall_time_from_seconds(parsed.time.seconds))
             );
         }

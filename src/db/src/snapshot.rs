@@ -117,6 +117,7 @@ impl Snapshot {
     /// # Errors
     /// The reason why it is invalid, worded to follow "the snapshot".
     pub(super) fn decode(bytes: &[u8], shard: ShardId) -> Result<Self, String> {
+        // The size is limited while inflating, because a small input can expand without bound.
         let packed = bytes.strip_prefix(MAGIC).ok_or("has an unknown format")?;
         let mut unpacked = Vec::new();
         let mut decoder = DeflateDecoder::new(packed).take(UNPACKED_BYTES_MAX + 1);
@@ -125,6 +126,8 @@ impl Snapshot {
             return Err("is too large".to_owned());
         }
         let encoded: Encoded = minicbor::decode(&unpacked).map_err(|error| format!("cannot be read: {error}"))?;
+
+        // The version vector must cover the heads and the values, or a merge would draw wrong conclusions.
         let head = |(hash, tip): (ByteVec, Tip)| Some((ChangeHash(hash.as_slice().try_into().ok()?), tip));
         let heads: Option<Tips> = encoded.heads.into_iter().map(head).collect();
         let heads = heads.filter(|heads| !heads.is_empty()).ok_or("has a bad head")?;
@@ -136,6 +139,7 @@ impl Snapshot {
         if !heads.values().all(|tip| tip.actor == GENESIS || is_within(tip.actor, tip.max_op)) {
             return Err("has a head beyond its end".to_owned());
         }
+
         let mut values = Vec::new();
         for bytes in &encoded.changes {
             let change = decode::read(bytes).map_err(|reason| format!("has a value that {reason}"))?;
@@ -159,8 +163,9 @@ impl Snapshot {
         let covers = |reached: &Reached, id: OpId| {
             reached.get(&id.actor).is_some_and(|reach| u64::from(id.counter) <= reach.max_op)
         };
-        let theirs: BTreeSet<_> = self.values.iter().map(|value| (value.id.actor, value.id.counter)).collect();
+
         // A value that the snapshot's vector covers but that it does not contain was overwritten or deleted.
+        let theirs: BTreeSet<_> = self.values.iter().map(|value| (value.id.actor, value.id.counter)).collect();
         let is_replaced = |value: &&WrittenValue| {
             covers(&self.reached, value.id) && !theirs.contains(&(value.id.actor, value.id.counter))
         };
@@ -173,12 +178,14 @@ impl Snapshot {
             preds.sort_by_key(|id| (id.counter, id.actor));
             preds.into()
         };
-        let mut merged = Vec::new();
+
         // Conversely, a value that the local vector covers must not be added again: it may have been deleted here.
+        let mut merged = Vec::new();
         for value in self.values.iter().filter(|value| !covers(reached, value.id)) {
             let replaced = replaced.remove(&(&value.op.entity, &*value.op.attribute)).unwrap_or_default();
             merged.push(WrittenValue { op: Op { preds: preds(replaced), ..value.op.clone() }, ..value.clone() });
         }
+
         // The remaining values have no successor, so they were deleted.
         for (_, replaced) in replaced {
             let Some(last) = replaced.iter().max_by_key(|value| (value.id.counter, value.id.actor)).copied() else {
@@ -194,9 +201,11 @@ impl Snapshot {
 /// Returns changes that write exactly these values, each by its author, at its time and with the id of its operation.
 pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
     values.sort_by_cached_key(|value| (u128::from_be_bytes(value.id.actor.0), value.id.counter));
+
     let mut changes: Vec<Parsed> = Vec::new();
     let mut bytes = 0;
     for WrittenValue { op, id, time } in values {
+        // One change can hold only consecutive operations of one author with the same time, within the size limits.
         let size = op.size();
         bytes += size;
         match changes.last_mut() {

@@ -201,11 +201,14 @@ impl<N: Name> Table<N> {
         let mut record = self.take(id, &mut affected);
         let result = change(&mut record);
         let mut unplaced = vec![(id.clone(), record)];
+
         // The change may free a name that a displaced entity wants, so all of them are placed again.
         for other in std::mem::take(&mut self.displaced).into_iter().filter(|other| other != id) {
             let record = self.take(&other, &mut affected);
             unplaced.push((other, record));
         }
+
+        // Each entity that exists claims the name that it was last given.
         let mut losers = Vec::new();
         for (id, record) in unplaced {
             if record.defined_at().is_none() {
@@ -225,6 +228,7 @@ impl<N: Name> Table<N> {
             }
             self.insert(Some(name), id, record, &mut affected);
         }
+
         // The losers return to their former names. If two want the same one, the later claim wins again.
         losers.sort_by(|(a, one), (b, other)| (claimed_at(other), b).cmp(&(claimed_at(one), a)));
         for (id, record) in losers {
@@ -232,6 +236,7 @@ impl<N: Name> Table<N> {
             self.displaced.insert(id.clone());
             self.insert(former.filter(|name| self.named.get(name).is_none()), id, record, &mut affected);
         }
+
         self.index_job(id);
         (result, affected)
     }

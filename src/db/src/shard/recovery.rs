@@ -29,19 +29,23 @@ impl Shard {
             Some(load::Opened::Automerge(doc)) => shard.load_automerge(&doc, read)?,
             None => {}
         }
-        let mut all = Vec::with_capacity(changes.len());
+
+        let mut decoded = Vec::with_capacity(changes.len());
         for (id, bytes) in changes {
             let parsed = decode::read(bytes).map_err(|reason| format!("change {} of {} {reason}", id.seq, id.actor))?;
             if (parsed.actor, parsed.seq) != (id.actor, id.seq) {
                 return Err(format!("change {} of {} is stored under the wrong ID", id.seq, id.actor));
             }
-            all.push((parsed, bytes));
+            decoded.push((parsed, bytes));
         }
+
         // Operation counters continue from the changes that a change depends on, so this order puts those first.
-        all.sort_by_key(|(parsed, _)| (parsed.start_op, parsed.actor));
-        for (parsed, bytes) in all {
+        decoded.sort_by_key(|(parsed, _)| (parsed.start_op, parsed.actor));
+        for (parsed, bytes) in decoded {
             shard.load_change(&parsed, bytes, read)?;
         }
+
+        // Everything came from the store, so all that is applied is durable.
         shard.durable = shard.applied();
         shard.durable_ops = shard.applied.iter().map(|(actor, reach)| (*actor, reach.max_op)).collect();
         shard.heads = shard.tips.clone();
@@ -95,9 +99,11 @@ impl Shard {
             }
             return Ok(());
         }
+
         if parsed.seq != last + 1 || !self.follows(parsed, !self.compacted.is_empty()) {
             return Err(describe("depends on a missing change"));
         }
+
         self.append(parsed, bytes.to_vec());
         let mut replaced = Vec::new();
         for (index, op) in parsed.ops.iter().enumerate() {
