@@ -91,6 +91,8 @@ pub(crate) enum Rule {
     UnevenDisks,
     /// I36: one unreachable BMC affects only its node.
     OneBmc,
+    /// I37: the documents of each member are what Automerge makes of their changes.
+    MergesAgree,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -144,6 +146,7 @@ impl Rule {
             Self::Progress => ("I30 progress", 4),
             Self::UnevenDisks => ("I35 uneven disks", 2),
             Self::OneBmc => ("I36 one BMC", 2),
+            Self::MergesAgree => ("I37 merges agree", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

@@ -34,6 +34,13 @@ const DAEMONS: &[Level] = &[Level::Quic, Level::Netns];
 
 /// The bugs whose code level `core` does not run.
 pub(crate) const BELOW_THE_CORE: [PlantedBug; 1] = [PlantedBug::NoTurns];
+/// The bugs in the merging of documents, which level `quic` can plant too.
+pub(crate) const IN_MERGING: [PlantedBug; 4] = [
+    PlantedBug::ConcurrentVersionDropped,
+    PlantedBug::PredecessorIgnored,
+    PlantedBug::SnapshotDropsTombstones,
+    PlantedBug::HighestCounterWins,
+];
 
 /// The keys that only some levels support: the keys, those levels, and why the others do not.
 #[rustfmt::skip]
@@ -93,7 +100,7 @@ impl Level {
         }
         let can_plant = match self {
             Self::Core => !BELOW_THE_CORE.contains(&bug),
-            Self::Quic => BELOW_THE_CORE.contains(&bug),
+            Self::Quic => BELOW_THE_CORE.contains(&bug) || IN_MERGING.contains(&bug),
             // These are bugs of parts that only the simulator has.
             Self::Netns => !matches!(bug, PlantedBug::LyingDisk | PlantedBug::UnknownRefused),
         };

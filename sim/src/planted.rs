@@ -136,7 +136,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
     "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
     "job-driver-lost" "job-site-lost"
-    "rollouts" "operators"
+    "rollouts" "operators" "concurrent-values" "cleared-and-restarted"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -241,6 +241,10 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::AssignmentForgotten, "assigned-while-down", 0..10, 0),
     Find::new(PlantedBug::GivesWayUnasked, "uneven-disks", 0..10, 0),
     Find::new(PlantedBug::OneBmcDemotes, "one-bmc", 0..10, 0),
+    Find::new(PlantedBug::ConcurrentVersionDropped, "concurrent-values", 0..10, 0),
+    Find::new(PlantedBug::PredecessorIgnored, "concurrent-values", 0..10, 0),
+    Find::new(PlantedBug::HighestCounterWins, "concurrent-values", 0..10, 0),
+    Find::new(PlantedBug::SnapshotDropsTombstones, "cleared-and-restarted", 0..10, 0),
     Find::new(PlantedBug::NoTurns, "two-networks", 0..15, 0),
 ];
 
@@ -259,6 +263,20 @@ mod tests {
         for find in quick {
             let (seed, what) = find.again(&mut clean).expect("found");
             println!("{}: seed {seed} of {}: {what}", find.bug.name(), find.scenario);
+        }
+    }
+
+    /// All members merge alike, so they agree with each other, and only Automerge can tell the difference.
+    #[test]
+    fn only_the_comparison_with_automerge_finds_the_bugs_in_merging() {
+        let mut clean = Clean::new();
+        for bug in crate::level::IN_MERGING {
+            let find = TABLE.iter().find(|find| find.bug == bug).expect("it is in the table");
+            let (seed, _) = find.again(&mut clean).expect("found");
+
+            let report = run(&of_name(find.scenario).expect("valid").with_bug(bug), seed, false);
+            assert_eq!((report.first, report.violations.len()), (Some(Rule::MergesAgree), 1), "{}", bug.name());
+            assert!(report.converged_after_ms.is_some(), "{}", bug.name());
         }
     }
 

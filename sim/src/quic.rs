@@ -121,6 +121,7 @@ async fn perform(
     };
     let mut state = cluster.lock();
     let time = state.time();
+    (0..state.hosts.len()).for_each(|at| state.sample_documents(at));
     state.run.judge(scenario, time, true);
     let panic = PANIC.lock().ok().and_then(|mut panic| panic.take());
     if let Some(panic) = panic {

@@ -181,6 +181,7 @@ pub(crate) fn run_with(scenario: &Scenario, seed: u64, options: &Options) -> Rep
     let mut world = cores.lock();
     let time = world.time;
     world.check_budget();
+    (0..world.hosts.len()).for_each(|at| world.sample_documents(at));
     world.judge(scenario, time, options.cut_short_at(scenario).is_none());
     // An expected violation is still part of the trace, although it is not a failure.
     let lines = world.trace.take().map(|mut trace| {

@@ -25,6 +25,7 @@ mod joins;
 pub(crate) mod life_cycle;
 mod load;
 mod manager_agreement;
+mod merges;
 mod probe_writes;
 pub(crate) mod probes;
 mod progress;

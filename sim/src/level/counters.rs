@@ -26,7 +26,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
     (VIRTUAL, &[
         "action done", "service", "job step", "join disturbed", "renumbered", "managers compared",
         "stopped by the disk", "violated as expected", "start failed", "BMC unreached", "action beside a sick member", "forecast compared",
-        "audit record refused",
+        "audit record refused", "version compared", "conflict compared", "tombstone compared",
     ]),
     (CORE, &[
         "seat", "link up", "reserved", "action refused", "action queued", "action withdrawn", "service stopped",
@@ -34,7 +34,8 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
         "damaged packet readable", "damaged packet refused", "token lost with a disk",
         "write changed its quorum", "acknowledged by a site alone", "machine boots", "profile replaced",
         "rollout stopped", "rollout resumed", "rollout node done", "rollout node unknown", "rollout node failed",
-        "rollout node untouched", "superseded",
+        "rollout node untouched", "superseded", "operator order", "operator rollback", "operator sync",
+        "operator erasure", "operator power-off", "operator new machine", "operator broken machine",
     ]),
     (DAEMONS, &[
         "network down", "network up", "datagram",

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use collective_core::event::RequestId;
 use collective_daemon::PendingRequest;
-use collective_db::ChangeId;
+use collective_db::{ChangeId, Documents};
 use collective_types::identity::MemberId;
 use derive_more::{Deref, DerefMut};
 use tokio::sync::{mpsc, oneshot};
@@ -94,6 +94,7 @@ impl State {
         self.trace(member, b"gone", &[]);
         self.tell(|| format!("{} ends: {death:?}", name(member)));
         self.wire.close(member);
+        self.sample_documents(member);
         let host = &mut self.hosts[member];
         host.running = None;
         host.writer = None;
@@ -124,6 +125,8 @@ pub(super) struct Host {
     /// How many times it drew random bytes.
     pub(super) draws: u64,
     pub(super) durable: Durable,
+    /// The documents of the running core. They are copied when they change, because it is visible only at its events.
+    pub(super) documents: Option<Documents>,
     /// What was durable in earlier enrolments whose disk is lost.
     pub(super) lost: Vec<(MemberId, Durable)>,
     /// The id of its enrolment, as the last core had it.

@@ -87,6 +87,7 @@ impl Store for Watched {
     fn commit(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {
         self.store.commit(records)?;
         let mut state = self.cluster.lock();
+        state.merges.record_stored(records);
         let durable = &mut state.hosts[self.member].durable;
         durable.add(self.read.drain(..));
         records.iter().for_each(|record| durable.note(record));

@@ -23,6 +23,8 @@ impl State {
     pub(super) fn born(&mut self, at: usize, core: &Core) {
         let me = core.view().id();
         self.trace(at, b"born", &me.0);
+        // After a join, the same process continues with another core.
+        self.sample_documents(at);
         let host = &mut self.hosts[at];
         let is_new = host.member.replace(me) != Some(me);
         host.runs += 1;
@@ -31,6 +33,14 @@ impl State {
         self.run.forget(at);
         self.requests.retain(|(member, _), _| *member != at);
         if is_new { self.checker.enrolled(at) } else { self.checker.started(at) }
+    }
+
+    /// I37: keeps the last documents of a core that has ended, or at the end of the run.
+    pub(super) fn sample_documents(&mut self, at: usize) {
+        if let Some(documents) = self.hosts[at].documents.take() {
+            let time = self.time();
+            self.merges.sample(time, at, documents);
+        }
     }
 
     /// Records an event before the core handles it.
@@ -73,10 +83,13 @@ impl State {
         if let (Some(event_ms), Some(running)) = (self.active.event_ms(at), &self.hosts[at].running) {
             running.process.work_for(Duration::from_millis(event_ms));
         }
+        let documents = core.view().documents();
+        if self.hosts[at].documents.as_ref().is_none_or(|known| known.root() != documents.root()) {
+            self.hosts[at].documents = Some(documents.clone());
+        }
         if self.wanted.remove(&at) {
-            let written = |write: &Write| {
-                core.view().documents().get(&Entity::Node(write.node.clone()), &write.key).map(str::to_owned)
-            };
+            let written =
+                |write: &Write| documents.get(&Entity::Node(write.node.clone()), &write.key).map(str::to_owned);
             self.found.insert(at, self.writes.iter().map(written).collect());
         }
         let (time, hosts) = (self.time(), &self.hosts);
@@ -96,6 +109,7 @@ impl State {
                 for record in records {
                     if let Record::Change { id, bytes } = record {
                         self.note_change(at, *id, bytes);
+                        self.merges.record(*id, bytes);
                     }
                 }
             }

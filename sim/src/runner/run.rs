@@ -18,6 +18,7 @@ use super::fates::Fates;
 use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
+use super::merges::Merges;
 use super::probe_writes::{PROBE_KEY, ProbeKeys, probe_number};
 use super::probes::Probe;
 use super::rollouts::Fleet;
@@ -136,6 +137,7 @@ pub(crate) struct Run {
     /// The number of writes that are not yet answered.
     pub(crate) unanswered: usize,
     pub(crate) checker: Checker,
+    pub(crate) merges: Merges,
     pub(super) assignments: Assignments,
     pub(crate) quiet: Quiet,
     /// How often each observation was made.
@@ -203,7 +205,10 @@ impl Run {
                 self.fail_step(scenario, &step, begun + ended_ms * MS, why);
             }
         }
+        // The end of the run is its time, so a difference from Automerge is listed after the other invariants.
+        self.check_merges(time);
         self.checker.violations.sort_by_key(|violation| violation.at);
+
         let first = self.checker.violations.first().map(|first| first.rule);
         let is_expected = first.is_some() && first == scenario.expect.violates;
         if is_expected {
@@ -268,6 +273,13 @@ impl Run {
 
     pub(crate) fn count(&mut self, what: &'static str) {
         *self.coverage.entry(what).or_default() += 1;
+    }
+
+    /// Adds to a counter. One that stays at zero is not listed.
+    pub(super) fn count_many(&mut self, what: &'static str, times: u64) {
+        if times > 0 {
+            *self.coverage.entry(what).or_default() += times;
+        }
     }
 }
 

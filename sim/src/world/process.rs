@@ -95,6 +95,7 @@ impl World {
         }
         self.orphan(at);
         self.break_joins(at, death);
+        self.sample_documents(at);
         if let Err(error) = self.hosts[at].die(survive) {
             self.violate(Rule::NothingLost, format!("the store of {} cannot be read: {error:#}", name(at)));
         }
@@ -360,6 +361,7 @@ impl World {
 
     fn save(&mut self, at: usize, ticket: Ticket, records: Vec<Record>) {
         let mut records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
+        self.merges.record_stored(&records);
         let host = &mut self.hosts[at];
         if let Some(milestone) = host.core.as_ref().map(|core| core.view().milestone())
             && std::mem::replace(&mut host.milestone, milestone) != milestone

@@ -26,6 +26,8 @@ impl World {
         let (Some(roster), Some(settings)) = (decided(cluster, timing, &members), settings(&members, mesh)) else {
             return self.violate(Rule::Convergence, "the members do not fit a roster".into());
         };
+        self.merges.record_stored(&settings);
+
         let address = |at: usize| vec![self.hosts[at].address.to_string()];
         let mut peers: BTreeMap<_, _> = members
             .iter()

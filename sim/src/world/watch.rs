@@ -19,6 +19,14 @@ impl World {
         self.watch(at);
     }
 
+    /// I37: keeps the documents of a process that ends now. An earlier copy would make the core's writes copy shared
+    /// data, which counts as work (I15).
+    pub(crate) fn sample_documents(&mut self, at: usize) {
+        if let Some(core) = &self.hosts[at].core {
+            self.run.merges.sample(self.time, at, core.view().documents().clone());
+        }
+    }
+
     /// Hashes the records of a save, most of them by their encoded bytes.
     pub(super) fn trace_save(&mut self, at: usize, ticket: Ticket, records: &[StoredRecord]) {
         self.trace(at, b"save", &ticket.to_le_bytes());

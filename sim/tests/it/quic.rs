@@ -10,6 +10,19 @@ fn report(scenario: &str, seed: &str) -> serde_json::Value {
 }
 
 #[test]
+fn the_documents_of_whole_daemons_are_compared_with_automerge() {
+    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/planted/concurrent-values.toml"));
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().expect("a file");
+    std::fs::write(&file, text.expect("it exists") + "[expect]\nplanted = 'concurrent-dropped'\n").expect("writable");
+
+    let output = sim(&["run", &file.path().display().to_string(), "--level", "quic", "--no-probe", "-o", "json"]);
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let violations = report["violations"].as_array().expect("a list");
+    assert_eq!((output.status.code(), violations.len()), (Some(2), 1), "{violations:?}");
+    assert!(violations[0].as_str().is_some_and(|text| text.contains("I37 merges agree")), "{violations:?}");
+}
+
+#[test]
 #[ignore = "second tier"]
 fn heavy_a_seed_determines_every_byte_that_is_sent() {
     let runs = ["4", "4", "5"].map(|seed| report("random", seed));

@@ -14,8 +14,8 @@ use super::key::BUCKETS;
 
 /// The initial document.
 pub(super) struct Genesis {
-    /// The library's form of the document, with which tests compare this crate's encoding.
-    #[cfg(test)]
+    /// The library's form of the document, with which tests and the oracle compare this crate's results.
+    #[cfg(any(test, feature = "testing"))]
     pub(super) doc: Automerge,
     /// The bucket maps, indexed by number.
     pub(super) buckets: Vec<ObjId>,
@@ -31,7 +31,7 @@ pub(super) static GENESIS_DOCUMENT: LazyLock<Genesis> = LazyLock::new(|| {
     transaction.commit_with(CommitOptions::default().with_time(0));
     let heads = doc.get_heads().into_iter().collect();
     Genesis {
-        #[cfg(test)]
+        #[cfg(any(test, feature = "testing"))]
         doc,
         buckets,
         heads,

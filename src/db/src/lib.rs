@@ -1,9 +1,9 @@
 //! The replicated database: 65 CRDT documents, of which 64 hold the nodes and one holds the groups and settings.
 //!
 //! The documents use Automerge's format, but logical time decides between concurrent versions of a value. This crate
-//! applies changes with its own code, so that history can be dropped; the Automerge library reads backups and is the
-//! oracle in tests. The crate must never know about the network, the disk or leases: its caller stores and sends the
-//! changes.
+//! applies changes with its own code, so that history can be dropped; the Automerge library reads backups, and
+//! checks that code in tests and in every simulation (`oracle.rs`). The crate must never know about the network, the
+//! disk or leases: its caller stores and sends the changes.
 //!
 //! Only durable changes are visible. A change passes through three steps. [`Documents::write`] or
 //! [`Documents::receive`] adds it to its document, where it is not visible yet. The store saves it.
@@ -35,6 +35,9 @@ mod load;
 mod log;
 mod logical_time;
 mod migration;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod oracle;
 mod precondition;
 mod read_map;
 mod record;

@@ -390,6 +390,12 @@ impl Values {
         cells.map(|cell| Stored { value: &cell.value, op: cell.op(&self.actors), time: cell.time })
     }
 
+    /// Returns the operation that wrote the visible value of an attribute of the entity with this ID.
+    #[cfg(any(test, feature = "testing"))]
+    pub(super) fn visible_op(&self, id: &Entity, attribute: &str) -> Option<OpId> {
+        self.by_id(id)?.cell(attribute).map(|cell| cell.op(&self.actors))
+    }
+
     /// Returns a value as readers see it: a group list has names.
     fn text_of<'a>(&'a self, cell: &'a Cell) -> &'a str {
         if !self.groups.has_renamed() || &*cell.attribute != GROUPS {

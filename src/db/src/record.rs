@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use collective_types::manager_record::ManagerRecord;
+use collective_types::safeguards::{ALL_PREDECESSORS_GO, CONCURRENT_VERSIONS_STAY, LATEST_TIME_WINS};
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
@@ -35,6 +36,7 @@ const INTERNAL_KEYS: usize = 4;
 
 /// Returns the rank of a version among concurrent ones. The highest is visible.
 pub(super) fn precedence(time: LogicalTime, op: OpId) -> impl Ord + use<> {
+    let time = LATEST_TIME_WINS.prefers(time, || LogicalTime::NONE);
     // Counters differ between documents, so they must not decide between two commands that have the same time.
     (time, if time == LogicalTime::NONE { op.counter } else { 0 }, op.actor, op.counter)
 }
@@ -124,6 +126,7 @@ impl Record {
 
     /// Removes the versions `preds` of an attribute and adds a new one. Returns the removed versions.
     pub(super) fn write(&mut self, attribute: &str, new: Option<Cell>, preds: &[OpId], actors: &[Actor]) -> Versions {
+        let preds = ALL_PREDECESSORS_GO.prefers(preds, || preds.get(..1).unwrap_or_default());
         let (replaced, mut kept): (Versions, Versions) =
             self.take(attribute).into_iter().partition(|cell| preds.contains(&cell.op(actors)));
         if let Some(new) = new {
@@ -137,6 +140,8 @@ impl Record {
             kept.is_sorted_by_key(|cell| precedence(cell.time, cell.op(actors))),
             "the version with the highest precedence must be last"
         );
+        let dropped = CONCURRENT_VERSIONS_STAY.prefers(0, || kept.len().saturating_sub(1));
+        kept.drain(..dropped);
         self.store(kept);
 
         // A definition or removal decides which of the other values belong to the entity.

@@ -2,7 +2,7 @@
 //!
 //! Members exchange changes in Automerge's encoding, and the read map follows Automerge's merge rules. No document of
 //! the Automerge library is held in memory, because it would keep every change forever. Past values and their authors
-//! are in the history on disk. Tests compare both with the library.
+//! are in the history on disk. `oracle.rs` compares the result with the library.
 //!
 //! Version vectors, heads and operations for the read map cover durable changes only. Peers may also be sent the
 //! others, because a later change that they have may depend on them.

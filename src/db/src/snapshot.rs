@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 
 use automerge::ChangeHash;
+use collective_types::safeguards::SNAPSHOT_HAS_TOMBSTONES;
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
@@ -21,6 +22,7 @@ use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::logical_time::Timestamp;
 use super::read_map::Values;
+use super::record::TOMBSTONE;
 
 /// The magic number of a snapshot. It differs from that of the Automerge documents that earlier releases store.
 const MAGIC: &[u8; 4] = b"snp1";
@@ -97,7 +99,13 @@ impl Snapshot {
 
     /// Creates a snapshot from the values of a document in the read map.
     pub(super) fn new(values: &Values, shard: ShardId, reached: Reached, heads: Tips, has_history_gap: bool) -> Self {
-        Self { reached, heads, values: values.of_shard(shard), has_history_gap }
+        let all = values.of_shard(shard);
+        let values = SNAPSHOT_HAS_TOMBSTONES.prefers(all, || {
+            let mut values = values.of_shard(shard);
+            values.retain(|written| written.op.value.as_deref() != Some(TOMBSTONE));
+            values
+        });
+        Self { reached, heads, values, has_history_gap }
     }
 
     /// Encodes and compresses the snapshot.

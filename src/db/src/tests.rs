@@ -13,6 +13,7 @@ mod convergence;
 mod late_writes;
 mod migration;
 mod names;
+mod oracle;
 mod pending;
 mod reads;
 mod snapshot_format;

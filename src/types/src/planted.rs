@@ -257,6 +257,14 @@ bugs! {
     GivesWayUnasked = "gives-way-unasked",
     /// One unreachable BMC demotes a member for all nodes.
     OneBmcDemotes = "one-bmc-demotes",
+    /// Of the concurrent versions of a value, only the winner is kept.
+    ConcurrentVersionDropped = "concurrent-dropped",
+    /// A write that resolves a conflict replaces only the first of its predecessors.
+    PredecessorIgnored = "predecessor-ignored",
+    /// A snapshot leaves out the tombstones.
+    SnapshotDropsTombstones = "tombstones-dropped",
+    /// The highest operation counter decides between concurrent versions, whatever their logical times.
+    HighestCounterWins = "highest-counter-wins",
 }
 
 impl Planted {

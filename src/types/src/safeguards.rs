@@ -202,4 +202,12 @@ safeguards! {
     END_WINS = ArmedRecordWins,
     /// I16: no installer starts on a node with a reservation that its deployment did not override.
     RESERVATION_STOPS_INSTALLER = ReservedIsInstalled,
+    /// I37: a version stays until a write replaces it, even if a concurrent one hides it.
+    CONCURRENT_VERSIONS_STAY = ConcurrentVersionDropped,
+    /// I37: a write replaces every version that its author had seen.
+    ALL_PREDECESSORS_GO = PredecessorIgnored,
+    /// I37: a snapshot has the tombstones, which must still hide writes that arrive late.
+    SNAPSHOT_HAS_TOMBSTONES = SnapshotDropsTombstones,
+    /// I37: logical time decides between concurrent versions.
+    LATEST_TIME_WINS = HighestCounterWins,
 }

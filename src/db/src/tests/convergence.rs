@@ -1,11 +1,38 @@
 //! Property test of convergence: members that write, save, compact, crash and sync in any order end with the same
-//! database, which also matches the Automerge library's result.
+//! database, which also matches the Automerge library's result after every save, in both document formats.
+
+use collective_types::manager_record::ManagerRecord;
 
 use super::*;
+use crate::oracle::Oracle;
+
+/// The attributes that are written: the one that defines a node, two plain ones, and one that outlives a node.
+const ATTRIBUTES: [&str; 4] = [PRESENT, "custom.a", "custom.b", ManagerRecord::ATTRIBUTE];
+
+/// The document formats in which the members of a case write.
+#[derive(Clone, Copy, Debug)]
+enum Formats {
+    First,
+    Second,
+    /// Each write has either, as around a migration.
+    Both,
+}
+
+impl Formats {
+    /// Returns the options for a write whose drawn time is `time`.
+    fn options(self, time: u64, leaves_tombstones: bool) -> WriteOptions {
+        let time = match self {
+            Self::First => LogicalTime::NONE,
+            Self::Second => LogicalTime(time + 1),
+            Self::Both => LogicalTime(time / 2),
+        };
+        WriteOptions { time, leaves_tombstones, rewrites: false }
+    }
+}
 
 #[derive(Clone, Debug)]
 enum Step {
-    Write { replica: usize, node: u8, attribute: u8, value: Option<u8> },
+    Write { replica: usize, node: u8, attribute: usize, value: Option<u8>, time: u64, leaves_tombstones: bool },
     Save { replica: usize },
     Forget { replica: usize },
     BeginSnapshots { replica: usize },
@@ -15,15 +42,19 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
+    // With few times in any order, writes often tie, arrive late, or precede the definition of their node.
+    let write =
+        (0..3_usize, 0..2_u8, 0..ATTRIBUTES.len(), proptest::option::weighted(0.6, 0..3_u8), 0..6_u64, any::<bool>());
     prop_oneof![
-        3 => (0..3_usize, 0..3_u8, 0..3_u8, proptest::option::of(0..3_u8))
-            .prop_map(|(replica, node, attribute, value)| Step::Write { replica, node, attribute, value }),
-        1 => (0..3_usize).prop_map(|replica| Step::Save { replica }),
+        8 => write.prop_map(|(replica, node, attribute, value, time, leaves_tombstones)| {
+            Step::Write { replica, node, attribute, value, time, leaves_tombstones }
+        }),
+        3 => (0..3_usize).prop_map(|replica| Step::Save { replica }),
         2 => (0..3_usize).prop_map(|replica| Step::Forget { replica }),
         2 => (0..3_usize).prop_map(|replica| Step::BeginSnapshots { replica }),
         2 => (0..3_usize).prop_map(|replica| Step::FinishSnapshots { replica }),
         1 => (0..3_usize).prop_map(|replica| Step::Crash { replica }),
-        2 => (0..3_usize, 0..3_usize, 1..4_usize).prop_map(|(from, to, most)| Step::Send { from, to, most }),
+        4 => (0..3_usize, 0..3_usize, 1..4_usize).prop_map(|(from, to, most)| Step::Send { from, to, most }),
     ]
 }
 
@@ -46,6 +77,14 @@ struct Replica {
 }
 
 impl Replica {
+    /// Writes one value, and returns the change unless the value exists already.
+    fn write(&mut self, put: Put, author: Actor, options: WriteOptions) -> Option<NewChange> {
+        let batch = self.documents.cut_with(vec![put], options).expect("valid").remove(0).expect("a batch");
+        let change = self.documents.write_batch(&batch, author, NOON, None).expect("writable").changes.pop()?;
+        self.unsaved.push(Saving::Change(change.clone()));
+        Some(change)
+    }
+
     /// Stores everything in order.
     fn save(&mut self) {
         for saving in self.unsaved.drain(..) {
@@ -152,28 +191,35 @@ fn a_change_that_is_written_while_a_snapshot_is_encoded_stays_in_the_store() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 96,
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn members_converge_whatever_the_order_and_agree_with_automerge(
-        steps in proptest::collection::vec(step(), 1..50)
+        formats in proptest::sample::select(vec![Formats::First, Formats::Second, Formats::Both]),
+        steps in proptest::collection::vec(step(), 1..70),
     ) {
         let mut replicas: Vec<_> = (0..3).map(|_| Replica::default()).collect();
-        let mut changes = Vec::new();
+        let mut oracle = Oracle::default();
         for step in steps {
             match step {
-                Step::Write { replica, node: number, attribute, value } => {
-                    let Replica { documents, unsaved, lives, .. } = &mut replicas[replica];
-                    let n = node(&format!("n{number}"));
-                    let attribute = [PRESENT, "custom.a", "custom.b"][usize::from(attribute)];
+                Step::Write { replica, node: number, attribute, value, time, leaves_tombstones } => {
                     let value = value.map(|value| value.to_string());
-                    let puts = [Put { entity: n, attribute: attribute.into(), value }];
-                    let author = actor(replica as u8 + 1 + 3 * *lives);
-                    let written = documents.write(&puts, author, NOON).expect("valid").changes;
-                    unsaved.extend(written.iter().cloned().map(Saving::Change));
-                    changes.extend(written);
+                    let put = Put::new(node(&format!("n{number}")), ATTRIBUTES[attribute], value);
+                    let author = actor(replica as u8 + 1 + 3 * replicas[replica].lives);
+                    let options = formats.options(time, leaves_tombstones);
+                    if let Some(change) = replicas[replica].write(put, author, options) {
+                        oracle.record(change.id, &change.bytes);
+                    }
                 }
-                Step::Save { replica } => replicas[replica].save(),
+                Step::Save { replica } => {
+                    replicas[replica].save();
+                    oracle.check(&replicas[replica].documents).map_err(TestCaseError::fail)?;
+                }
                 Step::Forget { replica } => replicas[replica].forget(),
                 Step::BeginSnapshots { replica } => replicas[replica].begin_snapshots(),
                 Step::FinishSnapshots { replica } => replicas[replica].finish_snapshots(),
@@ -181,6 +227,7 @@ proptest! {
                 Step::Send { from, to, most } => send(&mut replicas, from, to, most),
             }
         }
+
         for _ in 0..2 {
             for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 2), (2, 1), (1, 0)] {
                 replicas[from].save();
@@ -188,17 +235,18 @@ proptest! {
                 replicas[to].save();
             }
         }
-        replicas.iter_mut().for_each(Replica::crash);
-        let all: Vec<_> = replicas.iter().map(|replica| &replica.documents).collect();
-        for other in &all[1..] {
-            prop_assert_eq!(all[0].digests(), other.digests());
-            prop_assert_eq!(dump(all[0]), dump(other));
+
+        // Each member is checked as it has merged, and as it loads from its store.
+        for replica in &mut replicas {
+            oracle.check(&replica.documents).map_err(TestCaseError::fail)?;
+            replica.crash();
+            oracle.check(&replica.documents).map_err(TestCaseError::fail)?;
         }
-        // A crash may have lost what no other member had.
-        changes.retain(|change| all[0].is_durable(&change.id));
-        for loaded in [reloaded(all[0]), by_automerge(&changes)] {
-            prop_assert_eq!(dump(all[0]), dump(&loaded));
-            prop_assert_eq!(all[0].digests(), loaded.digests());
+
+        let first = &replicas[0].documents;
+        for other in [&replicas[1].documents, &replicas[2].documents, &reloaded(first)] {
+            prop_assert_eq!(first.digests(), other.digests());
+            prop_assert_eq!(dump(first), dump(other));
         }
     }
 }
