@@ -30,7 +30,7 @@ use crate::machine::{DRAIN, Defect, Evidence, Machine, State};
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::runner::jobs::report_request;
-use crate::runner::{Platform, Runner, View, WITHIN};
+use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
 use crate::workload::Load;
 
 /// The number of the first operator's fleet. Those of plain rollouts have lower ones.
@@ -93,11 +93,26 @@ impl<P: Platform> Runner<P> {
             let mut operator = Operator::new(runner.clone(), FIRST_TURN + turn, end);
             let machines = runner.clone();
             tokio::spawn(async move { machines.run_machines(FIRST_TURN + turn).await });
+            if runner.lock().has_sites {
+                tokio::spawn(runner.clone().watch_site(FIRST_TURN + turn, operator.nodes[0].clone()));
+            }
             tokio::spawn(async move {
                 operator.play().await;
                 operator.clean_up().await;
             });
         });
+    }
+
+    /// Tells an operator's ledger when the site of this node has lost the collective.
+    async fn watch_site(self, turn: u64, node: NodeName) {
+        loop {
+            self.sleep(LOOK).await;
+            let mut state = self.lock();
+            let is_partitioned =
+                state.site_members(&node).is_some_and(|site| !site.iter().any(|at| state.is_seated(*at)));
+            let Some(ledger) = state.fleets.get_mut(&turn).and_then(|fleet| fleet.ledger.as_mut()) else { return };
+            ledger.was_site_partitioned |= is_partitioned;
+        }
     }
 }
 
@@ -175,7 +190,13 @@ impl<P: Platform> Operator<P> {
             let probe = self.runner.request(member, Request::BootVersion, POLL).await;
             if matches!(probe, Some(Response::BootVersion(found)) if !found.stale) {
                 let response = self.runner.request(member, request.clone(), WITHIN).await?;
-                let Response::Error(refused) = &response else { return Some(response) };
+                let Response::Error(refused) = &response else {
+                    let mut state = self.runner.lock();
+                    if state.has_sites && !state.is_seated(member) {
+                        state.count("operator order at a partitioned site");
+                    }
+                    return Some(response);
+                };
                 match refused.error.code {
                     ErrorCode::NoQuorum | ErrorCode::TryAgain => {}
                     ErrorCode::ConditionFailed | ErrorCode::NotFound | ErrorCode::NeedsForce => return Some(response),
@@ -189,7 +210,10 @@ impl<P: Platform> Operator<P> {
 
     /// Returns whether a member has passed the read barrier, and so has every acknowledged order.
     async fn has_caught_up(&self, member: usize) -> bool {
-        matches!(self.runner.request(member, Request::CatchUp, WITHIN).await, Some(Response::Done(_)))
+        let has_passed = matches!(self.runner.request(member, Request::CatchUp, WITHIN).await, Some(Response::Done(_)));
+        // At a partitioned site, the barrier covers only the site's own writes.
+        let state = self.runner.lock();
+        has_passed && (!state.has_sites || state.is_seated(member))
     }
 
     /// Sends a query to a member that has every acknowledged order.
@@ -437,7 +461,10 @@ impl<P: Platform> Operator<P> {
 
     /// Ends the run unless an invariant holds.
     fn require(&self, holds: bool, rule: Rule, what: &str) -> Option<()> {
-        self.runner.stop_on_violation(if holds { Ok(()) } else { Err((rule, what.to_owned())) })
+        if holds || !self.ledger(|ledger| ledger.demands(rule)) {
+            return Some(());
+        }
+        self.runner.stop_on_violation(Err((rule, what.to_owned())))
     }
 
     async fn power_off(&mut self) -> Option<()> {

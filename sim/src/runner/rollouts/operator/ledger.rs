@@ -4,7 +4,7 @@
 //! - I26: a disk is erased only under a consent that is still valid.
 //! - I27: a machine that the newest order has powered off stays off.
 //! - I28: after a rollback, every machine boots a revision that has been good. The rollback of a staged version may
-//!   also leave a machine on the released one, or on one that is older than its target.
+//!   also leave a machine on the released one, or on an older one that a rollout holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,16 @@ use collective_types::name::NodeName;
 use crate::check::Rule;
 use crate::machine::Command;
 use crate::runner::rollouts::fleet::Verdict;
+
+/// The invariants on versions, which do not hold at a partitioned site.
+const NEED_THE_COLLECTIVE: [Rule; 6] = [
+    Rule::StagedStays,
+    Rule::RollbackIsGood,
+    Rule::SyncDelivers,
+    Rule::RollbackSpares,
+    Rule::RolloutFinishes,
+    Rule::NoOlderOverlay,
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Flaw {
@@ -58,7 +68,7 @@ impl Build {
     }
 }
 
-/// What the rollback of a staged build leaves in place.
+/// The rollback of a staged build, which changes nothing that is released.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Spared {
     pub(super) released: Build,
@@ -66,9 +76,9 @@ pub(super) struct Spared {
 }
 
 impl Spared {
-    /// The target itself must have been good, unless it is the released build.
-    fn includes(self, build: Build) -> bool {
-        build.is_no_newer_than(self.released) || (build != self.target && build.is_no_newer_than(self.target))
+    /// Returns whether a build may stay without having been good. No staged one may, not even the target.
+    const fn includes(self, build: Build) -> bool {
+        build.is_no_newer_than(self.released)
     }
 }
 
@@ -107,6 +117,8 @@ pub(crate) struct Ledger {
     pub(super) degraded_boots: BTreeSet<(NodeName, u64)>,
     /// Whether the operator has stopped, possibly with an order of unknown outcome.
     pub(super) is_closed: bool,
+    /// Whether the site of the machines has been without the collective since the operator began.
+    pub(super) was_site_partitioned: bool,
 }
 
 impl Ledger {
@@ -169,8 +181,10 @@ impl Ledger {
     pub(super) fn on_loaded(&mut self, node: &NodeName, build: Build, rollback: Option<usize>) -> Verdict {
         let is_spared = self.spared.is_some_and(|spared| spared.includes(build));
         if rollback.is_some() && rollback == self.rollback && !self.good.contains(&build) && !is_spared {
-            return self.violation(Rule::RollbackIsGood, format!("after a rollback, {node} boots {build:?}"));
+            let target = self.spared.map(|spared| format!(" to {:?}", spared.target)).unwrap_or_default();
+            return self.violation(Rule::RollbackIsGood, format!("after a rollback{target}, {node} boots {build:?}"));
         }
+
         for part in build.flaws() {
             let Some(Exposure { allowed, machines, .. }) = self.staged.get_mut(&part) else { continue };
             machines.insert(node.clone());
@@ -227,7 +241,52 @@ impl Ledger {
         Ok(())
     }
 
+    /// Returns whether an invariant applies to the machines.
+    ///
+    /// A partitioned site deploys the versions that it last received, and the collective decides without knowing what
+    /// has happened there. The operator can then no longer tell which version a machine must get.
+    pub(super) fn demands(&self, rule: Rule) -> bool {
+        !self.was_site_partitioned || !NEED_THE_COLLECTIVE.contains(&rule)
+    }
+
     fn violation(&self, rule: Rule, what: String) -> Verdict {
-        if self.is_closed { Ok(()) } else { Err((rule, what)) }
+        if self.is_closed || !self.demands(rule) { Ok(()) } else { Err((rule, what)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn build(image: u64, flaw: Option<Flaw>) -> Build {
+        Build { image: Part { number: image, flaw }, overlay: Part::default() }
+    }
+
+    #[test]
+    fn after_a_staged_rollback_a_machine_boots_no_staged_build_that_has_never_worked() {
+        let node = NodeName::new("n1").expect("a name");
+        let (released, target) = (build(1, None), build(3, None));
+        let mut ledger = Ledger::default();
+        ledger.on_came_up(target);
+        ledger.on_rolled_back(Some(Spared { released, target }));
+
+        let failed = [2, 4].map(|image| build(image, Some(Flaw::Hangs)));
+        let is_allowed = [released, target, failed[0], failed[1]]
+            .map(|build| ledger.on_loaded(&node, build, ledger.rollback).is_ok());
+        assert_eq!(is_allowed, [true, true, false, false]);
+    }
+
+    #[test]
+    fn a_partition_of_the_site_excuses_a_wrong_version_but_no_erasure_or_power_on() {
+        let node = NodeName::new("n1").expect("a name");
+        let bad = build(1, Some(Flaw::Hangs));
+        for was_site_partitioned in [false, true] {
+            let mut ledger = Ledger { was_site_partitioned, ..Ledger::default() };
+            ledger.on_staged(bad.image);
+            assert_eq!(ledger.on_loaded(&node, bad, None).is_ok(), was_site_partitioned);
+
+            assert!(ledger.on_erased(&node, false).is_err());
+            assert!(ledger.on_powered_off(&node, false).is_err());
+        }
     }
 }
