@@ -145,6 +145,11 @@ impl Mesh {
         self.restored.or(self.ideal_voters).map_or(eligible, |voters| voters.min(eligible))
     }
 
+    /// Returns whether a member is the only voter, or the only member of a site.
+    fn is_quorum_alone(&self, member: usize) -> bool {
+        (self.voters() == 1 && self.role(member).votes()) || self.sites.iter().any(|site| site.members == [member])
+    }
+
     pub(crate) fn role(&self, member: usize) -> Role {
         if self.witnesses.contains(&member) {
             Role::Witness
@@ -391,12 +396,15 @@ impl Scenario {
         let first = expanded.faults.len() as u64;
         // With missing connections, the members without permanent faults might not be able to form a quorum.
         let random = Random { forever: random.forever && self.mesh.unlinked.is_empty(), ..random.clone() };
-        let drawn = if random.ordinary {
+        let mut drawn = if random.ordinary {
             let nodes = Vec::from_iter(self.node_names());
             crate::fault::ordinary::plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random, &nodes)
         } else {
             plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random, self.profile())
         };
+        // R9: only other members can tell a clone from its original, and a quorum of one asks no others.
+        drawn.retain(|fault| !matches!(fault.kind, crate::fault::Kind::Clone { member, .. } if self.mesh.is_quorum_alone(member)));
+
         // A clone needs a machine to run on.
         let is_clone = |fault: &Fault| matches!(fault.kind, crate::fault::Kind::Clone { .. });
         if drawn.iter().any(is_clone) {
@@ -599,6 +607,23 @@ mod tests {
     use super::*;
     use crate::fault::words;
     use crate::run::run;
+
+    #[test]
+    fn a_member_that_is_a_quorum_by_itself_is_never_cloned_at_random() {
+        for (mesh, expected) in [
+            ("", &[0, 1, 2, 3][..]),
+            ("mesh.nonvoting = ['m1', 'm2', 'm3']", &[1, 2, 3]),
+            ("mesh.sites = [{ name = 'a', members = 'm1', nodes = 'n0' }]", &[0, 2, 3]),
+            ("mesh.sites = [{ name = 'a', members = ['m1', 'm2'], nodes = 'n0' }]", &[0, 1, 2, 3]),
+        ] {
+            let text = format!("mesh.members = 4\n{mesh}\nrandom = {{ kinds = ['clone'], swarm = false }}");
+            let scenario = Scenario::parse(&text).expect("valid");
+            let faults = (0..40).flat_map(|seed| scenario.expanded(seed).faults);
+            let cloned: std::collections::BTreeSet<_> =
+                faults.filter(|fault| fault.kind.word() == "clone").flat_map(|fault| fault.kind.forgets()).collect();
+            assert_eq!(Vec::from_iter(cloned), expected, "{mesh}");
+        }
+    }
 
     #[test]
     fn every_kind_of_fault_has_a_scenario_of_its_own() {
