@@ -108,7 +108,7 @@ enum Command {
         /// The scenario (see `collective-sim list`)
         scenario: String,
     },
-    /// Run many seeds and stop at the first violation
+    /// Run many seeds, count their verdicts, and stop at the first violation
     Sweep {
         #[command(flatten)]
         which: Which,
@@ -124,6 +124,9 @@ enum Command {
         /// Time limit for the sweep, such as 10m
         #[arg(long, value_parser = units::read_duration)]
         budget: Option<u64>,
+        /// Also measure the outages, in a second run of each seed
+        #[arg(long)]
+        probe: bool,
         /// Continue after a violation
         #[arg(long)]
         keep_going: bool,
@@ -337,7 +340,7 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
     match command {
         Command::Run(args) => run_one(&args),
         Command::Trial(trial) => netns::trial::run(&trial),
-        Command::Sweep { which, seeds, jobs, level, budget, keep_going, out, no_shrink, output } => {
+        Command::Sweep { which, seeds, jobs, level, budget, probe, keep_going, out, no_shrink, output } => {
             let budget = budget.map(Duration::from_nanos);
             let window = which.window;
             let (scenario, apart) = match level {
@@ -345,7 +348,8 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
                 Level::Quic => (quic::find(&which)?, Some(which)),
                 Level::Netns => bail!("{REAL_TIME}: run the seeds one at a time"),
             };
-            let how = Sweep { seeds, jobs: jobs.max(1), keep_going, budget, out, window, shrinks: !no_shrink, apart };
+            let how =
+                Sweep { seeds, jobs: jobs.max(1), probe, keep_going, budget, out, window, shrinks: !no_shrink, apart };
             sweep(&scenario, &how, output == Plain::Json)
         }
         Command::Replay { case, seed, level, diff, story } => match seed {
@@ -353,7 +357,8 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
             Some(seed) if level == Level::Quic => {
                 let which = Which { scenario: case, window: None };
                 quic::find(&which)?;
-                compare(seed, &quic::run_apart(&which, seed, true)?, &quic::run_apart(&which, seed, true)?)
+                let options = Options { story: true, ..Options::default() };
+                compare(seed, &quic::run_apart(&which, seed, options)?, &quic::run_apart(&which, seed, options)?)
             }
             Some(seed) => {
                 let scenario = Which { scenario: case, window: None }.find(Level::Core)?;
@@ -430,7 +435,7 @@ fn run_one(args: &RunArgs) -> anyhow::Result<u8> {
     let until_ms = args.until.map(|until| until / fault::MS);
     let mut report = play(Options { story: args.story, trace, probe, until_ms, ..Options::default() })?;
     if shows_outages && !probe {
-        let probed = play(Options { probe: true, skips_final_checks: true, until_ms, ..Options::default() })?;
+        let probed = play(Options { until_ms, ..Options::only_probes() })?;
         report.add_probed(probed, &args.command_with_probes());
     }
     if !args.probe {
@@ -541,8 +546,7 @@ fn check(path: &Path) -> anyhow::Result<u8> {
 }
 
 fn coverage(scenario: &Scenario, seeds: (u64, u64), jobs: usize) -> anyhow::Result<u8> {
-    let how =
-        Sweep { seeds, jobs, keep_going: true, budget: None, out: None, window: None, shrinks: false, apart: None };
+    let how = Sweep { seeds, jobs, keep_going: true, ..Sweep::default() };
     let reports = run_all(scenario, &how)?;
     let seen = report::coverage(reports.values());
     let kinds = scenario.random.as_ref().map(|random| random.kinds.clone());

@@ -63,8 +63,9 @@ fn escape(text: &str) -> String {
 /// An interval in which a member managed a node: its start, its end, the member, and the end of the lease.
 type Tenure = (f64, f64, usize, f64);
 
-/// The lane of some nodes: their names, their managers, and the seconds in which they could not be controlled.
-type NodeLane<'a> = (String, &'a [Tenure], &'a [[usize; 2]]);
+/// The lane of some nodes: their names, their managers, the seconds in which they could not be controlled, and those
+/// in which they had no manager.
+type NodeLane<'a> = (String, &'a [Tenure], &'a [[usize; 2]], &'a [[usize; 2]]);
 
 /// The data of the page. Times are in seconds after load and faults began.
 #[derive(Debug, Default)]
@@ -189,19 +190,23 @@ impl Picture {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter_map(|(node, tenures)| Some((NodeName::new(node).ok()?, node, tenures))).collect();
         nodes.sort_by(|a, b| a.0.cmp(&b.0));
-        let mut groups: IndexMap<_, (Vec<&str>, &[Tenure])> = IndexMap::new();
+        let mut groups: IndexMap<_, (Vec<&str>, &[Tenure], &[[usize; 2]])> = IndexMap::new();
         for (node, name, tenures) in nodes {
             let history = tenures.iter().map(|(from, to, member, _)| ((from * 2.0) as u64, (to * 2.0) as u64, *member));
             let stalls = availability.and_then(|availability| availability.uncontrollable.get(&node));
             let stalls = stalls.map_or(&[][..], Vec::as_slice);
-            let (names, _) = groups.entry((history.collect::<Vec<_>>(), stalls)).or_insert((Vec::new(), tenures));
+            let unmanaged = availability.and_then(|availability| availability.unmanaged.get(&node));
+            let lane = (Vec::new(), tenures.as_slice(), unmanaged.map_or(&[][..], Vec::as_slice));
+            let (names, ..) = groups.entry((history.collect::<Vec<_>>(), stalls)).or_insert(lane);
             let represented = availability.and_then(|availability| availability.represented.get(&node));
             names.push(name);
             names.extend(represented.into_iter().flatten().map(NodeName::as_str));
         }
         groups
             .into_iter()
-            .map(|((_, stalls), (names, tenures))| (report::list(&names, "node"), tenures, stalls))
+            .map(|((_, stalls), (names, tenures, unmanaged))| {
+                (report::list(&names, "node"), tenures, stalls, unmanaged)
+            })
             .collect()
     }
 
@@ -298,7 +303,7 @@ mod tests {
 
         let picture = Picture::of(head, lines);
         let lanes = picture.grouped_nodes(report.availability.as_ref());
-        let stalls: Vec<_> = lanes.iter().map(|(names, _, stalls)| (names.as_str(), *stalls)).collect();
+        let stalls: Vec<_> = lanes.iter().map(|(names, _, stalls, _)| (names.as_str(), *stalls)).collect();
         assert_eq!(stalls, [("n[0-1]", &[][..]), ("n2", &[[1, 9]])]);
     }
 
@@ -361,7 +366,13 @@ mod tests {
         let text = text_of(&shown);
         // The legend and the states in the middle of the split are written only by the script.
         let words = ["400 nodes", "a[1-200] had no manager", "No node had two", "split m0 | m1 m2", "m0 is rejoining"];
-        for words in words.into_iter().chain(["isolated: no quorum", "m0 isolated", "m2 seated", "writes fail"]) {
+        for words in words.into_iter().chain([
+            "isolated: no quorum",
+            "m0 isolated",
+            "m2 seated",
+            "writes fail",
+            "has no manager",
+        ]) {
             assert!(text.contains(words), "the page does not show {words:?}: {text}");
         }
         assert!(picture.starts_with(b"\x89PNG"), "a picture of {} bytes", picture.len());

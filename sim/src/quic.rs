@@ -67,18 +67,20 @@ pub(crate) fn play(
     thread.join().map_err(|_| anyhow::anyhow!("the simulation panicked"))?
 }
 
-/// Runs it in a separate process, the only way to repeat several runs.
+/// Runs it in a separate process, the only way to repeat several runs. Of the options, only the story and the probes
+/// apply, and the probes get a second run.
 ///
 /// # Errors
 /// Fails if the process cannot be started, or prints no valid report.
-pub(crate) fn run_apart(what: &Which, seed: u64, tell: bool) -> anyhow::Result<Report> {
+pub(crate) fn run_apart(what: &Which, seed: u64, options: Options) -> anyhow::Result<Report> {
     let started = Instant::now();
     let program = std::env::current_exe().context("this program's own file")?;
     let window = what.window.map(|window| format!("--window={}", duration_to_text(window)));
     let output = Command::new(program)
-        .args(["run", &what.scenario, "--level", "quic", "--seed", &seed.to_string(), "-o", "json", "--no-probe"])
+        .args(["run", &what.scenario, "--level", "quic", "--seed", &seed.to_string(), "-o", "json"])
+        .args((!options.probe).then_some("--no-probe"))
         .args(window)
-        .args(tell.then_some("--story"))
+        .args(options.story.then_some("--story"))
         .stdin(Stdio::null())
         .output()
         .context("a run cannot be started")?;

@@ -41,8 +41,11 @@ pub(crate) struct Finding {
 }
 
 /// The kind of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, derive_more::Display,
+)]
 #[serde(rename_all = "lowercase")]
+#[display(rename_all = "UPPERCASE")]
 pub(crate) enum Label {
     /// Writes stayed possible, or no node waited longer than a failover.
     Ok,
@@ -76,12 +79,34 @@ pub(crate) struct Availability {
     pub(crate) timeline: Vec<timeline::Row>,
     /// For each member, the periods in which it could not write: the first second, and the one after the last.
     pub(crate) cannot_write: BTreeMap<String, Vec<[usize; 2]>>,
+    /// The longest period in which no member could write.
+    pub(crate) longest_write_outage: Outage,
+    /// The longest period in which one node was unavailable, including failovers.
+    pub(crate) longest_node_outage: Outage,
+    /// For each node, the periods in which it had no manager.
+    #[serde(skip)]
+    pub(crate) unmanaged: BTreeMap<NodeName, Vec<[usize; 2]>>,
     /// For each node, the periods in which it had a manager but could not be controlled.
     #[serde(skip)]
     pub(crate) uncontrollable: BTreeMap<NodeName, Vec<[usize; 2]>>,
     /// The nodes that were left out of a sample, by the simulated node that stands for them.
     #[serde(skip)]
     pub(crate) represented: BTreeMap<NodeName, Vec<NodeName>>,
+}
+
+/// The length of an outage. One that does not end is longer than any other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Outage {
+    /// Whether it lasted until the end of the run.
+    pub(crate) is_endless: bool,
+    /// For how long it was observed; 0 if there was no outage.
+    pub(crate) seconds: usize,
+}
+
+impl Display for Outage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.is_endless { f.write_str("until the end of the run") } else { write!(f, "{} s", self.seconds) }
+    }
 }
 
 impl Availability {
@@ -92,14 +117,19 @@ impl Availability {
         if probes.is_empty() {
             return None;
         }
+
         let samples = Samples { scenario, probes, represented: scenario.inventory().represented };
         let periods = |member| samples.write_gaps(member).iter().map(|gap| [gap.from, gap.to]).collect();
+        let node_gaps = samples.nodes().into_iter().flat_map(|node| samples.manager_gaps(node));
         Some(Self {
             summary: vec![summary::of_writes(&samples), summary::of_nodes(&samples)],
             notices: notices::of(&samples),
             timeline: timeline::of(&samples, repairs),
             cannot_write: (0..scenario.machines()).map(|member| (name(member), periods(member))).collect(),
-            uncontrollable: samples.nodes().into_iter().map(|node| (node.clone(), samples.stalls(node))).collect(),
+            longest_write_outage: samples.longest(samples.total_gaps()),
+            longest_node_outage: samples.longest(node_gaps),
+            unmanaged: samples.periods_by_node(|cause| !cause.has_manager()),
+            uncontrollable: samples.periods_by_node(Cause::has_manager),
             represented: samples.represented,
         })
     }
@@ -190,10 +220,18 @@ impl<'a> Samples<'a> {
         gaps
     }
 
-    /// Returns the periods in which the actions on a node failed although it had a manager.
-    fn stalls(&self, node: &NodeName) -> Vec<[usize; 2]> {
-        let gaps = self.gaps(|probe| probe.nodes.get(node)?.err().filter(|cause| cause.has_manager()));
-        gaps.iter().map(|gap| [gap.from, gap.to]).collect()
+    /// Returns for each node the periods in which it was unavailable for one of the wanted causes.
+    fn periods_by_node(&self, is_wanted: fn(Cause) -> bool) -> BTreeMap<NodeName, Vec<[usize; 2]>> {
+        let periods = |node| {
+            let gaps = self.gaps(|probe| probe.nodes.get(node)?.err().filter(|cause| is_wanted(*cause)));
+            gaps.iter().map(|gap| [gap.from, gap.to]).collect()
+        };
+        self.nodes().into_iter().map(|node| (node.clone(), periods(node))).collect()
+    }
+
+    fn longest(&self, gaps: impl IntoIterator<Item = Gap>) -> Outage {
+        let outage = |gap: Gap| Outage { is_endless: gap.to == self.probes.len(), seconds: gap.seconds() };
+        gaps.into_iter().map(outage).max().unwrap_or_default()
     }
 
     /// Returns whether a gap is hardly more than a period in which no member could write.

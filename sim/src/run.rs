@@ -10,11 +10,11 @@ use crate::check::{Rule, Violation};
 use crate::cpu_time::Spent;
 use crate::fault::MS;
 use crate::report::{self, Availability, Finding, Label};
-use crate::runner::action_probes::mark_unavailable;
 use crate::runner::admin::Repair;
 use crate::runner::fates::Fates;
 use crate::runner::probes::Probe;
 use crate::runner::run::Run;
+use crate::runner::stalls::mark_stalls;
 use crate::runner::steps::StepResult;
 use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::Scenario;
@@ -36,7 +36,7 @@ pub(crate) struct Report {
     pub(crate) seed: u64,
     /// The members, nodes and timing of the scenario, in one line.
     pub(crate) design: String,
-    /// The outages and their timeline; absent in sweeps and with `--no-probe`.
+    /// The outages and their timeline; absent with `--no-probe`, and in sweeps without `--probe`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) availability: Option<Availability>,
     /// Whether the guarantees held, and which expectations failed.
@@ -77,6 +77,9 @@ pub(crate) struct Report {
     /// Whether the outages were measured in a second run.
     #[serde(skip)]
     pub(crate) has_probe_run: bool,
+    /// Whether only that run has the violation that decides the exit code.
+    #[serde(skip)]
+    pub(crate) is_violated_by_probes: bool,
     #[serde(skip)]
     pub(crate) story: Vec<String>,
     #[serde(skip)]
@@ -89,7 +92,7 @@ pub(crate) struct Report {
 impl Report {
     /// Creates the report of a run, without its trace.
     pub(crate) fn of(scenario: &Scenario, seed: u64, run: &mut Run, time: u64, converged: Option<u64>) -> Self {
-        mark_unavailable(&mut run.probes);
+        mark_stalls(&mut run.probes);
         let begun = run.begun.unwrap_or(0);
         let violations = &run.checker.violations;
         // A missed expectation does not stop the run, and must not hide a later violation of a guarantee.
@@ -120,6 +123,7 @@ impl Report {
             probes: std::mem::take(&mut run.probes),
             story: std::mem::take(&mut run.story),
             has_probe_run: false,
+            is_violated_by_probes: false,
             trace: None,
             took_s: 0.0,
         }
@@ -141,6 +145,7 @@ impl Report {
             probed.writes.into_iter().for_each(|fates| self.adopt_if_worse(fates));
             return;
         }
+        self.is_violated_by_probes = true;
         self.exit = probed.exit;
         self.first = probed.first;
         self.violations.extend(probed.violations);

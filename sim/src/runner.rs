@@ -35,6 +35,7 @@ pub(crate) mod run;
 pub(crate) mod services;
 mod set_steps;
 mod setup;
+pub(crate) mod stalls;
 pub(crate) mod steps;
 #[cfg(test)]
 mod tests;
@@ -389,6 +390,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Returns the options of the second run of a seed, which measures its outages.
+    pub(crate) fn only_probes() -> Self {
+        Self { probe: true, skips_final_checks: true, ..Self::default() }
+    }
+
     /// Returns when the run stops, if that is before the scenario has ended.
     pub(crate) fn cut_short_at(&self, scenario: &Scenario) -> Option<u64> {
         self.until_ms.filter(|until_ms| *until_ms <= scenario.length_ms())

@@ -2,8 +2,8 @@
 (() => {
 const run = JSON.parse(document.getElementById("data").textContent);
 const SVG = "http://www.w3.org/2000/svg";
-// None of them is near the colour of what a member may be.
-const COLOURS = ["#3f6fd8", "#a3479b", "#7d6b1c", "#2a7f9e", "#b83a68", "#5a6b86", "#8a5a3c", "#5b52c4", "#7c4f8f", "#3d6478"];
+// None of them is near the colour of what a member may be, or near the red and orange of an unavailable node.
+const COLOURS = ["#3f6fd8", "#a3479b", "#7d6b1c", "#2a7f9e", "#4d6b14", "#5a6b86", "#8a5a3c", "#5b52c4", "#7c4f8f", "#3d6478"];
 const WORDS = [["seated", "seated: has quorum"], ["rejoining", "rejoining: catching up"], ["isolated", "isolated: no quorum"],
   ["partitioned", "partitioned: manages the nodes of its site"],
   ["paused", "paused"], ["down", "down"], ["removed", "removed"]];
@@ -110,10 +110,17 @@ run.members.forEach((member, number) => {
 });
 
 name(places.nodes + 1, "nodes", "heading");
-run.nodes.forEach(([node, bars, stalls], number) => {
+run.nodes.forEach(([node, bars, stalls, unmanaged], number) => {
   const y = places.nodes + HEADING + number * (LANE + GAP);
   name(y + 3, node);
   svg.append(make("rect", { class: "track", x: x(0), y, width: x(run.end) - x(0), height: LANE, rx: 4 }));
+  for (const [first, after] of unmanaged) {
+    // The probes come once per second, so the bars of the managers give more exact ends.
+    const from = Math.max(first - 1, 0, ...bars.map(bar => bar[1]).filter(end => end <= first + .25));
+    const to = Math.min(after, run.end, ...bars.map(bar => bar[0]).filter(start => start > first));
+    if (from < to)
+      hint(bar("unmanaged", from, to, y + 3, LANE - 6, "no manager", "on-isolated"), `${node} has no manager, ${seconds(from)} to ${seconds(to)}`);
+  }
   for (const [from, to, who, lease] of bars) {
     const member = run.members[who];
     // Two that act at once share the lane, so that both are seen.
@@ -154,6 +161,7 @@ function explain(shapes, text) {
 const used = new Set(run.lanes.flat().map(bar => bar[2]));
 for (const [word, text] of WORDS) if (used.has(word)) explain([make("rect", { class: "bar " + word, width: 18, height: 14 })], text);
 if (svg.querySelector(".no-writes")) explain([make("rect", { class: "no-writes", y: 5, width: 18, height: 4 })], "writes fail");
+if (svg.querySelector(".unmanaged")) explain([make("rect", { class: "unmanaged", width: 18, height: 14 })], "has no manager");
 if (svg.querySelector(".stalled")) explain([make("rect", { class: "stalled", width: 18, height: 14 })], "has a manager, but actions fail");
 if (run.faults.some(fault => fault[3].length)) explain([make("rect", { class: "cut", width: 18, height: 14 })], "partitioned from others");
 if (run.nodes.some(([, bars]) => bars.some(bar => bar[3] > bar[1])))

@@ -4,7 +4,6 @@ use collective_types::count::count;
 
 use super::Label;
 use crate::notation::units::in_seconds;
-use crate::notation::values::tag;
 use crate::run::Report;
 use crate::runner::steps::StepResult;
 
@@ -15,7 +14,7 @@ const ROWS_MAX: usize = 40;
 pub(crate) fn render(report: &Report) -> String {
     let Report { scenario, seed, events, design, .. } = report;
     let mut lines = vec![format!("{scenario}: {design}, seed {seed}"), String::new()];
-    lines.extend(report.findings().map(|finding| format!("{:7} {}", tag(&finding.label).to_uppercase(), finding.text)));
+    lines.extend(report.findings().map(|finding| format!("{:7} {}", finding.label.to_string(), finding.text)));
     let rows = timeline(report);
     if !rows.is_empty() {
         lines.push(String::new());

@@ -11,7 +11,7 @@ use collective_api::{ErrorCode, Request, Response};
 use collective_types::name::NodeName;
 
 use super::probes::{Cause, Probe};
-use super::{Platform, Runner, View, WITHIN};
+use super::{Platform, Runner, View};
 use crate::fault::{Kind, SECOND};
 use crate::outcome::Outcome;
 
@@ -134,56 +134,4 @@ fn obstacle(state: &impl View, node: &NodeName, manager: usize, of_writes: Cause
 fn waits_for_bmc(probes: &[Probe], node: &NodeName) -> bool {
     let mut samples = probes.iter().rev().map_while(|probe| probe.actions.get(node));
     samples.find(|sample| sample.state != ActionState::Skipped).is_some_and(|last| last.state == ActionState::Pending)
-}
-
-/// Marks each node as unavailable in the seconds in which its action failed, and while no action on it completed for
-/// longer than a write may take.
-pub(crate) fn mark_unavailable(probes: &mut [Probe]) {
-    let nodes: BTreeSet<_> = probes.iter().flat_map(|probe| probe.actions.keys()).cloned().collect();
-    for node in nodes {
-        let mut completions = BTreeSet::new();
-        for (second, probe) in probes.iter().enumerate() {
-            if let Some(ActionSample { state: ActionState::Completed(took), .. }) = probe.actions.get(&node) {
-                completions.insert(second + took);
-            }
-        }
-        let end = probes.len();
-        for (second, probe) in probes.iter_mut().enumerate() {
-            let Some(sample) = probe.actions.get(&node) else { continue };
-            if completions.contains(&second) {
-                continue;
-            }
-            let stalled_from = completions.range(..second).next_back().map_or(0, |last| last + 1);
-            let stalled_to = completions.range(second..).next().copied().unwrap_or(end);
-            if sample.state == ActionState::Failed || stalled_to - stalled_from >= WITHIN.as_secs() as usize {
-                probe.nodes.insert(node.clone(), Err(sample.obstacle));
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ActionState::{Completed, Failed};
-    use super::*;
-
-    #[test]
-    fn a_node_is_unavailable_while_actions_fail_or_stall_but_not_while_they_are_only_slow() {
-        let node = NodeName::new("n0").expect("a name");
-        for (states, expected) in [
-            (vec![Completed(0), Failed, Completed(0)], vec![1]),
-            (vec![Completed(3); 8], vec![]),
-            ([0, 5, 4, 3, 2, 1, 0].map(Completed).to_vec(), vec![1, 2, 3, 4, 5]),
-        ] {
-            let mut probes = vec![Probe::default(); states.len()];
-            for (probe, state) in probes.iter_mut().zip(states) {
-                probe.nodes.insert(node.clone(), Ok(0));
-                probe.actions.insert(node.clone(), ActionSample { manager: 0, obstacle: Cause::ActionsFail, state });
-            }
-            mark_unavailable(&mut probes);
-            let unavailable: Vec<_> =
-                (0..probes.len()).filter(|second| probes[*second].nodes[&node].is_err()).collect();
-            assert_eq!(unavailable, expected);
-        }
-    }
 }

@@ -24,8 +24,8 @@ const RENEWAL_POLL_INTERVAL: u64 = 20 * MS;
 /// One second of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Probe {
-    /// For each member, whether a write that was asked for then succeeded; null if the run ended before the answer, or
-    /// if it was not a member then.
+    /// For each member, whether a write that was asked for then succeeded, and not only after a stall of 5 s or more;
+    /// null if the run ended before the answer, or if it was not a member then.
     pub(crate) writes: Vec<Option<bool>>,
     /// For each node, the number of the member that managed it and was awake; null if there was none.
     pub(crate) managers: Vec<Option<usize>>,
@@ -49,6 +49,8 @@ pub(crate) struct MemberSample {
     pub(crate) has_quorum: bool,
     /// Why a write fails, if it does.
     pub(crate) obstacle: Cause,
+    /// After how many whole seconds its write was acknowledged, if it was.
+    pub(crate) write_took_s: usize,
     /// A node of its site, and whether a write to that node succeeded.
     pub(crate) site_node: Option<NodeName>,
     pub(crate) writes_in_site: bool,
@@ -138,12 +140,13 @@ impl<P: Platform> Runner<P> {
             let outside = state.nodes.iter().map(|(node, _)| node).find(|node| state.site_members(node).is_none());
             for members in probed_together(&*state, &probe) {
                 if let Some(own) = &probe.members[members[0]].site_node {
-                    self.probe_write(second, members.clone(), Some(own.clone()), |probe, member, is_done| {
-                        probe.members[member].writes_in_site = is_done;
+                    self.probe_write(second, members.clone(), Some(own.clone()), |probe, member, took_s| {
+                        probe.members[member].writes_in_site = took_s.is_some();
                     });
                 }
-                self.probe_write(second, members, outside.cloned(), |probe, member, is_done| {
-                    probe.writes[member] = Some(is_done);
+                self.probe_write(second, members, outside.cloned(), |probe, member, took_s| {
+                    probe.writes[member] = Some(took_s.is_some());
+                    probe.members[member].write_took_s = took_s.unwrap_or(0);
                 });
             }
             state.probes.push(probe);
@@ -171,21 +174,24 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Writes through the first of these members, and records the result for each of them.
+    /// Writes through the first of these members, and records for each of them after how many whole seconds the write
+    /// succeeded, if it did.
     fn probe_write(
         &self,
         second: usize,
         members: Vec<usize>,
         node: Option<NodeName>,
-        record: fn(&mut Probe, usize, bool),
+        record: fn(&mut Probe, usize, Option<usize>),
     ) {
         let runner = self.clone();
         tokio::spawn(async move {
+            let began = runner.lock().time();
             let outcome = runner.send_probe_write(members[0], node).await;
             // A step may have removed the node. Only a member that accepts writes returns that error.
             let is_done = matches!(outcome, Outcome::Done | Outcome::Refused(ErrorCode::NotFound));
+            let took_s = ((runner.lock().time() - began) / SECOND) as usize;
             for member in members {
-                record(&mut runner.lock().probes[second], member, is_done);
+                record(&mut runner.lock().probes[second], member, is_done.then_some(took_s));
             }
         });
     }
@@ -246,8 +252,7 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
         None => was_member,
     };
     let reached = reachable(state, member, voters);
-    let mut storing = voters.to_vec();
-    storing.retain(|voter| !state.active.has(&Kind::DiskFull(*voter)));
+    let disks = disk_obstacle(state, member, voters);
     let obstacle = if has_lost_disk(state, member) {
         Cause::DiskLost
     } else if !state.is_running(member) {
@@ -256,15 +261,10 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
         Cause::Paused
     } else if reached < majority(voters.len()) {
         Cause::Votes { reached, voters: voters.len() }
-    } else if state.active.has(&Kind::DiskFull(member)) {
-        Cause::DiskFull
-    } else if reachable(state, member, &storing) < majority(voters.len()) {
-        Cause::VotersFull { full: voters.len() - storing.len(), voters: voters.len() }
+    } else if let Some(full @ (Cause::DiskFull | Cause::VotersFull { .. })) = disks {
+        full
     } else if state.is_seated(member) && state.is_quorate(member) {
-        storing.retain(|voter| !has_slow_disk(state, *voter));
-        let waits_for_disks =
-            has_slow_disk(state, member) || reachable(state, member, &storing) < majority(voters.len());
-        if waits_for_disks { Cause::SlowDisks } else { Cause::Unconfirmed }
+        disks.unwrap_or(Cause::Unconfirmed)
     } else {
         Cause::Recovering
     };
@@ -277,6 +277,24 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
         obstacle,
         ..MemberSample::default()
     }
+}
+
+/// Returns why the disks keep a member from storing a write on a majority of these voters, if they do.
+fn disk_obstacle(state: &impl View, member: usize, voters: &[usize]) -> Option<Cause> {
+    if state.active.has(&Kind::DiskFull(member)) {
+        return Some(Cause::DiskFull);
+    }
+    // Voters that are out of reach are an obstacle of their own.
+    let needed = majority(voters.len()).min(reachable(state, member, voters));
+
+    let mut storing = voters.to_vec();
+    storing.retain(|voter| !state.active.has(&Kind::DiskFull(*voter)));
+    if reachable(state, member, &storing) < needed {
+        return Some(Cause::VotersFull { full: voters.len() - storing.len(), voters: voters.len() });
+    }
+
+    storing.retain(|voter| !has_slow_disk(state, *voter));
+    (has_slow_disk(state, member) || reachable(state, member, &storing) < needed).then_some(Cause::SlowDisks)
 }
 
 /// Returns whether a disk alone can make a write time out. A write waits for the running save, and then for its own.
@@ -313,11 +331,23 @@ pub(super) fn why_unmanaged(state: &impl View, node: &NodeName, candidates: &[us
     if candidates.is_empty() {
         return Cause::DiskFull;
     }
+
     if let Some(site) = state.site_members(node) {
         // R20: the collective breaks a tie.
-        let has_quorum =
-            |at: &usize| 2 * reachable(state, *at, &site) + usize::from(state.is_quorate(*at)) > site.len();
-        return if candidates.iter().any(has_quorum) { Cause::Failover } else { Cause::SiteLocked };
+        candidates.retain(|at| 2 * reachable(state, *at, &site) + usize::from(state.is_quorate(*at)) > site.len());
+        if candidates.is_empty() {
+            return Cause::SiteLocked;
+        }
+    } else {
+        candidates.retain(|at| state.is_quorate(*at));
+        if candidates.is_empty() {
+            return Cause::CandidatesLocked;
+        }
     }
-    if candidates.iter().any(|at| state.is_quorate(*at)) { Cause::Failover } else { Cause::CandidatesLocked }
+
+    // A new manager must store its fencing token before it acts. Only a partitioned site needs no voters for that.
+    let voters = state.voters();
+    let obstacle = |at: &usize| if state.is_quorate(*at) { disk_obstacle(state, *at, &voters) } else { None };
+    let obstacles: Option<Vec<_>> = candidates.iter().map(obstacle).collect();
+    obstacles.into_iter().flatten().max().unwrap_or(Cause::Failover)
 }

@@ -20,11 +20,24 @@ impl<P: Platform> Runner<P> {
     /// Sends the request of a step, and returns what the command line would report.
     pub(super) async fn carry_out(&self, via: usize, what: What, allowed: Duration) -> Outcome {
         let is_down = !self.lock().is_running(via);
+        let renamed = match &what {
+            What::Rename { node, .. } => self.lock().nodes.iter().find(|(name, _)| name.as_str() == node).cloned(),
+            _ => None,
+        };
+
         let outcome = self.ask_for(via, what.clone(), allowed).await;
         if !matches!(what, What::Write { .. }) {
             self.lock().reset_quiescence();
         }
-        // A node is not tracked while it is renamed, so it must be found again after a refusal too.
+
+        // A node is not tracked while it is renamed, so it must be found again after a refusal too. The member that has
+        // refused may be too far behind to tell.
+        if let (Some(renamed), Outcome::Refused(_)) = (renamed, &outcome) {
+            let mut state = self.lock();
+            if state.nodes.iter().all(|(name, _)| *name != renamed.0) {
+                state.nodes.push(renamed);
+            }
+        }
         if what.changes_placement() && (outcome == Outcome::Done || matches!(what, What::Rename { .. })) {
             let runner = self.clone();
             tokio::spawn(async move { runner.refresh_nodes(via).await });

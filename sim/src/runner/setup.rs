@@ -123,6 +123,7 @@ impl<P: Platform> Runner<P> {
         let names = vec![CANDIDATES.to_owned(), MANAGER.to_owned()];
         let request = Request::Attributes { target, names, blame: false, stale: true };
         let Some(Response::Attributes(found)) = self.request(via, request, WITHIN).await else { return };
+
         let mut state = self.lock();
         let members = (0..state.members()).filter_map(|member| MemberName::new(&name(member)).ok()).collect();
         let mut existing = BTreeMap::new();
@@ -133,6 +134,14 @@ impl<P: Platform> Runner<P> {
                 existing.insert(node, candidates_of(entity, &members));
             }
         }
+
+        // While others may write without this member, it is up to date only on the nodes of its own site.
+        if !state.is_seated(via) && (0..state.members()).any(|other| state.is_seated(other)) {
+            let is_own = |node: &NodeName| state.site_members(node).is_some_and(|site| site.contains(&via));
+            existing.retain(|node, _| is_own(node));
+            existing.extend(state.nodes.iter().filter(|(node, _)| !is_own(node)).cloned());
+        }
+
         // The order stays, because `write` uses the first node.
         let mut nodes: Vec<_> = state.nodes.iter().filter_map(|(node, _)| existing.remove_entry(node)).collect();
         nodes.extend(existing);

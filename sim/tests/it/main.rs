@@ -10,6 +10,7 @@ mod nightly;
 mod quic;
 mod schema;
 mod seldom;
+mod sweeps;
 
 /// The simulator, as built for these tests.
 const SIM: &str = env!("CARGO_BIN_EXE_collective-sim");
