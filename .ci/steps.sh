@@ -6,7 +6,7 @@
 #   main ARGUMENT...               parses the command line, runs the steps, and exits
 #
 # A step's function runs in a subshell, and ends at its first unexpected error. Each `check` in it is one result, and the
-# step goes on after it has failed.
+# step goes on after it has failed. A step that sweeps must end with `require_of_each_sweep` or `require_of_all_sweeps`.
 
 # The exit codes with which a program says that this host lacks a tool, or root.
 readonly UNAVAILABLE=69 NO_PERMISSION=77
@@ -74,6 +74,7 @@ count_runs() { # OUTPUT
     awk '/^test result:/ { runs += $4 + $6; is_counted = 1 }
          /^[0-9]+ runs, / { runs += $1; is_counted = 1 }
          /^[^ ]+ +(found|NOT FOUND): / { runs += 1; is_counted = 1 }
+         /^[0-9]+ passed, [0-9]+ failed$/ { runs = $1 + $3; is_counted = 1 }
          END { print is_counted ? runs : 1 }' "$1"
 }
 
@@ -94,7 +95,48 @@ sweep() { # SIMULATOR LEVEL BUDGET_MS SCENARIO...
     local simulator=$1 level=$2 share_ms=$(($3 / ($# - 3))) scenario
     for scenario in "${@:4}"; do
         check sweep_for "$simulator" "$scenario" "$share_ms" --level "$level" --out "$OUT"
+        # A failing sweep also prints the counters of its first failure, after its own.
+        printf '%s\t%s\t%s\n' "$scenario" "$(count_runs "$scratch/output")" \
+            "$(sed -n '/^seen: /{s///p;q}' "$scratch/output")" >>"$sweeps"
     done
+}
+
+# Fails the step unless each of its sweeps has reached these totals. A workload that does nothing violates nothing.
+#
+# A counter is one of the line `seen:`. A budget does not fix the number of seeds, so a minimum is given for 100 runs,
+# and is scaled and rounded down.
+require_of_each_sweep() { # COUNTER=MINIMUM...
+    local line
+    while IFS= read -r line; do
+        require_totals "${line%%$'\t'*}" "$@" <<<"$line"
+    done <"$sweeps"
+}
+
+# The same for the sum of all sweeps of the step, whose scenarios may have different workloads.
+require_of_all_sweeps() { # COUNTER=MINIMUM...
+    require_totals "the sweeps" "$@" <"$sweeps"
+}
+
+# Adds up the sweeps on stdin, and records a failure for each counter that is below its minimum.
+require_totals() { # SUBJECT COUNTER=MINIMUM...
+    local swept requirement runs total needed
+    swept=$(cat)
+    : >"$sweeps.required"
+    for requirement in "${@:2}"; do
+        read -r runs total < <(sum_counter "${requirement%=*}" <<<"$swept")
+        needed=$((${requirement##*=} * runs / 100))
+        if [ "$total" -lt "$needed" ]; then
+            record failed 0 "too little activity in $1: '${requirement%=*}' is $total in $runs runs, and must be at least $needed"
+        fi
+    done
+}
+
+# Prints the number of runs of the sweeps on stdin, and their total of a counter.
+sum_counter() { # COUNTER
+    awk -F '\t' -v wanted="$1" '
+        { runs += $2; count = split($3, counters, ", ") }
+        { for (i = 1; i <= count; i++) if (counters[i] ~ "^" wanted " [0-9]+$") total += substr(counters[i], length(wanted) + 2) }
+        END { printf "%.0f %.0f\n", runs, total }'
 }
 
 sweep_for() { # SIMULATOR SCENARIO BUDGET_MS OPTION...
@@ -122,6 +164,8 @@ usage_error() {
 run_step() { # NAME
     local name=$1 began=$SECONDS code runs
     results=$scratch/$name
+    # A line for each sweep: its scenario, its number of runs and its counters.
+    sweeps=$scratch/$name.sweeps
     : >"$results"
     echo "nightly: --- $name"
     set +e
@@ -133,6 +177,8 @@ run_step() { # NAME
         record failed 0 "its preparation ended with exit code $code"
     elif [ ! -s "$results" ]; then
         record failed 0 "it checked nothing"
+    elif [ -e "$sweeps" ] && [ ! -e "$sweeps.required" ]; then
+        record failed 0 "it requires no activity of its sweeps"
     fi
     if grep -q '^failed' "$results"; then
         step_result=failed

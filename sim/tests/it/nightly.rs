@@ -84,6 +84,39 @@ fn named_steps_have_the_short_budgets_unless_the_long_ones_are_asked_for() {
 }
 
 #[test]
+fn a_step_fails_if_its_sweeps_did_too_little() {
+    const SWEEPS: &str = r#"
+simulator() { # sweep SCENARIO
+    echo "50 runs, 1.0 virtual hours"
+    if [ "$2" = idle ]; then echo "seen: act 9, order refused 7"; else echo "seen: act 9, order 20, sync 1"; fi
+}
+step each-busy release ""
+step_each_busy() { sweep simulator core 1000 one two; require_of_each_sweep order=40 sync=3; }
+step one-idle release ""
+step_one_idle() { sweep simulator core 1000 idle busy; require_of_each_sweep act=2 order=40; }
+step enough-together release ""
+step_enough_together() { sweep simulator core 1000 idle busy; require_of_all_sweeps order=20; }
+step too-few-together release ""
+step_too_few_together() { sweep simulator core 1000 idle busy; require_of_all_sweeps order=21; }
+step no-minimum release ""
+step_no_minimum() { sweep simulator core 1000 busy; }
+main "$@"
+"#;
+    let script = format!("set -euo pipefail; source .ci/steps.sh; {SWEEPS}");
+    Ran::of(Command::new("bash").args(["-c", &script, "nightly", "release"])).assert(
+        1,
+        &[
+            "each-busy passed 100",
+            "too little activity in idle: 'order' is 0 in 50 runs, and must be at least 20",
+            "enough-together passed 100",
+            "too little activity in the sweeps: 'order' is 20 in 100 runs, and must be at least 21",
+            "it requires no activity of its sweeps",
+            "2 passed, 3 failed",
+        ],
+    );
+}
+
+#[test]
 fn a_sweep_starts_at_the_seed_of_the_day_and_passes_when_its_time_is_up() {
     let programs = Path::new(SIM).parent().expect("a directory");
     let mut nightly = Command::new("bash");
