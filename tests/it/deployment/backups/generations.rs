@@ -78,10 +78,12 @@ impl Site {
         self.content.images.insert(name.to_owned(), kernel.to_owned());
     }
 
+    /// Runs the script. The variable `PATHS` lists further paths to save, as in the unit.
     fn run_script(&self, variables: &[(&str, &str)]) -> std::process::Output {
         let home = self.member.home();
         let mut command = clean(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/collective-backup"));
         command.arg(self.safe.path()).envs(variables.iter().copied());
+        command.args(variables.iter().filter(|(name, _)| *name == "PATHS").flat_map(|(_, paths)| paths.split(' ')));
         command.env("PATH", format!("{}/wrapper:{}", home.display(), std::env::var("PATH").unwrap_or_default()));
         command.env("COLLECTIVE_SOCKET", self.member.socket()).env("COLLECTIVE_CONFIG", home.join("client.toml"));
         command.env("COLLECTIVE_BACKUP_ROOT", home.join("root")).output().expect("it starts")
@@ -101,10 +103,19 @@ impl Site {
         let is_disturbed = variables.iter().any(|(name, _)| ["INTERRUPT", "DAMAGE"].contains(name));
         assert_eq!(output.status.success(), !is_disturbed && self.content.nodes.is_some(), "{output:?}");
 
-        let entries = fs::read_dir(self.safe.path().join("mgt1")).expect("it exists").flatten();
-        let found = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with('0'));
         let expected = self.generations().map(|(path, _)| path.clone());
-        assert_eq!(BTreeSet::from_iter(found.map(|entry| entry.path())), BTreeSet::from_iter(expected));
+        assert_eq!(self.generations_on_disk(), BTreeSet::from_iter(expected));
+    }
+
+    fn generations_on_disk(&self) -> BTreeSet<PathBuf> {
+        let entries = fs::read_dir(self.safe.path().join("mgt1")).expect("it exists").flatten();
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with('0')).map(|entry| entry.path()).collect()
+    }
+
+    /// Replaces a program for the script. `$REAL` is the original.
+    fn replace_program(&self, name: &str, commands: &str) {
+        let real = run(clean("sh").args(["-c", &format!("command -v {name}")])).good();
+        script(&self.member.home().join("wrapper").join(name), &format!("REAL={real}{commands}"));
     }
 
     fn generations(&self) -> impl Iterator<Item = &(PathBuf, Content)> {
@@ -225,4 +236,105 @@ fn a_night_saves_the_certificate_and_at_least_the_database() {
     assert_eq!(site.run_script(&[]).status.code(), Some(75));
     let database = largest_file(&site.safe.path().join("mgt1"));
     assert!(ok(&site.member, &format!("backup --verify {}", database.display())).contains("1 node"));
+}
+
+#[test]
+fn a_missing_path_fails_each_run_and_costs_neither_the_rotation_nor_the_last_whole_generation() {
+    let site = Site::new();
+    let root = site.member.home().join("root");
+    let night = |variables: &[(&str, &str)], code| {
+        let output = site.run_script(variables);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
+    };
+    let paths = [("PATHS", "/first /moved /last")];
+    ["first", "moved", "last"].iter().for_each(|name| fs::create_dir(root.join(name)).expect("our directory"));
+    let [_older, whole] = [night(&paths, 0), night(&paths, 0)];
+
+    fs::remove_dir(root.join("moved")).expect("it is empty");
+    let mut kept = Vec::from_iter((0..KEPT).map(|_| night(&paths, 105)));
+    assert_eq!(fs::read_to_string(kept[0].join("missing")).expect("it exists"), "/moved\n");
+    assert_eq!(run(clean("tar").arg("-tf").arg(kept[0].join("files.tar"))).good(), "etc/collective/\nfirst/\nlast/\n");
+    kept[0] = night(&[("COLLECTIVE_HTTPS_KEY", "/absent.key")], 105);
+    assert_eq!(site.generations_on_disk(), BTreeSet::from_iter(kept.iter().cloned().chain([whole])));
+
+    kept[1] = night(&[], 0);
+    assert_eq!(site.generations_on_disk(), BTreeSet::from_iter(kept));
+}
+
+/// Returns the content and the time of the last write of each file below a directory.
+fn files_below(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
+    let mut files = BTreeMap::new();
+    for path in fs::read_dir(directory).expect("it exists").flatten().map(|entry| entry.path()) {
+        let metadata = path.metadata().expect("it exists");
+        if metadata.is_dir() {
+            files.extend(files_below(&path));
+        } else {
+            files.insert(path.clone(), (fs::read(&path).expect("readable"), metadata.mtime(), metadata.mtime_nsec()));
+        }
+    }
+    files
+}
+
+#[test]
+fn a_finished_generation_never_changes_whatever_the_target_says_about_its_links() {
+    let mut site = Site::new();
+    site.night(&[]);
+    let first = site.own[0].0.clone();
+    let before = files_below(&first);
+
+    // Some mounts show a link as another file, so that `cp` would truncate the original.
+    site.replace_program("cp", r#"for to; do :; done; [ ! -f "$to" ] || : >"$to"; exec $REAL "$@""#);
+    for (step, ln) in [(1, r#"$REAL "$@"; exit 1"#), (2, "exit 1")] {
+        site.replace_program("ln", ln);
+        site.change_nodes(step);
+        site.night(&[("INTERRUPT", "--verify")]);
+        site.night(&[]);
+        assert!(files_below(&first) == before, "with {ln}");
+    }
+    for (path, _) in site.generations() {
+        ok(&site.member, &format!("backup --verify {}", path.display()));
+    }
+}
+
+#[test]
+fn what_a_failed_or_killed_run_has_left_is_deleted_before_the_next_one_needs_the_space() {
+    let mut site = Site::new();
+    let home = site.safe.path().join("mgt1");
+    let has_file = |content: &str| files_below(&home).values().any(|(found, ..)| found == content.as_bytes());
+    site.night(&[]);
+
+    site.replace_program("tar", r#"printf "half an archive" >"$4"; exit 2"#);
+    assert_eq!(site.run_script(&[]).status.code(), Some(1));
+    assert!(!has_file("half an archive"));
+    assert!(ok(&site.member, &format!("backup --verify {}", largest_file(&home).display())).contains("1 node"));
+
+    fs::remove_file(site.member.home().join("wrapper/tar")).expect("our file");
+    site.store_image("compute", "continued");
+    site.store_image("login", "removed");
+    site.night(&[("INTERRUPT", "--verify")]);
+    ok(&site.member, "os remove login");
+    site.night(&[("INTERRUPT", "--complete")]);
+    let work = files_below(&home).into_keys().filter(|path| path.to_string_lossy().contains(".incomplete-"));
+    assert!(work.into_iter().all(|path| path.extension().is_none_or(|it| it != "tar")));
+
+    // Only the interrupted run has this file now.
+    lose_boot_file(&site.member, "continued");
+    site.night(&[]);
+    assert!(has_file("continued") && !has_file("removed"));
+}
+
+#[test]
+fn a_second_run_finds_the_lock_also_on_cifs_and_a_target_without_locks_works() {
+    let mut site = Site::new();
+    site.night(&[]);
+    let lock = File::open(site.safe.path().join("mgt1/.lock")).expect("it exists");
+    flock(&lock, FlockOperation::NonBlockingLockExclusive).expect("it is free");
+    assert_eq!(site.run_script(&[]).status.code(), Some(75));
+
+    // flock(1) exits with 65 both for the `EACCES` of CIFS and for `ENOSYS`.
+    site.replace_program("flock", r#"$REAL "$@" || exit 65"#);
+    assert_eq!(site.run_script(&[]).status.code(), Some(75));
+    site.replace_program("flock", "exit 65");
+    site.night(&[]);
 }
