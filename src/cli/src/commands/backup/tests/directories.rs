@@ -93,6 +93,56 @@ fn each_backup_is_set_aside_once_and_whole_even_if_runs_fail_or_collectives_alte
 }
 
 #[test]
+fn a_backup_with_a_damaged_or_missing_manifest_keeps_all_its_files_when_it_is_replaced() {
+    for is_missing in [false, true] {
+        let (dir, directory) = new_directory();
+        let mut old =
+            commit(&directory, "old", "compute").files().into_iter().map(|it| (it.0, it.1.clone())).collect::<Vec<_>>();
+        for (kind, content) in [(Kind::Boot, "login"), (Kind::Audit, "first"), (Kind::Audit, "second")] {
+            old.push((kind, directory.add(kind, content.as_bytes()).expect("writable")));
+        }
+        let manifest = dir.path().join(MANIFEST);
+        if is_missing { fs::remove_file(manifest) } else { fs::write(manifest, "{") }.expect("writable");
+
+        let previous = Previous::examine(&directory, "new", 1, BackupOptions::default()).expect("allowed");
+        assert!(previous.set_aside(&directory).expect("writable").is_some());
+        commit(&directory, "new", "other");
+
+        for (kind, file) in old {
+            let path = directory.path_of(kind, &file);
+            let kept = dir.path().join("former-unknown").join(path.strip_prefix(dir.path()).expect("it is inside"));
+            assert_eq!(File::open(&kept).and_then(hash).ok(), Some(file), "{kept:?}");
+            assert!(!path.exists());
+        }
+    }
+}
+
+#[test]
+fn only_the_files_of_its_manifest_are_set_aside_with_an_intact_backup() {
+    let (dir, directory) = new_directory();
+    commit(&directory, "old", "compute");
+    directory.add(Kind::Boot, b"from a failed run").expect("writable");
+    let previous = Previous::examine(&directory, "new", 1, BackupOptions::default()).expect("allowed");
+    previous.set_aside(&directory).expect("writable");
+    commit(&directory, "new", "other");
+
+    assert_eq!(image_in(&dir.path().join("former-old")), "compute");
+    assert_eq!(fs::read_dir(dir.path().join("former-old/files")).expect("it exists").count(), 1);
+}
+
+#[test]
+fn a_backup_of_the_same_collective_is_replaced_without_a_copy() {
+    let (dir, directory) = new_directory();
+    commit(&directory, "one", "compute");
+    let previous = Previous::examine(&directory, "one", 1, BackupOptions::default()).expect("allowed");
+    assert_eq!(previous.set_aside(&directory).expect("writable"), None);
+    commit(&directory, "one", "other");
+
+    assert_eq!(set_aside::list(dir.path()), [""; 0]);
+    assert_eq!(directory.stored_files(Kind::Boot).expect("readable").len(), 1);
+}
+
+#[test]
 fn without_hard_links_a_copy_is_private_and_gets_its_name_only_when_it_is_complete() {
     let dir = tempfile::tempdir().expect("writable");
     let [original, copy] = ["original", "copy"].map(|name| dir.path().join(name));
@@ -165,6 +215,22 @@ fn only_a_log_that_has_lost_its_end_and_kept_older_records_shows_a_rollback() {
         ("receipts/1", &[5], true),
     ] {
         assert_eq!(is_rolled_back(&directory, &previous, &with_file(name, times)), expected, "{name} {times:?}");
+    }
+
+    // Only the last file of each series counts, and any series suffices.
+    let joined = |parts: &[Manifest]| {
+        let audit_files = parts.iter().flat_map(|part| part.audit_files.clone()).collect();
+        Manifest { audit_files, ..empty.clone() }
+    };
+    let [old, other] = [with_file("receipts/1", &[1, 2]), with_file("receipts-values/1", &[10, 20])];
+    let previous = joined(&[old.clone(), previous, other.clone()]);
+    let whole = with_file("receipts/2", &[10, 20, 30]);
+    for (parts, expected) in [
+        ([with_file("receipts/1", &[1]), whole.clone(), other.clone()], false),
+        ([old.clone(), with_file("receipts/2", &[10]), other], true),
+        ([old, whole, with_file("receipts-values/1", &[10])], true),
+    ] {
+        assert_eq!(is_rolled_back(&directory, &previous, &joined(&parts)), expected);
     }
 }
 
