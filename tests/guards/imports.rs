@@ -1,6 +1,7 @@
 //! How an import treats the values that are already stored.
 
-use collective_inventory::Inventory;
+use collective_inventory::{Inventory, Replace};
+use collective_nodes::schema::CANDIDATES;
 
 use super::*;
 
@@ -33,4 +34,64 @@ fn an_import_that_replaces_many_values_says_how_to_list_them() {
         assert!(notes.contains("and 1 more"), "{notes}");
         assert_eq!(notes.contains("to list all previous values"), !dry_run, "{notes}");
     }
+}
+
+/// Imports a Confluent dump with n1 and n2 in rack1, n3 in rack2, and the member as a node. Returns the notes.
+fn import_dump(bench: &mut Bench, rack1: &str, n2: &str, adjust: fn(&mut Inventory)) -> String {
+    let dump = json!({
+        "nodegroups": {"everything": {}, "servers": {}, "rack1": {CANDIDATES: {"value": rack1}}, "rack2": {}},
+        "nodes": {
+            "mgt1": {"groups": ["servers"]},
+            "n1": {"groups": ["rack1"]},
+            "n2": {"groups": ["rack1"], CANDIDATES: {"value": n2}},
+            "n3": {"groups": ["rack2"]},
+        },
+    });
+    let mut inventory =
+        collective_inventory::parse(ImportFormat::As(Box::default()), &dump.to_string()).expect("a dump");
+    adjust(&mut inventory);
+    let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run: false };
+    json!(bench.send(ADMIN, request).expect("valid")).to_string()
+}
+
+fn candidates(bench: &Bench) -> [Option<&str>; 3] {
+    let rack1 = Entity::Group("rack1".parse().expect("a name"));
+    let of_group = bench.core.view().documents().get(&rack1, CANDIDATES);
+    [of_group, bench.value("n1", CANDIDATES), bench.value("n2", CANDIDATES)]
+}
+
+#[test]
+fn candidates_of_a_dump_that_select_no_member_are_skipped_and_the_stored_ones_stay() {
+    let mut bench = Bench::new();
+    let notes = import_dump(&mut bench, "cf1,cf2", "cf[1-3]", |_| {});
+    assert_eq!(candidates(&bench), [None; 3]);
+    assert!(notes.contains("cf1,cf2 is skipped, because it selects no member; any member may manage n1"), "{notes}");
+    assert!(notes.contains("cf[1-3] is skipped, because it selects no member; any member may manage n2"), "{notes}");
+
+    bench.prepare(&["set n[1-2] collective.managercandidates=mgt1"]);
+    let prune = |inventory: &mut Inventory| {
+        inventory.regroup = true;
+        inventory.scope.attributes.insert(CANDIDATES.to_owned());
+    };
+    let notes = import_dump(&mut bench, "cf1,cf2", "rack2", prune);
+    assert_eq!(candidates(&bench), [None, Some("mgt1"), Some("mgt1")]);
+    assert!(notes.contains("mgt1 may manage n1") && notes.contains("mgt1 may manage n2"), "{notes}");
+}
+
+#[test]
+fn candidates_that_select_a_member_are_imported_and_so_are_all_from_other_sources() {
+    let mut bench = Bench::new();
+    let notes = import_dump(&mut bench, "servers", "cf1,mgt1", |_| {});
+    assert_eq!(candidates(&bench), [Some("mgt1"), None, Some("cf1,mgt1")]);
+    assert!(!notes.contains("skipped"), "{notes}");
+
+    import_dump(&mut bench, "servers", "", |_| {});
+    assert_eq!(bench.value("n2", CANDIDATES), Some(""));
+
+    import_dump(&mut bench, "cf1", "cf2", |inventory| inventory.replace = Replace::All);
+    assert_eq!(candidates(&bench), [Some("cf1"), None, Some("cf2")]);
+
+    let inventory = Box::new(read("name,collective.managercandidates\nn2,cf3"));
+    bench.send(ADMIN, Request::ImportParsed { inventory, dry_run: false }).expect("valid");
+    assert_eq!(bench.value("n2", CANDIDATES), Some("cf3"));
 }

@@ -21,7 +21,7 @@ pub use self::changes::{NODES_MAX, changes, reading_notes, shared_name_note};
 pub use self::compare::kept_as;
 pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::error::{InventoryError, InventoryProblem};
-pub use self::inventory::{ColumnReading, Inventory, SKIPPED_PREFIX};
+pub use self::inventory::{ColumnReading, Inventory, READ_AS_CONFLUENT, SKIPPED_PREFIX};
 pub use self::options::{FileFormat, NODE, Reading, Replace, is_called};
 pub use self::prune::Scope;
 pub use self::renames::Rename;

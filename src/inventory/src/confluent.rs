@@ -8,6 +8,7 @@ mod defaults;
 
 use std::borrow::Cow;
 
+use collective_import::READ_AS_CONFLUENT;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::{noderange, schema};
@@ -51,7 +52,7 @@ const COMPARED_MAX: usize = 100;
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("a Confluent dump", false);
+    builder.taken_for(READ_AS_CONFLUENT, false);
     let ours = tree.get(OUR_SECTION);
     (builder.has_own_all, builder.is_export) = (true, ours.is_some());
     let mut unread = UnreadSecrets::new();

@@ -11,6 +11,7 @@ pub mod find;
 pub mod group_attributes;
 pub mod group_membership;
 pub mod import;
+mod import_candidates;
 pub mod import_scope;
 pub mod indexes;
 pub mod names;

@@ -14,6 +14,7 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
 use crate::attributes::boot_columns::notes_on_boot_columns;
 use crate::attributes::credentials::Replay;
+use crate::attributes::import_candidates::ForeignCandidates;
 use crate::lookups::some_of;
 use crate::placement::manager_records::put_record;
 use crate::planner::Planner;
@@ -201,6 +202,7 @@ impl Planner {
             plan.notes.push("users and their roles are skipped: importing them requires the right `all`".to_owned());
         }
         plan.notes.extend(self.notes_on_namesakes(&inventory));
+        let foreign_candidates = ForeignCandidates::take_from(&mut inventory, &members);
         let scope = self.extend_scope(&mut inventory);
         inventory.clear_what_left(stored);
         let (groups, mut skipped) = (inventory.groups.clone(), Skipped::default());
@@ -235,6 +237,7 @@ impl Planner {
             plan.bookkeeping.extend(scope);
         }
         plan.notes.extend(skipped.notes());
+        plan.notes.extend(foreign_candidates.notes(stored, &plan.puts));
         plan.notes.extend(changed.map(|changed| changed.notes(dry_run)).unwrap_or_default());
         Ok(plan)
     }
