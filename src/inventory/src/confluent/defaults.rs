@@ -1,9 +1,11 @@
 //! Finds the nodes of a dump that rely on a default of Confluent which Collective does not have. A dump contains only
 //! stored values, so nothing else would show that such a behavior ends.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use collective_nodes::attributes::{EVERYTHING, Owner};
+use collective_nodes::interfaces::{Interface, interfaces};
 use collective_nodes::noderange::{fold, with_dashes};
 use collective_nodes::schema::{CONTROLLER, bmc_password};
 use collective_types::count::count;
@@ -24,11 +26,11 @@ const BMC_USER: &str = "secret.hardwaremanagementuser";
 const CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
 const KEY_POLICY: &str = "pubkeys.addpolicy";
 const IPV4_METHOD: &str = "net.ipv4_method";
-const IPV4_ADDRESS: &str = "net.ipv4_address";
 const TYPE: &str = "type";
+const INTERFACE_PREFIX: &str = "net.";
 
-/// The attributes that determine whether a node relies on a default.
-const RELEVANT: [&str; 11] = [
+/// The attributes that determine whether a node relies on a default, besides those of its interfaces.
+const RELEVANT: [&str; 9] = [
     CONSOLE_METHOD,
     CONSOLE_LOGGING,
     CONTROLLER,
@@ -37,8 +39,6 @@ const RELEVANT: [&str; 11] = [
     bmc_password::CURRENT,
     CERTIFICATE,
     KEY_POLICY,
-    IPV4_METHOD,
-    IPV4_ADDRESS,
     TYPE,
 ];
 
@@ -58,9 +58,7 @@ const FALLBACKS: [Fallback; 6] = [
         command: "collective attrib NODES console.logging=full",
     },
     Fallback {
-        applies: |node| {
-            node.is_server() && !node.has(IPV4_ADDRESS) && !matches!(node.get(IPV4_METHOD), "dhcp" | "none")
-        },
+        applies: |node| node.is_server() && node.lacks_boot_address(),
         behavior: "looks up a node without net.ipv4_address in /etc/hosts or DNS",
         command: "collective node list NODES | xargs getent hosts | collective node import -",
     },
@@ -90,7 +88,7 @@ const FALLBACKS: [Fallback; 6] = [
 
 /// The values of the [`RELEVANT`] attributes of a node or group.
 #[derive(Default)]
-struct Settings<'a>(BTreeMap<&'static str, &'a str>);
+struct Settings<'a>(BTreeMap<&'a str, &'a str>);
 
 impl<'a> Settings<'a> {
     /// Returns the own values of a node or group.
@@ -99,9 +97,7 @@ impl<'a> Settings<'a> {
         let secrets = unread.get(owner).into_iter().flatten().map(|name| (name.as_str(), "unknown"));
         let mut settings = Self::default();
         for (name, value) in values.chain(secrets) {
-            if is_boot_address(name) && !value.is_empty() {
-                settings.0.insert(IPV4_ADDRESS, value);
-            } else if let Some(name) = RELEVANT.into_iter().find(|relevant| *relevant == name) {
+            if name.starts_with(INTERFACE_PREFIX) || RELEVANT.contains(&name) {
                 settings.0.entry(name).or_insert(value);
             }
         }
@@ -128,6 +124,21 @@ impl<'a> Settings<'a> {
         is_machine && !matches!(self.get(TYPE), "switch" | "enclosure")
     }
 
+    /// Returns whether the interface from which the node boots needs a static IPv4 address, and has none.
+    fn lacks_boot_address(&self) -> bool {
+        let attributes = self.0.iter().map(|(name, value)| (*name, with_sample_address(name, value)));
+        let found = interfaces("node", attributes, &mut Vec::new());
+        let Some(interface) = boot_interface(&found) else { return !self.needs_no_address(IPV4_METHOD) };
+
+        interface.ipv4.address.is_none()
+            && !self.needs_no_address(IPV4_METHOD)
+            && !self.needs_no_address(&interface.attribute("ipv4_method"))
+    }
+
+    fn needs_no_address(&self, method: &str) -> bool {
+        matches!(self.get(method), "dhcp" | "none")
+    }
+
     /// Returns whether any attribute shows that the node is controlled by IPMI or Redfish.
     fn uses_bmc(&self) -> bool {
         match self.get(BMC_METHOD) {
@@ -140,9 +151,23 @@ impl<'a> Settings<'a> {
     }
 }
 
-/// Returns whether an attribute is the IPv4 address of one of the node's own interfaces.
-fn is_boot_address(name: &str) -> bool {
-    name.starts_with("net.") && name.ends_with(".ipv4_address") && !name.starts_with("net.bmc.")
+/// Replaces the address of an interface by a valid one, because the dump may have an expression in its place.
+fn with_sample_address<'a>(name: &str, value: &'a str) -> &'a str {
+    match name.rsplit('.').next() {
+        Some("ipv4_address") if !value.is_empty() => "192.0.2.1",
+        Some("hwaddr") if value.contains('{') => "02:00:00:00:00:01",
+        _ => value,
+    }
+}
+
+/// Returns the interface from which a node most likely boots. DHCP recognizes it by its MAC address.
+fn boot_interface(interfaces: &[Interface]) -> Option<&Interface> {
+    let bootable = interfaces.iter().filter(|it| it.is_bootable() && !it.is_infiniband() && it.port_of.is_none());
+    bootable.min_by_key(|it| {
+        let is_known_by_mac = !it.hwaddrs.is_empty();
+        let is_main_nic = is_known_by_mac && it.name.is_empty();
+        Reverse((it.bootable == Some(true), is_known_by_mac, is_main_nic, it.ipv4.address.is_some()))
+    })
 }
 
 /// Returns a note for each default that nodes of the dump rely on, with the command that keeps it.
@@ -235,6 +260,30 @@ mod tests {
             "sw1": {"type": "switch"},
         });
         assert_eq!(commands(&rack, nodes), [""; 0]);
+    }
+
+    #[test]
+    fn only_the_address_of_the_boot_interface_replaces_the_lookup() {
+        const MAC: &str = "02:00:00:00:00:01";
+        for (node, is_looked_up) in [
+            (json!({"net.hwaddr": MAC, "net.ib.ipv4_address": "172.20.0.1/16"}), true),
+            (json!({"net.ib0.ipv4_address": "172.20.0.1/16"}), true),
+            (
+                json!({"net.hwaddr": MAC, "net.data.hwaddr": "02:00:00:00:00:02", "net.data.ipv4_address": "10.1.0.1"}),
+                true,
+            ),
+            (json!({"net.pxe.hwaddr": MAC, "net.pxe.bootable": "true", "net.ib.ipv4_address": "172.20.0.1"}), true),
+            (json!({"net.hwaddr": MAC, "net.ipv4_address": {"expression": "10.0.0.{n1}"}}), false),
+            (json!({"net.pxe.hwaddr": MAC, "net.ipv4_address": "10.0.0.1"}), false),
+            (
+                json!({"net.a.hwaddr": MAC, "net.b.hwaddr": "02:00:00:00:00:02", "net.b.ipv4_address": "10.0.0.1"}),
+                false,
+            ),
+            (json!({"net.pxe.hwaddr": MAC, "net.pxe.ipv4_method": "dhcp"}), false),
+        ] {
+            let commands = commands(&json!({}), json!({"n1": node}));
+            assert_eq!(commands.concat().contains("getent hosts"), is_looked_up, "{node}");
+        }
     }
 
     #[test]
