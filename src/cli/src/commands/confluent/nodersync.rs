@@ -11,6 +11,11 @@ use super::template::{Template, read_nodes};
 use crate::context::{Context, Failure, refuse};
 use crate::prompts::confirm_node_limit;
 
+/// The options of `rsync` whose value is a command, or a part of one.
+const COMMAND_OPTIONS: [&str; 3] = ["--rsh", "--rsync-path", "--remote-option"];
+/// The short forms of those options.
+const COMMAND_LETTERS: [char; 2] = ['e', 'M'];
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 rsync runs on this host, with your own SSH keys. Paths may contain expressions such as {node}.
@@ -67,8 +72,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &NodersyncArgs) -> Result<u8, 
         nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: transfer.command(node) }).collect();
 
     local::run_all(&commands, args.count, |node, event| match event {
-        Event::Output(_) => Ok(()),
-        Event::Error(line) | Event::NotStarted(line) => writeln!(cx.io.stderr, "{node}: {line}"),
+        // rsync prints something only for options such as `-v`. Standard output has one line for each node.
+        Event::Output(line) | Event::Error(line) | Event::NotStarted(line) => writeln!(cx.io.stderr, "{node}: {line}"),
         Event::Exit(0) => writeln!(cx.io.stdout, "{node}: complete"),
         Event::Exit(_) => writeln!(cx.io.stdout, "{node}: error!"),
     })
@@ -86,17 +91,48 @@ fn may_continue_range(destination: &str) -> bool {
     destination.split_once(':').is_some_and(|(first, _)| !first.is_empty() && !first.contains(['/', '{']))
 }
 
-/// Parses the sources. As in Confluent, an argument may hold several, unless a file has exactly that name.
+/// Parses the sources and options. As in Confluent, an argument may hold several, unless a file has exactly that name
+/// or the argument is a command, as in `-e 'ssh -p 22'`.
 fn source_templates(arguments: &[String]) -> Result<Vec<Template>, Refusal> {
     let mut templates = Vec::new();
+    let mut previous = "";
     for argument in arguments {
         if Path::new(argument).exists() {
             templates.push(Template::literal(argument));
         } else {
-            templates.extend(Template::parse(argument)?.split()?);
+            let whole = Template::parse(argument)?;
+            let words = whole.clone().split()?;
+            // A command that has quotes of its own is one word already.
+            if words.len() > 1 && (expects_command(previous) || has_attached_command(argument)) {
+                templates.push(whole);
+            } else {
+                templates.extend(words);
+            }
         }
+        previous = argument;
     }
     Ok(templates)
+}
+
+/// Returns whether the argument after an option is a command.
+fn expects_command(option: &str) -> bool {
+    COMMAND_OPTIONS.contains(&option)
+        || short_options(option).find(COMMAND_LETTERS).is_some_and(|at| at + 2 == option.len())
+}
+
+/// Returns whether an argument is an option with its command, as in `--rsh=ssh` or `-essh`.
+fn has_attached_command(argument: &str) -> bool {
+    let letters = short_options(argument);
+    argument.split_once('=').is_some_and(|(option, _)| COMMAND_OPTIONS.contains(&option))
+        || letters.find(COMMAND_LETTERS).is_some_and(|at| at + 1 < letters.len())
+}
+
+/// Returns the first word of an argument without its single dash, or nothing if that word is no short option.
+fn short_options(argument: &str) -> &str {
+    match argument.strip_prefix('-') {
+        Some(rest) if !rest.starts_with('-') => rest.split(' ').next().unwrap_or_default(),
+        _ => "",
+    }
 }
 
 impl Transfer<'_> {
@@ -104,7 +140,12 @@ impl Transfer<'_> {
         let mut words = vec!["rsync".to_owned(), "-a".to_owned()];
         for source in &self.sources {
             let source = source.fill(node)?;
-            words.push(if source.resembles_option { format!("./{}", source.text) } else { source.text });
+            let text = if source.resembles_option { format!("./{}", source.text) } else { source.text };
+            let is_command = has_attached_command(&text) || words.last().is_some_and(|last| expects_command(last));
+            if is_command && source.has_special_value {
+                return Err(refuse_special_value(&text));
+            }
+            words.push(text);
         }
 
         let host = self.host.fill(node)?;
@@ -113,12 +154,15 @@ impl Transfer<'_> {
         let target = format!("{login}{}:{}", host.text, destination.text);
         // Older versions of rsync pass the destination through the remote shell.
         if host.has_special_value || host.resembles_option || destination.has_special_value {
-            let message = format!("not copied: {target:?} has a value with special characters");
-            return Err(Refusal::new(ErrorCode::BadData, message, ""));
+            return Err(refuse_special_value(&target));
         }
         words.push(target);
         Ok(words)
     }
+}
+
+fn refuse_special_value(argument: &str) -> Refusal {
+    Refusal::new(ErrorCode::BadData, format!("not copied: {argument:?} has a value with special characters"), "")
 }
 
 #[cfg(test)]
@@ -133,19 +177,46 @@ mod tests {
         assert_eq!(["n4:/tmp", "./n4:a", "{n1:02d}", ":module"].map(may_continue_range), [true, false, false, false]);
     }
 
+    fn command(sources: &[&str], destination: &str, note: &str) -> Result<String, Refusal> {
+        let transfer = Transfer {
+            sources: source_templates(&Vec::from_iter(sources.iter().map(|&source| source.to_owned())))?,
+            login: Some("ann"),
+            host: Template::substitute_name("-ib")?,
+            destination: Template::parse(destination)?,
+        };
+        transfer.command(&node("n1", &[("info.note", note)])).map(|words| words[2..].join("|"))
+    }
+
     #[test]
     fn a_value_is_never_an_option_or_a_remote_command() {
-        let command = |source: &str, destination: &str, note: &str| {
-            let transfer = Transfer {
-                sources: source_templates(&[source.to_owned()])?,
-                login: Some("ann"),
-                host: Template::substitute_name("-ib")?,
-                destination: Template::parse(destination)?,
-            };
-            transfer.command(&node("n1", &[("info.note", note)])).map(|words| words[2..].join("|"))
-        };
-        assert_eq!(command("a {info.note}", "/{node}", "-e b").as_deref(), Ok("a|./-e b|ann@n1-ib:/n1"));
-        assert_eq!(command("a", "/{info.note}", "b").as_deref(), Ok("a|ann@n1-ib:/b"));
-        assert!(command("a", "/{info.note}", "b;c").is_err());
+        assert_eq!(command(&["a {info.note}"], "/{node}", "-e b").as_deref(), Ok("a|./-e b|ann@n1-ib:/n1"));
+        assert_eq!(command(&["a"], "/{info.note}", "b").as_deref(), Ok("a|ann@n1-ib:/b"));
+        assert!(command(&["a"], "/{info.note}", "b;c").is_err());
+
+        for options in [
+            ["a", "--rsync-path={info.note}"],
+            ["--rsync-path", "sudo -u {info.note} rsync"],
+            ["-ve", "ssh -l {info.note}"],
+            ["a", "-e 'ssh -l {info.note}'"],
+            ["a", "-M{info.note}"],
+        ] {
+            assert!(command(&options, "/", "$(id)").is_err(), "{options:?}");
+            assert!(command(&options, "/", "ann").is_ok(), "{options:?}");
+        }
+        assert_eq!(command(&["--exclude={info.note}"], "/", "*.o").as_deref(), Ok("--exclude=*.o|ann@n1-ib:/"));
+    }
+
+    #[test]
+    fn a_command_stays_one_argument() {
+        for (options, expected) in [
+            (["-e", "ssh -p 22"], "-e|ssh -p 22"),
+            (["-e", "'ssh -p 22'"], "-e|ssh -p 22"),
+            (["a", "-e 'ssh -p 22'"], "a|-e|ssh -p 22"),
+            (["a", "--rsh=ssh -p 22"], "a|--rsh=ssh -p 22"),
+            (["-v", "a b"], "-v|a|b"),
+            (["-essh", "a b"], "-essh|a|b"),
+        ] {
+            assert_eq!(command(&options, "/", ""), Ok(format!("{expected}|ann@n1-ib:/")));
+        }
     }
 }

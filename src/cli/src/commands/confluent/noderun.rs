@@ -13,8 +13,10 @@ use crate::text::shown;
 
 /// Programs that join their arguments, and pass them to a shell or split them again.
 const REPARSING: [&str; 8] = ["ssh", "su", "watch", "nodeshell", "noderun", "clush", "pdsh", "xdsh"];
-/// Programs that run the argument of `-c` or `-e` as code.
-const INTERPRETERS: [&str; 10] = ["sh", "bash", "dash", "ksh", "zsh", "csh", "tcsh", "perl", "python", "python3"];
+/// Programs that run an argument as code if they have the option `-c`.
+const SHELLS: [&str; 8] = ["sh", "bash", "dash", "ksh", "zsh", "csh", "tcsh", "python"];
+/// Programs that run an argument as code if they have the option `-e` or `-E`.
+const EVALUATORS: [&str; 2] = ["perl", "ruby"];
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -65,7 +67,7 @@ fn fill(templates: &[Template], node: &EntityAttributes) -> Result<Vec<String>, 
             return Err(unfit("would be read as an option; write -- before it".to_owned()));
         }
         if word.has_special_value
-            && let Some(program) = interpreter_after(&words)
+            && let Some(program) = interpreter_of(&word.text, &words)
         {
             return Err(unfit(format!("has a value with special characters, which {program} might run as code")));
         }
@@ -80,11 +82,48 @@ fn takes_options(words: &[String]) -> bool {
     !only_prints && !words.iter().any(|word| word == "--")
 }
 
-/// Returns the program that would run the word after these as code.
-fn interpreter_after(words: &[String]) -> Option<&str> {
-    let follows_code_option = words.last().is_some_and(|last| last.starts_with('-') && last.ends_with(['c', 'e']));
-    let mut programs = words.iter().map(|word| file_name(word));
-    programs.find(|program| REPARSING.contains(program) || follows_code_option && INTERPRETERS.contains(program))
+/// Returns the program among the earlier words that would run a word as code.
+fn interpreter_of<'a>(word: &str, earlier: &'a [String]) -> Option<&'a str> {
+    for (index, path) in earlier.iter().enumerate() {
+        let program = file_name(path);
+        let arguments = &earlier[index + 1..];
+        // The name may end with a version, as in `python3.11`.
+        let is_code = match program.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.') {
+            "collective" => arguments.iter().any(|argument| argument == "shell"),
+            name if SHELLS.contains(&name) => is_inline_code(word, arguments, &['c']),
+            name if EVALUATORS.contains(&name) => is_inline_code(word, arguments, &['e', 'E']),
+            name => REPARSING.contains(&name),
+        };
+        if is_code {
+            return Some(program);
+        }
+    }
+    None
+}
+
+/// Returns whether a word after these arguments of an interpreter is the code that an option with one of these letters
+/// announces. Other options may come between them, as in `bash -c -o pipefail -- CODE`.
+fn is_inline_code(word: &str, arguments: &[String], letters: &[char]) -> bool {
+    let announces_code = |it: &str| it.starts_with('-') && !it.starts_with("--") && it.contains(letters);
+    let is_option = |it: &str| it.starts_with(['-', '+']);
+
+    let mut expects_code = false;
+    let mut previous = "";
+    for argument in arguments {
+        let is_shell_setting = is_option(previous) && previous.ends_with(['o', 'O']);
+        if is_option(argument) {
+            expects_code |= announces_code(argument);
+        } else if !is_option(previous) && !expects_code {
+            // This is a script or its first argument, so the interpreter reads no further options.
+            return false;
+        } else if !is_shell_setting {
+            expects_code = false;
+        }
+        previous = argument;
+    }
+
+    // The code may also be attached to its option.
+    expects_code || announces_code(word)
 }
 
 fn file_name(path: &str) -> &str {
@@ -105,6 +144,19 @@ mod tests {
             ("sh -c 'echo {info.note}'", "rack-1.a", true),
             ("ssh {node} echo {info.note}", "rack-1.a", true),
             ("sudo /bin/bash -ec 'echo {info.note}'", "a; b", false),
+            ("bash -cx 'echo {info.note}'", "$(id)", false),
+            ("bash -c -- 'echo {info.note}'", "$(id)", false),
+            ("bash -c -o pipefail +x 'echo {info.note}'", "$(id)", false),
+            ("bash -eo pipefail -c 'echo {info.note}'", "$(id)", false),
+            ("bash -cx -- 'echo \"$1\"' bash {info.note}", "$(id)", true),
+            ("python3 tool.py -config {info.note}", "a b", true),
+            ("python3 -W ignore -c 'print({info.note})'", "id()", false),
+            ("bash --norc script {info.note}", "$(id)", true),
+            ("python3.11 -c'print({info.note})'", "id()", false),
+            ("perl -e 1 -E 'say {info.note}'", "id()", false),
+            ("perl -ne print {info.note}", "a b", true),
+            ("collective -q shell {node} echo {info.note}", "$(id)", false),
+            ("collective attrib {node} custom.a={info.note}", "$(id)", true),
             ("ssh {node} echo {info.note}", "a; b", false),
             ("rm {info.note}", "-rf", false),
             ("rm -- {info.note}", "-rf", true),
