@@ -54,6 +54,32 @@ fn local_commands_get_the_values_of_each_node_as_text() {
 }
 
 #[test]
+fn neither_a_closed_pipe_nor_a_low_limit_of_open_files_skips_a_node() {
+    let member = start();
+    member.ok(&["node", "define", "n[4-40]"]);
+    let files_in = |directory: &str| fs::read_dir(member.home().join(directory)).expect("it exists").count();
+
+    // Only the first node prints before the reader has gone, and the last one fails.
+    let step = "echo a; until [ -e closed ]; do sleep 0.01; done; echo b; touch $1/$2; [ $2 != n40 ]";
+    script(&member.home().join("step"), step);
+    script(&member.home().join("rsync"), "n=${3%:*}; [ $n = n1 ] && touch copied/n1 || exec step copied $n");
+    for (directory, command) in
+        [("ran", "noderun -c 2 n1:n40 step ran {node}"), ("copied", "nodersync -c 2 a n[1-40]:")]
+    {
+        let reader = "read line; exec <&-; touch closed";
+        let line =
+            format!("rm -f closed; mkdir {directory}; ({command} 2>errors; echo $? >code) | ({reader}); cat code");
+        assert_eq!(shell(&member, &line).good(), "1\n", "{command}");
+        assert_eq!(files_in(directory), 40, "{command}");
+    }
+
+    shell(&member, "mkdir limited; ulimit -n 70; noderun -c 40 n1:n40 touch limited/{node}").good();
+    assert_eq!(files_in("limited"), 40);
+    let full = shell(&member, "mkdir full; noderun n1:n39 step full {node} >/dev/full");
+    assert!(full.code == 1 && files_in("full") == 39, "{full:?}");
+}
+
+#[test]
 fn hosts_files_and_inventories_are_written_from_the_attributes() {
     let member = start();
     let old = "127.0.0.1 localhost\n10.0.0.100 mgt1\n10.0.0.99 n1\n10.0.1.1 n1-bmc\n";
@@ -73,6 +99,10 @@ fn hosts_files_and_inventories_are_written_from_the_attributes() {
 
     let inventory = shell(&member, "confluent2ansible n2 -o ini && confluent2ansible -a n1 -o ini && cat ini").good();
     assert_eq!(inventory, "[everything]\nn1\nn2\n\n[rack1]\nn1\nn2\n\n");
+    let yaml = "all:\n  hosts:\n    n9:\n";
+    fs::write(member.home().join("yaml"), yaml).expect("our own directory");
+    shell(&member, "confluent2ansible -a n1 -o yaml").refused(65);
+    assert_eq!(shell(&member, "cat yaml").good(), yaml);
 
     if !shell(&member, "unshare --mount true").stderr.is_empty() {
         return test_support::skip("a bind mount needs root");

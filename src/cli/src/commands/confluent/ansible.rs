@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
-use collective_api::EntityAttributes;
+use collective_api::{EntityAttributes, ErrorCode};
 use collective_nodes::attributes::GROUPS;
 use collective_types::name::natural_cmp;
 
 use super::template::{groups_of, read_nodes};
 use crate::commands::export::cannot_write;
-use crate::context::{Context, Failure};
+use crate::context::{Context, Failure, refuse};
 use crate::output_file::{PUBLIC, write_file};
 
 /// The maximum size of an inventory to which nodes are added.
@@ -33,11 +33,25 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AnsibleArgs) -> Result<u8, Fa
     let nodes = read_nodes(cx, &args.noderange, [GROUPS])?;
     let is_extended = args.append && args.output.exists();
     let old = if is_extended { cx.read_file(&args.output, FILE_BYTES_MAX)? } else { String::new() };
+    if !is_ini(&old) {
+        let message = format!("nothing was written: {} is not an inventory in INI format", args.output.display());
+        return Err(refuse(ErrorCode::BadData, message, "write a second file, and give both to Ansible"));
+    }
+
     let written = write_file(&args.output, merged(&old, &nodes).as_bytes(), PUBLIC);
     if let Some(note) = written.map_err(|error| cannot_write(&args.output, &error))? {
         cx.note(&note)?;
     }
     Ok(0)
+}
+
+/// Returns whether an inventory is neither YAML, JSON nor a script, all of which a merge would destroy.
+fn is_ini(inventory: &str) -> bool {
+    let mut lines = inventory.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';']));
+    let first_word = lines.next().and_then(|line| line.split_whitespace().next()).unwrap_or_default();
+    let is_structured =
+        first_word.starts_with("---") || first_word.starts_with(['{', '%']) || first_word.ends_with(':');
+    !is_structured && !inventory.starts_with("#!")
 }
 
 /// Returns an inventory with the lines of `old`, and each node in the sections of its groups.
@@ -95,5 +109,16 @@ mod tests {
         let new = "lone\n\n[everything]\nn1\nn2\nn10\n\n[web]\n# The first\nn1 port=22\nn2\n\n[web:vars]\nUser=Ann\n\n";
         assert_eq!(merged(old, &nodes), new);
         assert_eq!(merged(new, &nodes), new);
+    }
+
+    #[test]
+    fn only_ini_files_are_merged() {
+        for ini in ["", "# note:\n[web:vars]\nurl=http:\n", "n1:2222\n", "n[1:4] note=a:\n"] {
+            assert!(is_ini(ini), "{ini}");
+        }
+        for other in ["# hosts\n\nall:\n  hosts:\n", "---\n", "plugin: aws_ec2\n", "{\"all\": {}}", "#!/bin/sh\necho\n"]
+        {
+            assert!(!is_ini(other), "{other}");
+        }
     }
 }

@@ -143,6 +143,9 @@ fn update_file(cx: &mut Context<'_, '_>, path: &Path, entries: &[Entry], reserve
     let _lock = lock_directory(path).map_err(|error| cannot_write(path, &error))?;
     let old = if path.exists() { cx.read_bytes(path, FILE_BYTES_MAX)? } else { Vec::new() };
     let new = merge::merge(&old, entries, reserved);
+    for warning in merge::conflicts(&new, entries) {
+        cx.warn(&warning)?;
+    }
     if new == old {
         return Ok(());
     }

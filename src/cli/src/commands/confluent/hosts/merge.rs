@@ -81,9 +81,13 @@ impl Entry {
     }
 }
 
+/// Returns what a resolver looks up: the address family, and the name without its spelling.
+fn key(address: IpAddr, name: &str) -> (bool, String) {
+    (address.is_ipv6(), name.trim_end_matches('.').to_ascii_lowercase())
+}
+
 /// Returns the new content of the file.
 pub(super) fn merge(old: &[u8], entries: &[Entry], reserved: &Reserved) -> Vec<u8> {
-    let key = |address: IpAddr, name: &str| (address.is_ipv6(), name.trim_end_matches('.').to_ascii_lowercase());
     let mut entries_by_name: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (index, entry) in entries.iter().enumerate() {
         entry.names.iter().for_each(|name| entries_by_name.entry(key(entry.address, name)).or_default().push(index));
@@ -128,19 +132,64 @@ pub(super) fn merge(old: &[u8], entries: &[Entry], reserved: &Reserved) -> Vec<u
     lines.into_iter().flat_map(|line| line.into_iter().chain(*b"\n")).collect()
 }
 
+/// Returns a warning for each entry that a merged file does not resolve as intended, because an earlier line of
+/// localhost or a member has its name, or because another node has its address.
+pub(super) fn conflicts(merged: &[u8], entries: &[Entry]) -> Vec<String> {
+    let mut resolved = BTreeMap::new();
+    for line in merged.split(|byte| *byte == b'\n').filter_map(Line::parse) {
+        for name in line.names {
+            resolved.entry(key(line.address, name)).or_insert(line.address);
+        }
+    }
+    let mut intended = BTreeSet::new();
+    for entry in entries {
+        intended.extend(entry.names.iter().map(|name| (key(entry.address, name), entry.address)));
+    }
+
+    let mut warnings = Vec::new();
+    let mut owners = BTreeMap::new();
+    for Entry { node, address, names } in entries {
+        for name in names {
+            let key = key(*address, name);
+            if let Some(&first) = resolved.get(&key)
+                && !intended.contains(&(key, first))
+            {
+                let cause = "the lines of localhost and members are never changed, so edit that line";
+                warnings.push(format!("! {node}: {name} still resolves to {first} instead of {address}; {cause}"));
+                break;
+            }
+        }
+
+        let owner = *owners.entry(address).or_insert(node);
+        if owner != node {
+            warnings.push(format!("! {node}: {address} is also the address of {owner}"));
+        }
+    }
+    warnings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Merges entries of the form `ADDRESS NAME...`, checks that a repetition changes nothing, and removes the padding.
-    fn merged(old: &[u8], entries: &[&str]) -> String {
+    /// Parses entries of the form `ADDRESS NAME...`.
+    fn entries_of(texts: &[&str]) -> Vec<Entry> {
         let entry = |text: &&str| {
             let line = Line::parse(text.as_bytes()).expect("an entry");
             let names = line.names.iter().map(|&name| name.to_owned()).collect();
             Entry { node: line.names[0].to_owned(), address: line.address, names }
         };
-        let entries: Vec<_> = entries.iter().map(entry).collect();
-        let reserved = Reserved::new(["mgt1"].into_iter());
+        texts.iter().map(entry).collect()
+    }
+
+    fn reserved() -> Reserved {
+        Reserved::new(["mgt1", "mgt2.example.org"].into_iter())
+    }
+
+    /// Merges entries, checks that a repetition changes nothing, and removes the padding.
+    fn merged(old: &[u8], entries: &[&str]) -> String {
+        let entries = entries_of(entries);
+        let reserved = reserved();
         let new = merge(old, &entries, &reserved);
         assert_eq!(merge(&new, &entries, &reserved), new);
         String::from_utf8_lossy(&new).split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
@@ -168,13 +217,61 @@ mod tests {
     }
 
     #[test]
+    fn a_line_stays_wherever_it_has_a_reserved_name_and_a_warning_says_so() {
+        let reserved_names = LOCAL_NAMES.into_iter().chain(["LocalHost.localdomain", "mgt1", "MGT2", "mgt2.lan"]);
+        for name in reserved_names {
+            for names in [format!("{name} n1 nfs"), format!("n1 {name} nfs"), format!("nfs n1 {name}")] {
+                let old = format!("10.0.0.9 {names}\n10.0.0.8 n2\n");
+                let entries = ["10.0.0.1 n1", "10.0.0.2 n2"];
+                let new = merged(old.as_bytes(), &entries);
+                assert_eq!(new, format!("10.0.0.9 {names}\n10.0.0.2 n2\n10.0.0.1 n1\n"));
+
+                let warnings = conflicts(new.as_bytes(), &entries_of(&entries));
+                assert!(
+                    matches!(&warnings[..], [only] if only.contains("n1 still resolves to 10.0.0.9")),
+                    "{warnings:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_line_that_has_only_some_names_of_an_entry_does_not_replace_it() {
+        let old = "10.0.0.100 mgt1\n";
+        assert_eq!(merged(old.as_bytes(), &["10.0.0.100 mgt1 mgt1.lan"]), format!("{old}10.0.0.100 mgt1 mgt1.lan\n"));
+    }
+
+    #[test]
+    fn a_line_loses_each_name_that_an_entry_has() {
+        let new = merged(b"10.0.0.7 nfs n1 www n2\n", &["10.0.0.1 n1", "10.0.0.2 alias n2"]);
+        assert_eq!(new, "10.0.0.1 n1\n10.0.0.7 nfs www\n10.0.0.2 alias n2\n");
+    }
+
+    #[test]
+    fn only_a_renumbered_member_and_a_shared_address_cause_warnings() {
+        let warnings = |entries: &[&str]| {
+            let entries = entries_of(entries);
+            conflicts(&merge(b"10.0.0.100 mgt1\n10.0.0.9 n1\n", &entries, &reserved()), &entries)
+        };
+        let calm = ["10.0.9.100 mgt1", "10.0.0.100 mgt1", "fd00::1 mgt1", "10.0.0.1 n1", "10.1.0.1 n1"];
+        assert_eq!(warnings(&calm), [""; 0]);
+        assert!(warnings(&["10.0.9.100 mgt1"]).concat().contains("mgt1 still resolves to 10.0.0.100"));
+        assert_eq!(
+            warnings(&["10.0.0.1 n1", "10.0.0.2 n2", "10.0.0.1 n3"]),
+            ["! n3: 10.0.0.1 is also the address of n1"]
+        );
+    }
+
+    #[test]
     fn a_name_may_have_several_addresses() {
         assert_eq!(merged(b"10.1.0.1 n1\n", &["10.0.0.1 n1", "10.1.0.1 n1"]), "10.1.0.1 n1\n10.0.0.1 n1\n");
     }
 
     #[test]
     fn only_a_member_itself_may_have_its_name() {
-        let reserved = Reserved::new(["mgt1"].into_iter());
+        let reserved = reserved();
+        assert!(reserved.allows("mgt2", "mgt2.example.org") && !reserved.allows("mgt2", "mgt1"));
+        assert!(LOCAL_NAMES.iter().all(|name| !reserved.allows(name, name) && !reserved.allows(name, "n1")));
         assert!(reserved.allows("mgt1.lan", "mgt1") && reserved.allows("mgt1-bmc", "n1"));
         assert!(!reserved.allows("MGT1.lan", "n1") && !reserved.allows("localhost", "localhost"));
     }
