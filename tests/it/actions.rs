@@ -34,8 +34,7 @@ pub(crate) fn action(members: &[TestMember], name: &str, text: &str, more: &str)
 }
 
 pub(crate) fn manager(member: &TestMember, node: &str) -> Option<String> {
-    let output = member.run(&["managers", node, "-o", "json"]);
-    let document: serde_json::Value = serde_json::from_str(&output.stdout).ok()?;
+    let document = member.request(&serde_json::json!({"request": "managers", "nodes": node}));
     document["nodes"][0]["manager"].as_str().map(str::to_owned)
 }
 

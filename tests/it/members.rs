@@ -457,8 +457,7 @@ fn five_members_keep_quorum_after_two_failures_but_not_after_three() {
 
 /// Returns the voters that a member sees.
 fn voters(member: &TestMember) -> Vec<String> {
-    // The exit code is 1 without quorum, which a busy machine can lose for a moment while the voters change.
-    let report: serde_json::Value = serde_json::from_str(&member.run(&["quorum", "-o", "json"]).stdout).expect("JSON");
+    let report = member.request(&serde_json::json!({"request": "quorum"}));
     let voters = report["voters"].as_array().into_iter().flatten();
     voters.filter_map(|voter| voter["member"].as_str().map(str::to_owned)).collect()
 }

@@ -33,8 +33,7 @@ pub(crate) fn define_nodes(members: &[TestMember]) {
 
 /// Returns all nodes with their managers, as a member reports them.
 pub(crate) fn managers(member: &TestMember) -> Vec<(String, Option<String>)> {
-    let output = member.run(&["managers", "-o", "json"]);
-    let document: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+    let document = member.request(&serde_json::json!({"request": "managers"}));
     let nodes = document["nodes"].as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().map(str::to_owned);
     nodes.iter().filter_map(|node| Some((text(&node["node"])?, text(&node["manager"])))).collect()

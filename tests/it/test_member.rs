@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::secret_leaks::expect_no_secret;
@@ -485,6 +485,13 @@ impl TestMember {
         (response.status == 200).then(|| response.json())
     }
 
+    /// Sends a request without starting a client, for helpers that poll. Returns `null` if the daemon does not answer.
+    pub(crate) fn request(&self, request: &Value) -> Value {
+        let response = socket_http::send(&self.socket(), "POST /v1/requests", &request.to_string());
+        // A daemon that is killed meanwhile sends only a part.
+        response.and_then(|response| serde_json::from_str(&response.body).ok()).unwrap_or_default()
+    }
+
     /// Returns the member's QUIC address.
     #[track_caller]
     pub(crate) fn address(&self) -> String {
@@ -507,8 +514,7 @@ impl TestMember {
 
     /// Returns an attribute of a node, as this member reports it.
     pub(crate) fn attribute(&self, node: &str, attribute: &str) -> Option<String> {
-        let output = self.run(&["attrib", node, attribute, "-o", "json"]);
-        let document: Value = serde_json::from_str(&output.stdout).ok()?;
+        let document = self.request(&json!({"request": "attributes", "target": {"nodes": node}, "names": [attribute]}));
         document["nodes"][0]["attributes"][attribute]["value"].as_str().map(str::to_owned)
     }
 
