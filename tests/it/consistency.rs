@@ -48,9 +48,20 @@ fn of_three_members_that_take_a_free_node_at_once_exactly_one_succeeds() {
 
 #[test]
 fn an_undo_never_overwrites_a_concurrent_write() {
+    race_undos_with_writes(12);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_an_undo_never_overwrites_a_concurrent_write_in_forty_races() {
+    race_undos_with_writes(40);
+}
+
+/// Every four rounds cover an undo with and without its node, against a write with and without a condition.
+fn race_undos_with_writes(rounds: usize) {
     let members = three_on_lan();
-    members[0].ok(&words("node define n[1-40] custom.x=0"));
-    for number in 1..=40 {
+    members[0].ok(&words(&format!("node define n[1-{rounds}] custom.x=0")));
+    for number in 1..=rounds {
         let node = format!("n{number}");
         let done = members[0].json(&["attrib", &node, "custom.x=1"]);
         let change = done["change"].as_str().expect("a label");

@@ -4,7 +4,7 @@ use std::thread;
 
 use super::{mac, saw};
 use crate::lab::Lab;
-use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, settle, three_on_lan, wait_until};
 
 /// Races for one machine while `disturb` runs. Returns the nodes whose adoption was acknowledged.
 fn race(members: &[TestMember; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
@@ -27,10 +27,9 @@ fn holders(member: &TestMember, round: u32) -> Vec<String> {
     lines.filter_map(|line| Some(line.split_once(':')?.0.to_owned())).collect()
 }
 
-#[test]
-fn exactly_one_of_three_adoptions_wins() {
-    let members = three();
-    for round in 1..=50 {
+fn race_without_faults(rounds: u32) {
+    let members = three_on_lan();
+    for round in 1..=rounds {
         members.iter().for_each(|member| saw(member, round, ""));
         let winners = race(&members, round, || ());
         assert_eq!(winners.len(), 1, "round {round}: {winners:?}");
@@ -39,6 +38,17 @@ fn exactly_one_of_three_adoptions_wins() {
         reader.ok(&["wait", "--converged"]);
         assert_eq!(holders(reader, round), winners);
     }
+}
+
+#[test]
+fn exactly_one_of_three_adoptions_wins() {
+    race_without_faults(9);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_exactly_one_of_three_adoptions_wins_in_fifty_races() {
+    race_without_faults(50);
 }
 
 /// Isolates each member in turn, alternately before and during the race.
