@@ -8,6 +8,7 @@ pub(crate) mod builtin;
 mod conflicts;
 mod directory;
 pub(crate) mod disks;
+mod export;
 mod inventory;
 pub(crate) mod network;
 pub mod script;

@@ -42,6 +42,61 @@ fn nodes_share_an_image_with_the_overlays_of_their_groups() {
 }
 
 #[test]
+fn an_exported_overlay_is_stored_again_without_a_change() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("users", &[("etc/passwd.append", "ann:x:900:9::/:/bin/sh")]);
+    let first = member.json(&["os", "show", "users"])["versions"][0]["version"].take();
+    rack.add_overlay("users", &[("etc/passwd.append", "bob:x:901:9::/:/bin/sh")]);
+    let export =
+        |arguments: &str, dir: &str| format!("os overlay {arguments} --export {}", member.in_clear(dir).display());
+    let text_of = |path: &str| fs::read_to_string(member.in_clear(path)).expect("it was written");
+
+    run(&mut block_of_guide(member, "docs/how-to/images.md", "Recover the source of an overlay")).good();
+    fs::rename(member.home().join("overlay"), member.in_clear("compute")).expect("our directory");
+    ok(member, &export("users", "users"));
+    for name in ["compute", "users"] {
+        let stored = ok(member, &format!("os overlay {name} {}", member.in_clear(name).display()));
+        assert!(stored.contains("is unchanged"), "{stored}");
+        refuses(member, &export(name, name), 107);
+    }
+    assert_eq!(text_of("compute/key"), "hush-munge-key");
+    assert_eq!(text_of("compute/token.j2"), "{{ node.custom.nodesecret.token }}");
+    assert!(text_of("users/etc/passwd.append").starts_with("bob"));
+    ok(member, &export(&format!("users --from {}", first.as_str().expect("a version")), "first"));
+    assert!(text_of("first/etc/passwd.append").starts_with("ann"));
+
+    refuses(member, &export("users --from 0.0", "none"), 105);
+    refuses(member, &export("tiny", "none"), 64);
+    assert!(!member.in_clear("none").exists());
+    wait_until("the export is audited", PATIENCE, || ok(member, "log").contains("os overlay --export compute"));
+    assert!(!ok(member, "log").contains("--export users"), "it has no private files");
+}
+
+#[test]
+fn exporting_private_files_needs_the_right_secrets() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_support::skip("only root can run commands as other users");
+    }
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("public", &[("motd", "hello")]);
+    let home = tempfile::tempdir().expect("a directory");
+    std::os::unix::fs::chown(home.path(), Some(61_001), None).expect("root may do that");
+    let export = |name: &str| {
+        let dir = home.path().join(name);
+        let output = run(client_of(member, 61_001).args(["os", "overlay", name, "--export"]).arg(&dir));
+        (output.code, dir.exists())
+    };
+
+    ok(member, "rights grant 61001 programs,deploy");
+    assert_eq!([export("public"), export("compute")], [(0, true), (77, false)]);
+    ok(member, "rights grant 61001 secrets");
+    assert_eq!(export("compute"), (0, true));
+    assert!(ok(member, &format!("os overlay compute {}/compute", home.path().display())).contains("is unchanged"));
+}
+
+#[test]
 fn a_named_overlay_is_refused_unless_it_fits_its_nodes() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;

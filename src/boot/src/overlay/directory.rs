@@ -10,7 +10,9 @@ use nix::unistd::{Gid, Group, Uid, User};
 use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX, appends_to, is_shadow_file};
 
 /// Lists owners and modes, which Git does not store and which may name users that only the image has.
-const PERMISSIONS: &str = ".permissions";
+pub(super) const PERMISSIONS: &str = ".permissions";
+/// Begins a line of [`PERMISSIONS`] for a directory that keeps its mode and owner if the image has it.
+pub(super) const IF_NEW: &str = "if-new ";
 /// Each boot sends the whole overlay through a shell.
 const BYTES_MAX: u64 = 8 << 20;
 const ENTRIES_MAX: usize = 2_000;
@@ -40,7 +42,7 @@ impl Overlay {
     }
 
     /// Makes shadow files private, and the files in a directory which not everyone may enter.
-    fn protect_hidden_files(&mut self) {
+    pub(super) fn protect_hidden_files(&mut self) {
         let mut closed: Vec<String> = Vec::new();
         for (path, entry) in &mut self.entries {
             if !matches!(entry.content, Content::Directory { .. }) {
@@ -53,19 +55,23 @@ impl Overlay {
         }
     }
 
-    /// Applies lines of the form `MODE USER:GROUP PATH`.
+    /// Applies lines of the form `[if-new] MODE USER:GROUP PATH`.
     fn apply_permissions(&mut self, text: &str) -> Result<(), String> {
         for (index, line) in text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let wrong = |why: &str| format!("line {}: {why}", index + 1);
+            let is_conditional = line.starts_with(IF_NEW);
+            let line = line.trim_start_matches(IF_NEW).trim_start();
             let (mode, owner, path) = parse_permission(line).ok_or_else(|| wrong("expected MODE USER:GROUP PATH"))?;
             let entry = self.entries.get_mut(&path).ok_or_else(|| wrong(&format!("the overlay has no {path}")))?;
             entry.mode = mode;
             owner.clone_into(&mut entry.owner);
             if let Content::Directory { is_enforced } = &mut entry.content {
-                *is_enforced = true;
+                *is_enforced = !is_conditional;
+            } else if is_conditional {
+                return Err(wrong(&format!("{IF_NEW}applies only to directories, and {path} is none")));
             }
         }
         Ok(())
@@ -74,7 +80,11 @@ impl Overlay {
 
 fn parse_permission(line: &str) -> Option<(u32, &str, String)> {
     let (mode, rest) = line.split_once(char::is_whitespace)?;
-    let (owner, path) = rest.trim_start().split_once(char::is_whitespace)?;
+    // A directory service may have names with spaces, such as `domain users`.
+    let (owner, path) = match rest.trim_start().strip_prefix('"') {
+        Some(quoted) => quoted.split_once('"')?,
+        None => rest.trim_start().split_once(char::is_whitespace)?,
+    };
     let mode = u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777)?;
     let path = path.trim().trim_matches('/');
     Some((mode, owner, format!("/{}", path.strip_suffix(TEMPLATE_SUFFIX).unwrap_or(path))))

@@ -68,6 +68,7 @@ fn a_wrong_directory_is_refused_with_the_cause() {
     let large = "x".repeat(9 << 20);
     for (files, cause) in [
         (&[("a", 0o644, ""), ("a.j2", 0o644, "")][..], "both /a and /a.j2"),
+        (&[("a", 0o644, ""), (".permissions", 0o644, "if-new 600 root:root a")], "only to directories"),
         (&[(".permissions", 0o644, "\n400 root:root typo")], "line 2: the overlay has no /typo"),
         (&[("a", 0o644, ""), (".permissions", 0o644, "rw root:root a")], "line 1: expected MODE"),
         (&[("large", 0o644, &large)], "exceeds 8 MiB"),

@@ -1,6 +1,8 @@
 //! `collective os overlay`: stores the overlay of an image, or a named one. Also stores and loads overlays for other
 //! commands.
 
+mod export;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -38,12 +40,15 @@ can set modes and owners, with lines such as:
   0400 munge:munge etc/munge/munge.key
 
 The lines of a file such as etc/passwd.append are added to the node's /etc/passwd. A node gets the
-overlay of its image, and then the named overlays in its attribute deployment.overlays.")]
+overlay of its image, and then the named overlays in its attribute deployment.overlays.
+
+To get the tree of a stored overlay back: collective os overlay PROFILE --export DIR")]
 pub(crate) struct OverlayArgs {
     /// The image, or the name of an overlay
     profile: String,
     /// The directory tree; an empty one removes the overlay of an image
-    dir: PathBuf,
+    #[arg(required_unless_present = "export")]
+    dir: Option<PathBuf>,
     /// Create a named overlay if there is none of this name
     #[arg(long)]
     create: bool,
@@ -56,9 +61,23 @@ pub(crate) struct OverlayArgs {
     /// Give the overlay to all nodes, even if an image is staged or a rollout holds them on an earlier version
     #[arg(long, conflicts_with = "stage")]
     all: bool,
+    /// Write the stored overlay to this new or empty directory instead; private files need the right `secrets`
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "create", "no_wait", "stage", "all"])]
+    export: Option<PathBuf>,
+    /// Export the overlay of this version in `collective os show`; default: the newest
+    #[arg(long, value_name = "VERSION", requires = "export", conflicts_with = "dir")]
+    from: Option<String>,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Failure> {
+    match (&args.export, &args.dir) {
+        (Some(dir), _) => export::run(cx, &args.profile, args.from.clone(), dir),
+        (None, Some(dir)) => store(cx, args, dir),
+        (None, None) => unreachable!("the parser requires one of them"),
+    }
+}
+
+fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8, Failure> {
     let name = &args.profile;
     let mut publisher = Publisher::prepare(cx, name, true)?;
     publisher.only_for_deployments = args.stage;
@@ -79,15 +98,14 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
         return Err(refuse(ErrorCode::Exists, format!("{name} is the name of a profile"), "choose another name"));
     }
     if image.as_ref().is_some_and(|profile| !profile.is_image()) {
-        let message = format!("profile {name} is not an image, so it has no overlay");
-        return Err(refuse(ErrorCode::Usage, message, "to make one: collective os import NAME SOURCE"));
+        return Err(not_an_image(name));
     }
-    let overlay = read(&args.dir)?;
+    let overlay = read(dir)?;
     let findings = match &image {
         Some(image) => Findings::of(&overlay, load_record(cx, image)?.as_ref()),
         None if overlay.entries.is_empty() => {
             let hint = format!("to remove the overlay: collective os remove {name}");
-            return Err(refuse(ErrorCode::BadData, format!("{} is empty", args.dir.display()), hint));
+            return Err(refuse(ErrorCode::BadData, format!("{} is empty", dir.display()), hint));
         }
         None => Findings::of_content(&overlay),
     };
@@ -111,6 +129,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
         cx.note(&format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
     }
     Ok(code)
+}
+
+fn not_an_image(name: &str) -> Failure {
+    let message = format!("profile {name} is not an image, so it has no overlay");
+    refuse(ErrorCode::Usage, message, "to make one: collective os import NAME SOURCE")
 }
 
 /// Returns the profile under which a named overlay is stored, without its file.
