@@ -28,6 +28,21 @@ const EARLY_SETTINGS: [&str; 9] = [
     "tmpfiles.d/",
     "udev/rules.d/",
 ];
+/// Everyone may read these files in any distribution. The record of an image has no modes, so only the node itself can
+/// warn about private lines in other files.
+const READABLE_FILES: [&str; 11] = [
+    "/etc/bash.bashrc",
+    "/etc/bashrc",
+    "/etc/environment",
+    "/etc/fstab",
+    "/etc/group",
+    "/etc/hosts",
+    "/etc/motd",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/profile",
+    "/etc/ssh/ssh_config",
+];
 /// How many findings a command prints.
 pub const PRINTED_MAX: usize = 20;
 
@@ -82,6 +97,7 @@ impl Findings {
             findings.check_content(appends_to(path).unwrap_or(path), entry);
         }
         findings.warnings.extend(overlay.files_below_mounts());
+        findings.warnings.extend(readable_private_lines(overlay));
         findings
     }
 
@@ -202,6 +218,25 @@ impl Findings {
             self.obstacles.push(problem);
         }
     }
+}
+
+/// Returns a warning for each file that gets private lines, and that is known to be world-readable.
+fn readable_private_lines(overlay: &Overlay) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::new();
+    for (path, _) in overlay.entries.iter().filter(|(_, entry)| entry.is_private()) {
+        let Some(file) = appends_to(path) else { continue };
+        let is_readable = match overlay.entries.get(file) {
+            Some(own @ Entry { content: Content::File(_) | Content::Template(_), .. }) => !own.is_private(),
+            _ => READABLE_FILES.contains(&file),
+        };
+        if is_readable {
+            warnings.insert(format!(
+                "all users of a node can read {file}, including the private lines that are appended to it; put secrets \
+                 into a private file of their own"
+            ));
+        }
+    }
+    warnings
 }
 
 fn is_read_early(path: &str) -> bool {
@@ -328,5 +363,24 @@ mod tests {
             "600 root:root /etc/modules.key x",
         ];
         assert_eq!(Findings::of(&overlay(&harmless), Some(&record)).warnings, [""; 0]);
+    }
+
+    #[test]
+    fn private_lines_have_a_warning_if_their_file_is_known_to_be_readable() {
+        let lines = [
+            "600 root:root /etc/environment.append TOKEN=x",
+            "600 root:root /etc/fstab.append //nas/x /mnt/x cifs password=x",
+            "644 root:root /etc/hosts.append 10.0.0.1 public",
+            "600 root:root /etc/profile closed",
+            "600 root:root /etc/profile.append x",
+            "600 root:root /etc/shadow.append ann:hash",
+            "644 root:root /opt/open x",
+            "600 root:root /opt/open.append x",
+            "600 root:root /opt/unknown.append x",
+        ];
+        let warnings = Findings::of_content(&overlay(&lines)).warnings;
+        let named =
+            warnings.iter().filter_map(|it| it.strip_prefix("all users of a node can read ")?.split(',').next());
+        assert_eq!(Vec::from_iter(named), ["/etc/environment", "/etc/fstab", "/opt/open"]);
     }
 }

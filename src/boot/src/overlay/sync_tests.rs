@@ -208,6 +208,32 @@ fn a_pruned_node_equals_a_freshly_booted_one() {
 }
 
 #[test]
+fn private_lines_are_appended_with_a_warning_if_everyone_can_read_their_file() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run("mkdir -m 750 /opt/closed; mkdir /opt/closed/open; echo own >/opt/closed/open/file");
+    let output = node.sync(&files(&[
+        ("!/etc/created.append", "hush"),
+        ("!/etc/fstab.append", "//nas/x /mnt/x cifs password=hush 0 0"),
+        ("!/etc/issue.append", "hush"),
+        ("/etc/motd.append", "public"),
+        ("!/etc/profile.append", ""),
+        ("!/etc/shadow.append", "ann:hush:1::::::"),
+        ("!/opt/closed/open/file.append", "hush"),
+    ]));
+    let warned = output.lines().filter_map(|it| it.strip_prefix("warning: all users of the node can read "));
+    assert_eq!(
+        Vec::from_iter(warned.filter_map(|it| it.split(',').next())),
+        ["/etc/fstab", "/etc/release"],
+        "{output}"
+    );
+    assert!(node.text("etc/fstab").contains("password=hush"));
+    assert_eq!(node.run("stat -c %a /etc/fstab /etc/created"), "644\n600\n");
+}
+
+#[test]
 fn sync_removes_obsolete_lines_and_ssh_trust_but_other_files_only_with_prune() {
     if !can_run() {
         return;
