@@ -144,6 +144,17 @@ impl OsProfile {
     }
 }
 
+/// Returns the warning of a command that brings back an older overlay of an image, or an older named overlay.
+#[doc(hidden)]
+pub fn older_overlay_warning(older: &OsProfile) -> String {
+    let what = if older.is_overlay() {
+        format!("the earlier files of the overlay {} return", older.name)
+    } else {
+        "the overlay of that version returns with it".to_owned()
+    };
+    format!("{}{what}, including any secret that was replaced since", crate::WARNING_PREFIX)
+}
+
 /// Returns the names in a value of [`OVERLAYS`], each once.
 #[doc(hidden)]
 pub fn overlay_names(value: &str) -> Vec<&str> {

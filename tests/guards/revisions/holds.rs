@@ -1,6 +1,8 @@
 //! Which revision a node keeps while it waits for a rollout, and after a cancellation.
 
 use super::transcript::{play, play_each, play_each_after};
+use super::*;
+use crate::orders::QUEUED;
 
 #[test]
 fn a_waiting_node_keeps_its_overlay_until_the_released_one_is_in_service() {
@@ -146,5 +148,137 @@ fn a_later_deployment_does_not_revive_the_overlay_that_a_running_job_has_assigne
     play(&[
         "roll-out; boot n1; job => done running running; import overlay2; sync n1; running n1 => overlay2",
         "deploy n1 os; to-sync n1 => overlay2; cancel n1; served n1 => overlay2",
+    ]);
+}
+
+#[test]
+fn a_job_keeps_only_the_versions_of_its_current_attempt() {
+    play_each_after(
+        "import slurm 2; stage system2; roll-out; boot n1 failing munge; job => failed waiting waiting; \
+         import slurm 3; sync n1; order retry; job => running waiting waiting",
+        &["to-sync n1 => system2+slurm3", "disarm n1; served n1 => system2+slurm3"],
+    );
+}
+
+#[test]
+fn a_failed_sync_takes_back_only_what_has_not_arrived() {
+    play_each_after(
+        "import slurm 2; roll-out n[1-3] os-sync with-failing-check",
+        &[
+            "sync n1; arm n[1-2]; arm n[1-2]; disarm n[1-2]; served => slurm2 original original",
+            "sync n1; import slurm 3; sync n1; disarm n1; served n1 => slurm3",
+        ],
+    );
+}
+
+#[test]
+fn a_failed_retry_of_a_sync_returns_to_the_overlay_of_the_first_attempt() {
+    let mut bench = running();
+    bench.prepare(&[&slurm(ADD, 2)]);
+    let job = bench
+        .submit(json!({"nodes": "n[1-3]", "run": {"action": "os-sync"}, "check": {"action": "probe"}, "canary": 1}));
+    bench.work_with(&[("n1 probe", Ok(1))]);
+    bench.sync("n1");
+
+    bench.prepare(&[&slurm(STAGE, 3), &format!("control-job {}", json!({"job": job, "order": "retry"}))]);
+    bench.work_with(&[("n1 os-sync", QUEUED)]);
+    assert_eq!(bench.all_served(), ["slurm3", "original", "original"]);
+    bench.work_with(&[("n1 os-sync", Ok(1))]);
+    assert_eq!(bench.all_served(), ["slurm2", "original", "original"]);
+}
+
+#[test]
+fn a_waiting_node_does_not_keep_an_overlay_or_system_that_was_rejected() {
+    play_each(&[
+        "stage slurm 2; deploy n2 compute; boot n2; rollback slurm; import slurm 3; roll-out; \
+         served => slurm3 slurm3 original",
+        "stage overlay2; roll-out n2 os-sync; sync n2; rollback; import overlay3; roll-out; \
+         served => overlay3 overlay3 original",
+        "stage system2; deploy n2 compute; boot n2; rollback; import system3; roll-out; \
+         served => system3 system3 original",
+    ]);
+}
+
+#[test]
+fn a_waiting_node_whose_overlay_is_no_longer_stored_keeps_only_its_system() {
+    play(&[
+        "import overlay2; sync n2; import system2+overlay3; lose-version overlay2; roll-out",
+        "served => system2+overlay3 overlay3 original",
+    ]);
+}
+
+#[test]
+fn each_overlay_of_a_waiting_node_is_held_or_not_by_itself() {
+    play_each(&[
+        // The overlay of the image is in service, and the named one is not; then the reverse.
+        "import overlay2; sync n1; import slurm 2; roll-out; served => overlay2+slurm2 overlay2 overlay2",
+        "import slurm 2; sync n1; import overlay2; roll-out; served => overlay2+slurm2 slurm2 slurm2",
+        // The image needs no hold, and the named overlay after it does.
+        "stage system2; import slurm 2; roll-out; served => system2+slurm2 original original",
+        "import system2; rollback; import slurm 2; roll-out; served => slurm2 original original",
+        "import system2; import slurm 2; roll-out; served => system2+slurm2 original original",
+    ]);
+}
+
+#[test]
+fn a_waiting_node_keeps_the_assignment_that_a_rollback_has_just_made() {
+    play(&["import system2; boot n1,n2,n3; rollback; import slurm 2; roll-out; served => slurm2 original original"]);
+}
+
+#[test]
+fn a_waiting_node_keeps_its_assignment_while_a_newer_version_is_staged() {
+    play(&["import system2; stage system3; roll-out; served => system3 system2 system2"]);
+}
+
+#[test]
+fn waiting_nodes_with_different_systems_each_keep_their_own_with_the_new_overlay() {
+    play(&[
+        "import system2; boot n3; import system3+overlay2; sync n1; roll-out",
+        "served => system3+overlay2 overlay2 system2+overlay2",
+        "cancel-job; boot n2,n3; running n2 => overlay2; running n3 => system2+overlay2",
+    ]);
+}
+
+#[test]
+fn a_waiting_node_does_not_keep_a_system_that_has_failed_its_check() {
+    play(&[
+        "import system2; roll-out n[2-3] compute without-canary; boot n2,n3; fail-check n2; cancel-job",
+        "import system3; roll-out; served => system3 original system2",
+    ]);
+}
+
+#[test]
+fn a_waiting_node_that_is_booting_keeps_that_system_only_if_it_has_no_good_one() {
+    play(&[
+        "set n4 deployment.profile=compute deployment.overlays=slurm; import system2; begin-boot n3; begin-boot n4",
+        "import system3; roll-out n[1-4] compute; served n3 => original; served n4 => system2",
+    ]);
+}
+
+#[test]
+fn a_hold_does_not_put_the_first_boot_of_a_waiting_node_on_trial() {
+    play(&[
+        "set n4 deployment.profile=compute deployment.overlays=slurm; roll-out n[1-4] compute",
+        "boot n4 failing gpu; good n4 => original",
+    ]);
+}
+
+#[test]
+fn only_the_rollouts_that_assign_revisions_hold_their_nodes() {
+    play_each_after(
+        "import overlay2",
+        &[
+            "roll-out n[1-3] compute; served => overlay2 original original",
+            "roll-out n[1-3] reboot; served => overlay2 overlay2 overlay2",
+            "roll-out n[1-3] compute/disk; served n2 => overlay2; served n3 => overlay2",
+        ],
+    );
+}
+
+#[test]
+fn a_rollout_holds_every_node_whose_installation_it_cancels() {
+    play(&[
+        "stage system2; deploy n[2-3] compute/disk; import slurm 2; roll-out",
+        "served => system2+slurm2 original original; to-sync n2 => original; to-sync n3 => original",
     ]);
 }

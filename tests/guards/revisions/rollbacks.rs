@@ -131,9 +131,17 @@ fn an_image_is_not_rolled_back_while_it_is_being_installed() {
 }
 
 #[test]
-fn a_rollback_warns_about_secrets_only_if_the_overlay_of_the_image_returns() {
-    play(&["import overlay2; rollback ~ secret; import system2; rollback !~ secret; import slurm 2; \
-         rollback slurm !~ secret"]);
+fn a_rollback_warns_about_secrets_only_if_private_files_may_return() {
+    let warning = "the earlier files of the overlay slurm return, including any secret";
+    play_each(&[
+        "import overlay2; rollback ~ secret; import system2; rollback !~ secret; import slurm 2; \
+         rollback slurm !~ secret",
+        "import system2+overlay2; stage system3; rollback compute original ~ secret",
+        "stage overlay2; rollback compute overlay2 !~ secret",
+        &format!("import slurm 9; boot n1; import slurm 2; rollback slurm ~ {warning}"),
+        &format!("import slurm 9; boot n1; stage slurm 2; deploy n1 compute; rollback ~ {warning}"),
+        "import slurm 9; boot n1; stage system2; rollback !~ secret",
+    ]);
 }
 
 #[test]
@@ -148,11 +156,77 @@ fn an_image_that_has_worked_keeps_its_version_if_only_an_overlay_has_failed() {
 }
 
 #[test]
-fn an_image_returns_together_with_its_staged_overlays_only() {
+fn an_image_returns_together_with_the_staged_overlays_that_have_not_worked() {
     play_each(&[
-        "stage system2; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => original",
+        "stage system2; stage slurm 2; deploy n1 compute; rollback; served n1 => original",
+        "stage system2; stage slurm 2; deploy n1 compute; fail-boot n1; rollback; served n1 => original",
+        "stage system2; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => slurm2",
         "import system2; import slurm 2; fail-boot n1; rollback; served n1 => slurm2",
     ]);
+}
+
+#[test]
+fn a_staged_overlay_that_has_worked_stays_unless_a_node_fails_with_it_on_an_established_image() {
+    play_each_after(
+        "import system2; boot n1,n2,n3; stage slurm 2; roll-out n[1-2] os-sync; sync n1; sync n2",
+        &[
+            "rollback; served => slurm2 slurm2 original",
+            "fail-boot n3; rollback; served => slurm2 slurm2 original",
+            "begin-boot n1; rollback; served => slurm2 slurm2 original",
+            "fail-boot n1; rollback ~ profile compute stays; served => system2 system2 system2",
+            "stage system3; deploy n1 compute; fail-boot n1; rollback; served => system2+slurm2 system2+slurm2 system2",
+            "import system3; fail-boot n1; rollback; served => system2+slurm2 system2+slurm2 system2",
+        ],
+    );
+}
+
+#[test]
+fn a_staged_key_stays_on_the_nodes_of_all_images_if_one_image_is_rolled_back() {
+    play(&[
+        "import login original; deploy n3 login; boot n3; stage slurm 9; roll-out n[2-3] os-sync; sync n2; sync n3",
+        "stage login system2; deploy n3 login; fail-boot n3; rollback login; served => original slurm9 slurm9",
+    ]);
+}
+
+#[test]
+fn a_staged_overlay_that_a_rollback_has_restored_has_worked_before_any_node_runs_it_again() {
+    play(&[
+        "stage slurm 2; deploy n1 compute; boot n1; stage slurm 3; deploy n1 compute; boot n1; rollback slurm",
+        "stage system2; rollback; served n1 => slurm2",
+    ]);
+}
+
+#[test]
+fn a_rollback_names_each_staged_overlay_that_stays_with_its_command() {
+    let stays = |name| format!("to roll it back: collective os rollback {name}");
+    let (cuda, slurm) = (stays("cuda"), stays("slurm"));
+    play_each_after(
+        "import cuda 1; set n[1-2] deployment.overlays=slurm,cuda; stage cuda 2; stage slurm 2; deploy n1 compute; \
+         boot n1",
+        &[
+            &format!("stage system2; preview {ROLL_BACK} ~ {cuda}\"; rollback ~ {slurm}\""),
+            &format!("import system2; rollback compute original ~ {slurm}"),
+            &format!("stage slurm 3; stage system2; rollback ~ {slurm} "),
+            "stage slurm 3; stage system2; deploy n1 compute; rollback !~ overlay slurm stays",
+            "import system2; rollback !~ this image ran with",
+            "os-release cuda; os-release slurm; stage system2; rollback !~ staged overlay",
+            "rollback => NotFound; served n1 => slurm2",
+        ],
+    );
+}
+
+#[test]
+fn a_deployment_of_the_released_versions_warns_about_each_staged_overlay_that_it_takes_back() {
+    let warning = |name| format!("this returns n[1:2] from the staged overlay of {name}");
+    play_each_after(
+        "stage overlay2; stage slurm 2; deploy n[1-2] compute; boot n1,n2",
+        &[
+            &format!("deploy n[1-3] compute@released ~ {}; served => original original original", warning("compute")),
+            &format!("deploy n[1-3] compute@released ~ {}", warning("slurm")),
+            "deploy n3 compute@released !~ staged; deploy n[1-3] compute !~ staged",
+            "rollback compute original; rollback slurm; deploy n[1-3] compute@released !~ staged",
+        ],
+    );
 }
 
 #[test]

@@ -70,14 +70,15 @@ impl Story {
                 self.send(&format!("deploy {names} compute{}", flag.concat().replace("--", "@")))?;
                 self.boot(names);
             }
-            ["submit", names, ref kind @ ..] => self.submit(names, kind == ["sync"]),
+            ["submit", names, ref kind @ ..] => self.submit(names, kind),
             ["rollout"] => self.step(&["rollout", "n1,n2,n3"])?,
             ["rollout", names, ref kind @ ..] => {
-                self.submit(names, kind == ["sync"]);
+                self.submit(names, kind);
                 self.work(3);
             }
             ["finish", "the", "job"] => self.work(3),
             ["finish", "one", "batch"] => self.work(1),
+            ["begin", "one", "batch"] => drop(self.bench.work()),
             ["cancel"] => drop(self.bench.control(&self.job, "cancel")),
             ["retry"] => {
                 let order = if self.bench.node_states(&self.job).contains("failed") { "retry" } else { "resume" };
@@ -154,13 +155,16 @@ impl Story {
         }
     }
 
-    fn submit(&mut self, names: &str, is_sync: bool) {
+    fn submit(&mut self, names: &str, kind: &[&str]) {
         let mut job = json!({"nodes": names, "canary": 1, "at_once": 2, "before": {"action": "drain"}});
-        if is_sync {
-            job["run"] = json!({"action": "os-sync"});
-            job["check"] = json!({"action": "probe"});
-        } else {
-            job["deploy"] = json!({"profile": "compute"});
+        match kind {
+            [] => job["deploy"] = json!({"profile": "compute"}),
+            ["sync", "without", "a", "check"] => job["run"] = json!({"action": "os-sync"}),
+            ["sync"] => {
+                job["run"] = json!({"action": "os-sync"});
+                job["check"] = json!({"action": "probe"});
+            }
+            _ => panic!("unknown kind of rollout {kind:?}"),
         }
         self.job = self.bench.submit(job);
     }

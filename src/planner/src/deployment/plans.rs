@@ -330,7 +330,11 @@ impl Deployer<'_> {
         let will = if dry_run { "would" } else { "will" };
         let what = if profile.mode() == DeployMode::Wipe { "erase disks".to_owned() } else { format!("{verb} {name}") };
         let message = format!("{} {will} {what} at the next network boot", count(nodes.len(), "node"));
-        Ok(PlannedWrite { notes: profiles::note_on_reports(&profile).into_iter().collect(), ..plan(puts, message) })
+        let mut notes = Vec::from_iter(profiles::note_on_reports(&profile));
+        if channel == Channel::Released && profile.mode() != DeployMode::Wipe {
+            notes.extend(assignments::warn_about_staged_overlays(&revisions, nodes, name));
+        }
+        Ok(PlannedWrite { notes, ..plan(puts, message) })
     }
 
     /// Refuses a wipe of named disks with an image that would erase all of them.

@@ -4,7 +4,7 @@
 //! The assignment of a node records the number that it has seen, so the newer of the two can be determined without a
 //! clock.
 
-use collective_api::revision::Channel;
+use collective_api::revision::{Channel, is_same_overlay};
 use collective_api::{OVERLAY_FILE, OsProfile, is_same_system};
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
@@ -122,6 +122,12 @@ impl Releases {
     /// Returns whether a version is newer than the default.
     pub(crate) fn is_ahead(&self, version: &str) -> bool {
         self.versions().take_while(|other| **other != self.default).any(|other| other == version)
+    }
+
+    /// Returns whether a version has a newer overlay than another one.
+    pub(crate) fn has_newer_overlay(&self, version: &str, other: &str) -> bool {
+        let mut newer = self.versions().take_while(|it| !is_same_overlay(it, other));
+        newer.any(|it| is_same_overlay(it, version))
     }
 
     /// Returns whether a new version of an image differs from the newest one at most in its overlay.

@@ -45,9 +45,19 @@ pub(crate) struct Assignment {
 }
 
 impl Assignment {
+    /// Returns the assignment that returns if this one is cancelled.
+    pub(crate) fn into_former(self) -> Option<Box<Self>> {
+        let mut former = self.former?;
+        // A job keeps only the versions of its current attempt. The node may have been synced since an earlier one.
+        if former.cause == Cause::Deployment {
+            former.job = None;
+        }
+        Some(former)
+    }
+
     /// Returns the assignment that a node had before its pending deployment.
     pub(crate) fn before_deployment(self) -> Option<Box<Self>> {
-        let former = self.former?;
+        let former = self.into_former()?;
         if former.awaits_boot { former.before_deployment() } else { Some(former) }
     }
 }
@@ -118,7 +128,7 @@ impl<'a> BootData<'a> {
         // A wipe assigns nothing.
         let is_for_installer =
             self.armed(node).is_some_and(|record| DeployMode::from_name(&record.profile) != DeployMode::Wipe);
-        if is_for_installer { assignment.former.map(|former| *former) } else { Some(assignment) }
+        if is_for_installer { assignment.into_former().map(|former| *former) } else { Some(assignment) }
     }
 
     /// Returns the present versions of everything that a job watches.

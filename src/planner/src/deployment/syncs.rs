@@ -39,6 +39,21 @@ impl Revisions<'_> {
         Some(revision)
     }
 
+    /// Returns the names of those parts of a revision whose overlays are older than the ones that a node runs.
+    pub(super) fn older_overlays<'r>(&self, node: &NodeName, revision: &'r Revision) -> Vec<&'r String> {
+        let Some(boot) = running_boot(self.data, node) else { return Vec::new() };
+        let running = boot.running_revision();
+        let mut names = Vec::new();
+        for (name, version) in revision.parts() {
+            if let (Some(releases), Some(own)) = (self.releases(name), running.version_of(name))
+                && releases.has_newer_overlay(own, version)
+            {
+                names.push(name);
+            }
+        }
+        names
+    }
+
     /// Returns the revision that a rollout of a sync assigns to a node.
     pub(super) fn for_sync_rollout(&self, node: &NodeName, job: Option<&Versions>) -> Option<Revision> {
         let assigned = self.assigned(node)?;

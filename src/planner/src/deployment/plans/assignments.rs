@@ -1,10 +1,10 @@
 //! Plans what jobs write to their nodes: consents at the submission, and assignments at each node's turn.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, Revision};
-use collective_api::{ErrorCode, JobSpec, Refusal, stored_name};
+use collective_api::{ErrorCode, JobSpec, Refusal, WARNING_PREFIX, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
 use collective_nodes::attributes::Source;
@@ -18,6 +18,7 @@ use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::revisions::{Assignment, Cause, Revisions};
 use crate::deployment::{BootData, DeploymentRecord, PROFILE, put, put_json, value_of};
 use crate::jobs::record::{JobName, Progress, StoredJob, Versions};
+use crate::lookups::some_of;
 use crate::plans::PlannedWrite;
 
 impl BootData<'_> {
@@ -114,7 +115,7 @@ impl Deployer<'_> {
         let mut assignment = revisions.pin(node, revision, cause, self.job);
         let is_pending = |old: &Assignment| match old.cause {
             Cause::Deployment => self.data.unbooted_diskless(node).is_some() || self.data.armed(node).is_some(),
-            Cause::Sync => old.job == assignment.job,
+            Cause::Sync => old.job == assignment.job && !has_sync_arrived(revisions, node, old),
             Cause::Hold => false,
         };
         let former = match self.data.assignment(node) {
@@ -142,7 +143,7 @@ impl Deployer<'_> {
     /// Returns the put that brings back the assignment before a deployment or sync that has not taken effect.
     fn unassign(&self, node: &NodeName) -> Option<Put> {
         let assignment = self.data.assignment(node)?;
-        Some(match assignment.former {
+        Some(match assignment.into_former() {
             Some(former) => put_json(node, ASSIGNED_REVISION, &former),
             None => put(node, ASSIGNED_REVISION, None),
         })
@@ -187,9 +188,15 @@ impl Deployer<'_> {
     /// Reverts what a job has armed or assigned, unless it has taken effect. Newer orders are not affected.
     pub(super) fn disarm_for_job(&self, job: &StoredJob, nodes: &[NodeName]) -> PlannedWrite {
         let Some(deployment) = &job.definition.spec.deploy else {
-            let is_own = |it: Assignment| it.cause == Cause::Sync && it.job.as_ref() == Some(&job.name);
-            let own = nodes.iter().filter(|node| self.data.assignment(node).is_some_and(is_own));
-            let puts = own.filter_map(|node| self.unassign(node)).collect();
+            let revisions = self.data.revisions();
+            let mut puts = Vec::new();
+            for node in nodes {
+                let Some(assignment) = self.data.assignment(node) else { continue };
+                let is_own = assignment.cause == Cause::Sync && assignment.job.as_ref() == Some(&job.name);
+                if is_own && !has_sync_arrived(&revisions, node, &assignment) {
+                    puts.extend(self.unassign(node));
+                }
+            }
             return plan(puts, "the former overlays are assigned again".to_owned());
         };
         let mut selected = Vec::new();
@@ -244,4 +251,33 @@ impl Deployer<'_> {
         }
         Ok(plan)
     }
+}
+
+/// Returns whether the assignment of a sync has taken effect, so that a return to the one before it would bring an older
+/// overlay back.
+fn has_sync_arrived(revisions: &Revisions<'_>, node: &NodeName, sync: &Assignment) -> bool {
+    let former = sync.clone().into_former();
+    let before = revisions.assigned_by(former.as_deref(), node, &value_of(revisions.data.values, node, PROFILE));
+    before.is_some_and(|before| !revisions.older_overlays(node, &before).is_empty())
+}
+
+/// Returns a warning for each staged overlay that a deployment of the released versions takes from nodes that run it.
+pub(super) fn warn_about_staged_overlays(revisions: &Revisions<'_>, nodes: &[NodeName], profile: &str) -> Vec<String> {
+    let mut losing: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+    for node in nodes {
+        let Some(released) = revisions.to_deploy(node, profile, Channel::Released, None) else { continue };
+        for name in revisions.older_overlays(node, &released) {
+            losing.entry(name.clone()).or_default().push(node.clone());
+        }
+    }
+
+    let mut warnings = Vec::new();
+    for (name, nodes) in losing {
+        warnings.push(format!(
+            "{WARNING_PREFIX}this returns {} from the staged overlay of {name} to the released one, including any \
+             secret that was replaced since",
+            some_of(&nodes)
+        ));
+    }
+    warnings
 }

@@ -1,9 +1,9 @@
-//! Plans rollbacks, and names the released versions that they leave in place although nodes have failed with them.
+//! Plans rollbacks, and reports which secrets return and which staged or failed versions stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::revision::is_same_overlay;
-use collective_api::{ErrorCode, OsProfile, Refusal, WARNING_PREFIX, stored_name};
+use collective_api::{ErrorCode, OsProfile, PRIVATE_MARK, Refusal, WARNING_PREFIX, older_overlay_warning, stored_name};
 use collective_types::count::count;
 use collective_types::safeguards::ROLLBACK_SPARES;
 
@@ -29,26 +29,25 @@ impl Deployer<'_> {
         let releases = revisions.releases(name).expect("the profile exists");
         let survey = revisions.survey();
         let mut change = Change::new(&releases, &survey);
-        let assigned = if version.is_none() { assigned_overlays(&survey, name) } else { AssignedOverlays::new() };
-        let overlays = suspect_overlays(&revisions, &survey, &assigned, change.is_established());
+        let assigned = assigned_overlays(&survey, name);
+        let overlays = match version {
+            Some(_) => OverlayRollbacks::new(),
+            None => suspect_overlays(&revisions, &survey, &assigned, change.is_established()),
+        };
+        let staying = notes_on_staged_overlays(&revisions, &assigned, &overlays);
 
         let mut plan = plan(Vec::new(), String::new());
         if !overlays.is_empty() && change.is_established() {
             plan.message = format!("profile {name} stays at version {}", releases.newest);
         } else {
-            let profile = find_target(&change, version)?;
+            let profile = find_target(&change, version, &staying)?;
             self.check_replacement(&profile)?;
             let target = profile.version();
             if version.is_none() {
                 plan.notes.extend(warn_about_undo(&releases, &target));
                 plan.notes.extend(warn_about_release_beneath(&change));
             }
-            if profile.is_image() && !is_same_overlay(&target, &releases.newest) {
-                plan.notes.push(format!(
-                    "{WARNING_PREFIX}the overlay of that version returns with it, including any secret that was \
-                     replaced since"
-                ));
-            }
+            plan.notes.extend(warn_about_secrets(&releases, &profile));
             // The rollback of a staged image leaves the other nodes as they are.
             if profile.is_image() && !releases.is_staged() {
                 plan.notes.extend(notes_on_spared_overlays(&revisions, &change, &target, &overlays));
@@ -59,11 +58,15 @@ impl Deployer<'_> {
             store(change, &revisions, &mut plan);
         }
 
-        plan.notes.extend(warn_about_failed_overlays(&revisions, &survey, &assigned, &overlays));
+        plan.notes.extend(staying);
+        if version.is_none() {
+            plan.notes.extend(warn_about_failed_overlays(&revisions, &survey, &assigned, &overlays));
+        }
         for (overlay, (mut change, target)) in overlays {
             if !change.releases.is_staged() {
                 plan.notes.push(warn_about_reverted_release(&change.releases));
             }
+            plan.notes.extend(warn_about_secrets(&change.releases, &target));
             plan.message += &format!("; overlay {overlay} is back at version {}", target.version());
             plan.changes.push(format!("{overlay}@{}", target.version()));
             change.roll_back(target, false);
@@ -74,18 +77,19 @@ impl Deployer<'_> {
     }
 }
 
-/// Returns the version that the user has named, or else the one that a rollback returns to.
-fn find_target(change: &Change<'_>, version: Option<&str>) -> Result<OsProfile, Refusal> {
+/// Returns the version that the user has named, or else the one that a rollback returns to. `staying` has the notes on
+/// the staged overlays, which the user may have meant if there is no such version.
+fn find_target(change: &Change<'_>, version: Option<&str>, staying: &[String]) -> Result<OsProfile, Refusal> {
     let name = &change.releases.profile.name;
-    let missing = |message| Refusal::new(ErrorCode::NotFound, message, format!("collective os show {name}"));
+    let show = format!("collective os show {name}");
     let Some(target) = version.map(str::to_owned).or_else(|| change.rollback_target()) else {
-        return Err(missing(format!("profile {name} has no previous version to return to")));
+        let message = format!("profile {name} has no previous version to return to");
+        let hint = if staying.is_empty() { show } else { staying.join("; ") };
+        return Err(Refusal::new(ErrorCode::NotFound, message, hint));
     };
-    change
-        .releases
-        .find(&target)
-        .cloned()
-        .ok_or_else(|| missing(format!("version {target} of profile {name} not found")))
+    let found = change.releases.find(&target).cloned();
+    found
+        .ok_or_else(|| Refusal::new(ErrorCode::NotFound, format!("version {target} of profile {name} not found"), show))
 }
 
 fn assigned_overlays<'a>(survey: &'a Survey, image: &str) -> AssignedOverlays<'a> {
@@ -98,19 +102,50 @@ fn suspect_overlays<'a>(
     revisions: &Revisions<'_>,
     survey: &'a Survey,
     assigned: &AssignedOverlays<'_>,
-    image_stays: bool,
+    is_image_established: bool,
 ) -> OverlayRollbacks<'a> {
     let mut found = OverlayRollbacks::new();
     for &(name, version) in assigned {
         let Some(releases) = revisions.releases(name).filter(|it| it.newest == *version) else { continue };
         let change = Change::new(&releases, survey);
-        if ROLLBACK_SPARES.requires(change.is_suspect(image_stays))
+        if ROLLBACK_SPARES.requires(change.is_suspect(is_image_established))
             && let Some(target) = change.rollback_target().and_then(|target| releases.find(&target).cloned())
         {
             found.insert(name.clone(), (change, target));
         }
     }
     found
+}
+
+/// Names each staged overlay that stays on the nodes of an image, with the command that rolls it back.
+fn notes_on_staged_overlays(
+    revisions: &Revisions<'_>,
+    assigned: &AssignedOverlays<'_>,
+    returning: &OverlayRollbacks<'_>,
+) -> Vec<String> {
+    let mut notes = BTreeMap::new();
+    for &(name, version) in assigned {
+        let Some(releases) = revisions.releases(name) else { continue };
+        if !releases.is_ahead(version) || returning.contains_key(name) {
+            continue;
+        }
+        // A plain rollback gives up the newest version, and may return to the one that these nodes have.
+        let has_newest = assigned.contains(&(name, &releases.newest));
+        let arguments = if has_newest { name.clone() } else { format!("{name} {}", releases.default) };
+        let note = format!("the staged overlay {name} stays; to roll it back: collective os rollback {arguments}");
+        notes.insert(name, note);
+    }
+    notes.into_values().collect()
+}
+
+/// Warns if a rollback replaces an overlay by one that may have private files.
+fn warn_about_secrets(releases: &Releases, target: &OsProfile) -> Option<String> {
+    let version = target.version();
+    // The database has only the hash of an image's overlay.
+    let may_be_private = target.is_image() || target.templates.contains_key(PRIVATE_MARK);
+    let replaces_newest = !is_same_overlay(&version, &releases.newest);
+    let replaces_released = !releases.is_ahead(&version) && !is_same_overlay(&version, &releases.default);
+    (may_be_private && (replaces_newest || replaces_released)).then(|| older_overlay_warning(target))
 }
 
 fn warn_about_undo(releases: &Releases, target: &str) -> Option<String> {
@@ -181,7 +216,7 @@ fn warn_about_release(releases: &Releases, reason: &str) -> String {
     format!("{WARNING_PREFIX}{name}@{default} stays released, although {reason}; {remedy}")
 }
 
-/// Names the overlays that have changed since a version of an image last ran, and that do not return with it.
+/// Names the overlays that were released since a version of an image last ran, and that do not return with it.
 fn notes_on_spared_overlays(
     revisions: &Revisions<'_>,
     image: &Change<'_>,
@@ -191,7 +226,10 @@ fn notes_on_spared_overlays(
     let Some(stored) = image.releases.former_version(version) else { return Vec::new() };
     let mut notes = Vec::new();
     for (name, former) in stored.overlays.iter().filter(|(name, _)| !returning.contains_key(*name)) {
-        let Some(overlay) = revisions.releases(name).filter(|it| it.default != *former) else { continue };
+        let Some(overlay) = revisions.releases(name) else { continue };
+        if overlay.default == *former || overlay.is_ahead(former) {
+            continue;
+        }
         // That one gets a warning instead.
         if image.survey.has_failed(name, &overlay.default) {
             continue;

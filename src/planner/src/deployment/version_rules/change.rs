@@ -189,12 +189,27 @@ impl<'a> Change<'a> {
         ROLLBACK_TO_GOOD.prefers(found, || former.first().map(|(version, _)| version)).cloned()
     }
 
-    /// Returns whether the newest version of a named overlay is rolled back together with the image of its nodes. A
-    /// released one is only if the image stays, because the user can then mean nothing else.
-    pub(crate) fn is_suspect(&self, image_stays: bool) -> bool {
+    /// Returns whether the newest version of a named overlay is rolled back by the rollback of the image of its nodes.
+    ///
+    /// | The overlay is | It is rolled back |
+    /// |---|---|
+    /// | staged, and has not worked | always |
+    /// | staged, and has worked | if the image is established, and a node has failed with the overlay |
+    /// | released | if the image is established, and the overlay has failed and runs on no healthy node |
+    ///
+    /// An established image explains no failure, so the user can only mean the overlay. A sync restarts no service, so
+    /// an overlay may work on all running nodes and still break their next boot.
+    pub(crate) fn is_suspect(&self, is_image_established: bool) -> bool {
         let Releases { profile: OsProfile { name, .. }, newest, .. } = &self.releases;
-        self.releases.is_staged()
-            || (image_stays && self.survey.has_failed(name, newest) && !self.survey.is_healthy_somewhere(name, newest))
+        if self.releases.is_staged() {
+            return !self.has_newest_worked() || (is_image_established && self.survey.failures(name, newest) > 0);
+        }
+        is_image_established && self.survey.has_failed(name, newest) && !self.survey.is_healthy_somewhere(name, newest)
+    }
+
+    fn has_newest_worked(&self) -> bool {
+        let Releases { profile, newest, log, .. } = &self.releases;
+        log.was_newest_good || self.survey.has_worked(&profile.name, newest)
     }
 
     /// Returns whether a staged system has worked, but fails with the overlay that was given to all versions since.
@@ -211,8 +226,7 @@ impl<'a> Change<'a> {
 
     /// Returns whether an image keeps its version if suspect overlays explain the rollback.
     pub(crate) fn is_established(&self) -> bool {
-        let Releases { profile, newest, log, .. } = &self.releases;
-        !self.releases.is_staged() && (log.was_newest_good || self.survey.has_worked(&profile.name, newest))
+        !self.releases.is_staged() && self.has_newest_worked()
     }
 
     /// Returns to a stored version. A version that the user has named becomes the default for all nodes.
