@@ -114,6 +114,39 @@ fn the_ssh_authority_survives_restores_imports_and_undo() {
 }
 
 #[test]
+fn a_new_collective_says_how_to_take_the_ssh_authority_of_a_backup() {
+    let (old, without_keys) = start();
+    run(&old, "attrib --group everything secret.sshauthority=hush-old");
+    let with_keys = old.in_clear("keys.tar").display().to_string();
+    old.ok(&["backup", &without_keys]);
+    old.ok(&["backup", "--secrets", &with_keys]);
+    let new = Plan::new("mgt1").wan().start();
+    run(&new, "attrib --group everything secret.sshauthority=hush-new");
+    assert!(run(&new, &format!("-q restore {without_keys}")).contains("a backup that was made with --secrets"));
+
+    let restore = format!("-q restore {with_keys}");
+    let warning = run(&new, &restore);
+    assert!(warning.contains("refuse the members' logins"), "{warning}");
+    assert_eq!(secret(&new, "n1", "secret.sshauthority"), "hush-new");
+    let remedy = warning.lines().find_map(|line| line.split_once(" attrib ")).expect("a command").1;
+    run(&new, &format!("attrib {remedy}"));
+    assert!(!run(&new, &restore).contains("logins"));
+    assert_eq!(secret(&new, "n1", "secret.sshauthority"), "hush-old");
+}
+
+#[test]
+fn an_undo_brings_back_an_overwritten_key_of_overlays_but_never_deletes_it() {
+    let (member, _) = start();
+    let undo = "attrib undo --group everything";
+    run(&member, "attrib --group everything secret.overlaykey=hush-first");
+    run(&member, "attrib --group everything secret.overlaykey=hush-typo");
+    assert!(run(&member, undo).contains("cannot decrypt the private files that were stored since"));
+    assert_eq!(secret(&member, "n1", "secret.overlaykey"), "hush-first");
+    assert!(member.refuses(&words(undo), 65).contains("secret.overlaykey is kept"));
+    assert_eq!(secret(&member, "n1", "secret.overlaykey"), "hush-first");
+}
+
+#[test]
 fn a_restore_keeps_the_rotated_password_of_a_node_whose_name_was_reused() {
     let (member, backup) = start();
     rotate(&member, "n[1-2]", 1);

@@ -226,6 +226,40 @@ fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
 }
 
 #[test]
+fn restoring_a_profile_warns_if_an_older_overlay_returns() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    let store_key = |key| rack.add_overlay("munge", &[("key", key), (".permissions", "0400 root:root key")]);
+    let home = member.home().display();
+    store_key("hush-1");
+    ok(member, &format!("backup --complete {home}/backup"));
+    let warns = |options: &str| {
+        let output = member.run(&crate::rights::words(&format!("-q restore {home}/backup --profile {options}")));
+        assert_eq!(output.code, 0, "{output:?}");
+        output.stderr.contains("any secret that was replaced since")
+    };
+    assert!(!warns("munge") && !warns("compute"));
+
+    store_key("hush-2");
+    store_key("hush-3");
+    store_key("hush-4");
+    assert!(warns("munge --dry-run") && warns("munge"));
+    ok(member, "os remove munge");
+    assert!(warns("munge"));
+
+    // The image gets another system with the same overlay, and then another overlay.
+    let tree = member.in_clear("tree").display().to_string();
+    ok(member, &format!("os overlay compute --export {tree}"));
+    ok(member, "os remove compute");
+    fs::write(member.home().join("root/etc/newer"), "").expect("our directory");
+    ok(member, &format!("os import compute {home}/root --busybox {home}/root/usr/bin/busybox --overlay {tree}"));
+    assert!(!warns("compute --dry-run"));
+    fs::write(member.in_clear("tree/newer"), "").expect("our directory");
+    ok(member, &format!("os overlay compute {tree}"));
+    assert!(warns("compute"));
+}
+
+#[test]
 fn keys_are_verified_and_never_dropped_silently() {
     let [member, other] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
     ok(&member, "node define n1 bmcpass=hush-bmc");

@@ -60,6 +60,8 @@ const NOT_IN_A_FILE: &str = "not included: the files of images, overlays and fir
      include them, back up with --complete";
 const WITHOUT_KEYS: &str =
     "the secrets can only be restored into this collective; to restore them elsewhere, back up with --secrets";
+const KEYS_NEED_QUORUM: &str =
+    "the secrets can only be restored into this collective, because their keys cannot be saved without quorum";
 
 const README: &str = "\
 This is a Collective backup: all nodes, groups and settings, with their history.
@@ -135,8 +137,8 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
     }
     if saved.stale {
         cx.note_stale(saved.stale_for_ms, "the backup may lack recent writes of other members")?;
-    }
-    if !args.secrets {
+        cx.note(KEYS_NEED_QUORUM)?;
+    } else if !args.secrets {
         cx.note(WITHOUT_KEYS)?;
     }
     Ok(0)
@@ -333,8 +335,13 @@ impl Backup {
 
     /// Returns the key of the private files of overlays, if the backup has one and can open it.
     fn overlay_key(&self) -> Option<String> {
+        self.keys.open(OVERLAY_KEY, self.common_value(OVERLAY_KEY)?)
+    }
+
+    /// Returns an attribute of the group `everything` as it is stored; none if it is missing or blank.
+    fn common_value(&self, attribute: &str) -> Option<&str> {
         let everything = Entity::Group(GroupName::new(EVERYTHING).ok()?);
-        self.keys.open(OVERLAY_KEY, self.values.get(&everything, OVERLAY_KEY)?)
+        self.values.get(&everything, attribute).filter(|value| !value.is_empty())
     }
 
     /// Returns whether a node has an attribute with exactly this value in the backup.

@@ -1,10 +1,11 @@
 //! Keeps a restore, undo or import from replacing credentials that machines depend on: BMC passwords that `bmcpassword`
-//! has rotated, and SSH certificate authorities. The review warns about any other change of these two.
+//! has rotated, SSH certificate authorities, and the key of overlays. The review warns about any other change of the
+//! first two.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY};
+use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
 use collective_db::internal_keys::TRUSTED_HOST_KEY;
 use collective_db::{Entity, PRESENT, Put};
 use collective_nodes::attributes::{Changed, EVERYTHING, Source};
@@ -12,6 +13,7 @@ use collective_nodes::schema::CONTROLLER;
 use collective_nodes::schema::bmc_password::{CHANGED, CURRENT, NEXT, PENDING};
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 use crate::deployment::{put, value_of};
 use crate::lookups::{owner_of, some_of};
@@ -28,6 +30,12 @@ const LAST_ROTATION: &str = "!bmc-password";
 const HOST_KEY: &str = "pubkeys.ssh";
 /// The attributes that `bmcpassword` writes.
 const ROTATED: [&str; 4] = [CURRENT, NEXT, PENDING, CHANGED];
+
+/// The keys of the group `everything` that a replay keeps, each with the reason.
+const COMMON_KEYS: [(&str, &str); 2] = [
+    (OVERLAY_KEY, "the private files of stored overlays are encrypted with it"),
+    (OLD_SSH_AUTHORITY, "nodes may trust only that authority until `os ca retire`"),
+];
 
 /// Where the values of a write come from, if the user has not typed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,11 +128,7 @@ impl Planner {
         if plan.stored_as.is_some() {
             return Ok(());
         }
-        // Stored overlays need their key, and nodes may trust only the authority before the last rotation.
-        plan.puts.retain(|put| {
-            let is_stored = || self.values.get(&put.entity, &put.attribute).is_some_and(|stored| !stored.is_empty());
-            !([OVERLAY_KEY, OLD_SSH_AUTHORITY].contains(&&*put.attribute) && is_everything(&put.entity) && is_stored())
-        });
+        self.keep_common_keys(plan, replay)?;
         if replay == Replay::Restore {
             plan.puts.retain(|put| !self.replaces_trusted_host_key(put));
         }
@@ -132,6 +136,42 @@ impl Planner {
         self.revive_passwords(plan, replay)?;
         self.revive_authorities(plan, replay);
         self.keep_authorities(plan, replay)
+    }
+
+    /// Keeps the key of overlays and the authority before the last rotation. Only an undo may replace the key of
+    /// overlays, with the one that it had replaced.
+    fn keep_common_keys(&self, plan: &mut PlannedWrite, replay: Replay) -> Result<(), Refusal> {
+        let mut reasons = Vec::new();
+        for (attribute, reason) in COMMON_KEYS {
+            let is_replacement =
+                |put: &Put| &*put.attribute == attribute && is_everything(&put.entity) && self.replaces_value(put);
+            let Some(place) = plan.puts.iter().position(is_replacement) else { continue };
+            if replay == Replay::Undo && attribute == OVERLAY_KEY && !is_clearing(&plan.puts[place]) {
+                plan.notes.push(format!(
+                    "{WARNING_PREFIX}the earlier {OVERLAY_KEY} cannot decrypt the private files that were stored \
+                     since; to store them again: collective os overlay NAME DIR"
+                ));
+            } else {
+                plan.puts.retain(|put| !is_replacement(put));
+                reasons.push(format!("{attribute} is kept, because {reason}"));
+            }
+        }
+
+        // A backup or an export usually differs only in that it is older than these keys.
+        if replay != Replay::Undo || reasons.is_empty() {
+            return Ok(());
+        }
+        if changes_nothing(plan) {
+            let message = format!("nothing is left to undo: {}", reasons.join("; "));
+            return Err(Refusal::new(ErrorCode::BadData, message, "collective attrib history --group everything"));
+        }
+        plan.notes.extend(reasons);
+        Ok(())
+    }
+
+    /// Returns whether a put writes an attribute that has a value which is not blank.
+    fn replaces_value(&self, put: &Put) -> bool {
+        self.values.get(&put.entity, &put.attribute).is_some_and(|stored| !stored.is_empty())
     }
 
     /// Returns whether a put replaces the host key that a node has reported. An image has a new one after each boot.
@@ -215,14 +255,21 @@ impl Planner {
         if replay == Replay::Undo {
             return;
         }
+        let mut differing = Vec::new();
         for put in plan.puts.iter_mut().filter(|put| &*put.attribute == SSH_AUTHORITY && put.value.is_some()) {
             if owner_of(&put.entity).is_none_or(|owner| owner.exists(&self.values)) {
                 continue;
             }
             let Some(last) = self.remembered(&put.entity, LAST_AUTHORITY) else { continue };
+            let keyring = self.sealer().keyring();
+            let open = |stored: &str| keyring.read(SSH_AUTHORITY, stored).map(Zeroizing::new);
+            if replay == Replay::Restore && !is_clearing(put) && put.value.as_deref().and_then(open) != open(&last) {
+                differing.push(put.entity.clone());
+            }
             put.value = Some(last);
             plan.notes.push(format!("{} gets back its last SSH certificate authority", put.entity));
         }
+        plan.notes.extend(warn_about_other_authority(&differing));
     }
 
     /// Keeps the SSH certificate authorities. Only an undo may replace one, with the one that it had replaced.
@@ -231,22 +278,55 @@ impl Planner {
         let removed: BTreeSet<_> = plan.puts.iter().filter(is_removal).map(|put| put.entity.clone()).collect();
         let loses_authority = |put: &mut Put| {
             &*put.attribute == SSH_AUTHORITY
-                && self.values.get(&put.entity, SSH_AUTHORITY).is_some_and(|stored| !stored.is_empty())
-                && (replay != Replay::Undo || put.value.as_deref().is_none_or(str::is_empty))
+                && self.replaces_value(put)
+                && (replay != Replay::Undo || is_clearing(put))
                 && !removed.contains(&put.entity)
         };
-        let kept: Vec<_> = plan.puts.extract_if(.., loses_authority).map(|put| put.entity).collect();
+        let mut kept = Vec::new();
+        let mut differing = Vec::new();
+        for put in plan.puts.extract_if(.., loses_authority) {
+            if replay == Replay::Restore && !is_clearing(&put) {
+                differing.push(put.entity);
+            } else {
+                kept.push(put.entity);
+            }
+        }
+        plan.notes.extend(warn_about_other_authority(&differing));
+
         let Some(first) = kept.first() else { return Ok(()) };
-        let more = if kept.len() > 1 { format!(" and {} more", kept.len() - 1) } else { String::new() };
-        let message =
-            format!("the SSH certificate authority of {first}{more} is kept, because installed nodes trust it");
+        let message = format!("{}, because installed nodes trust it", authority_is_kept(first, kept.len()));
         let hint = format!("to give it up: collective attrib {} -c {SSH_AUTHORITY}", as_typed(first));
-        if replay == Replay::Undo && plan.puts.iter().all(|put| describe(put).is_none()) {
+        if replay == Replay::Undo && changes_nothing(plan) {
             return Err(Refusal::new(ErrorCode::BadData, format!("nothing is left to undo: {message}"), hint));
         }
         plan.notes.push(format!("{message}; {hint}"));
         Ok(())
     }
+}
+
+/// Returns the warning of a restore that leaves these nodes and groups with other authorities than the backup's.
+fn warn_about_other_authority(owners: &[Entity]) -> Option<String> {
+    let first = owners.first()?;
+    Some(format!(
+        "{WARNING_PREFIX}{}, although the backup has another one. Nodes that trust only the backup's refuse the \
+         members' logins, so they cannot be synced until they are deployed again. To take the backup's instead, clear \
+         this one and then repeat the restore: collective attrib {} -c {SSH_AUTHORITY}",
+        authority_is_kept(first, owners.len()),
+        as_typed(first)
+    ))
+}
+
+fn authority_is_kept(first: &Entity, owners: usize) -> String {
+    let more = if owners > 1 { format!(" and {} more", owners - 1) } else { String::new() };
+    format!("the SSH certificate authority of {first}{more} is kept")
+}
+
+fn is_clearing(put: &Put) -> bool {
+    put.value.as_deref().is_none_or(str::is_empty)
+}
+
+fn changes_nothing(plan: &PlannedWrite) -> bool {
+    plan.puts.iter().all(|put| describe(put).is_none())
 }
 
 /// Returns the nodes of which puts write any of [`ROTATED`], each with the put of [`CHANGED`] if there is one.

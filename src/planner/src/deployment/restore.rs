@@ -61,7 +61,10 @@ impl Planner {
             }
         }
         for profile in changed {
-            plan.notes.push(format!("not restored: profile {profile}: it was changed after the backup"));
+            plan.notes.push(format!(
+                "not restored: profile {profile}: it has other versions than in the backup; to add the backup's \
+                 newest one: collective restore DIR --profile {profile}"
+            ));
         }
         Ok(restored.len())
     }

@@ -9,7 +9,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use collective_api::change_line::ChangeLine;
-use collective_api::{Done, ErrorCode, Import, ImportFormat, OVERLAY_KEY, Refusal, Request, Response, Status, call};
+use collective_api::{
+    Done, ErrorCode, Import, ImportFormat, OVERLAY_KEY, Refusal, Request, Response, SSH_AUTHORITY, Status, call,
+};
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
@@ -49,6 +51,10 @@ const WITHOUT_FILES: &str = "! this backup lacks the files of its OS profiles, s
 /// The warning if a private overlay was stored in a new collective before the restore.
 const OTHER_OVERLAY_KEY: &str = "! this collective has another key for overlays, so nodes cannot get the private files \
      in the backup; to encrypt those of each image or overlay again: collective restore DIR --profile NAME";
+/// The warning if a new collective cannot decrypt the SSH certificate authority of a backup.
+const WITHOUT_AUTHORITY: &str = "! the SSH certificate authority of the backup is not restored, because the backup \
+     lacks its keys. Nodes that trust only that authority refuse the members' logins, so they cannot be synced until \
+     they are deployed again. To take that authority, restore a backup that was made with --secrets";
 
 /// The arguments of `collective restore`.
 #[derive(Debug, Args)]
@@ -96,6 +102,9 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     let is_elsewhere = here.collective != backup.about.collective;
     if is_elsewhere && noderange.is_none() && has_other_overlay_key(cx, backup) {
         cx.warn(OTHER_OVERLAY_KEY)?;
+    }
+    if is_elsewhere && noderange.is_none() && !backup.has_keys && backup.common_value(SSH_AUTHORITY).is_some() {
+        cx.warn(WITHOUT_AUTHORITY)?;
     }
     if is_interactive(cx) && !args.yes && !args.dry_run {
         confirm_if_needed(cx, &source, noderange, &here)?;

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 
-use collective_api::{Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Response, VersionRole, call};
+use collective_api::revision::is_same_overlay;
+use collective_api::{
+    Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Response, VersionRole, call, older_overlay_warning,
+};
 use collective_boot::overlay::Overlay;
 use collective_db::Entity;
 use collective_db::internal_keys::PROFILE_PREFIX;
@@ -19,6 +22,7 @@ use super::source::{CompleteBackup, Source};
 use crate::commands::os::{SavedVersion, adopt_overlay_key, own_service};
 use crate::context::{Context, Failure, refuse};
 use crate::timeouts::MANY_TIMEOUT;
+use crate::versions::Versions;
 
 pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry_run: bool) -> Result<u8, Failure> {
     let Source { backup, complete: Some(complete) } = source else {
@@ -28,7 +32,9 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry
     let profile = backup.profile(name)?;
     let paths = complete.verified_paths(&profile)?;
     let service = if paths.is_empty() { None } else { Some(own_service(cx)?) };
-    let foreign_overlay = match complete.private_overlay(&profile)? {
+    let private_overlay = complete.private_overlay(&profile)?;
+    let has_private_files = private_overlay.is_some();
+    let foreign_overlay = match private_overlay {
         Some(overlay) => prepare_key(cx, backup, overlay, dry_run)?,
         None => None,
     };
@@ -40,6 +46,14 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry
         .versions
         .iter()
         .any(|it| it.role != VersionRole::Staged && it.profile.name == name && it.version == version);
+    match &current {
+        Some(newest) if foreign_overlay.is_some() || !is_stored => warn_about_other_overlay(cx, &profile, newest)?,
+        // The rollback that brings this version back has its own warning.
+        Some(_) => {}
+        // Nothing shows any more whether its secrets were replaced before the profile was removed.
+        None if has_private_files => cx.warn(&older_overlay_warning(&profile))?,
+        None => {}
+    }
     // The profile was imported again, and nodes may be booting that.
     if foreign_overlay.is_some() || (current.is_some() && !is_stored) {
         let saved = SavedVersion { profile, paths, foreign_overlay };
@@ -62,6 +76,26 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry
     }
     cx.print_change(&Response::Done(done))?;
     refuse_failures(&failures).map(|()| 0)
+}
+
+/// Warns if a restored version has another overlay than the newest version, or than one that nodes get.
+fn warn_about_other_overlay(cx: &mut Context<'_, '_>, restored: &OsProfile, newest: &str) -> Result<(), Failure> {
+    let name = &restored.name;
+    let version = restored.version();
+    let versions = Versions::load(cx);
+    let differs_in_use = versions.current(name).iter().any(|it| !is_same_overlay(&it.version, &version));
+    if is_same_overlay(newest, &version) && !differs_in_use {
+        return Ok(());
+    }
+
+    cx.warn(&older_overlay_warning(restored))?;
+    if restored.is_image() {
+        cx.note(&format!(
+            "deployments and later imports of {name} use the restored overlay; to replace it: collective os overlay \
+             {name} DIR"
+        ))?;
+    }
+    Ok(())
 }
 
 fn store_as_new_version(

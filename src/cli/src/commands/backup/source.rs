@@ -85,6 +85,7 @@ fn check_private_files(backup: &Backup, complete: &CompleteBackup) -> Result<(),
     }
 
     let key = backup.overlay_key();
+    let mut unreadable = Vec::new();
     for name in backup.profile_names() {
         let profile = backup.profile(name)?;
         // A file that the backup has omitted was reported already.
@@ -93,10 +94,14 @@ fn check_private_files(backup: &Backup, complete: &CompleteBackup) -> Result<(),
         }
         let Some(mut overlay) = complete.private_overlay(&profile)? else { continue };
         if key.as_ref().is_none_or(|key| overlay.unseal(key).is_err()) {
-            let message = format!("the backup is damaged: its keys do not open the private files of {name}");
-            let hint = "use another backup; if a new one fails too, store that overlay again: collective os overlay";
-            return Err(refuse(ErrorCode::BadData, message, hint));
+            unreadable.push(name);
         }
     }
-    Ok(())
+    if unreadable.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!("the backup is damaged: its keys do not open the private files of {}", unreadable.join(", "));
+    let hint = "use another backup; if a new one fails too, store each of these overlays again: collective os overlay";
+    Err(refuse(ErrorCode::BadData, message, hint))
 }
