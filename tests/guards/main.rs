@@ -15,6 +15,7 @@ mod orders;
 mod placement;
 mod private_files;
 mod repetition;
+mod restores;
 mod revisions;
 mod rights;
 mod sites;

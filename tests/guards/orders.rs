@@ -2,6 +2,7 @@
 
 mod boots;
 mod clearance;
+mod holds;
 mod newer_orders;
 mod output;
 mod retries;

@@ -4,7 +4,7 @@ use collective_types::bmc::RECORD_SEPARATOR;
 
 use super::*;
 
-const UPDATE: &str = "firmware-install http://a/b - BIOS - reboot";
+pub(super) const UPDATE: &str = "firmware-install http://a/b - BIOS - reboot";
 
 /// Submits an attached job for n1 with a drain and a built-in operation, and returns its ID.
 fn start(bench: &mut Bench, operation: &str) -> String {
@@ -13,7 +13,7 @@ fn start(bench: &mut Bench, operation: &str) -> String {
     submitted["jobs"][0]["id"].as_str().expect("an ID").to_owned()
 }
 
-fn comparison(conformance: &str, checkpoint: &str) -> String {
+pub(super) fn comparison(conformance: &str, checkpoint: &str) -> String {
     let typed = json!({"conformance": conformance, "activation": "unneeded", "checkpoint": checkpoint});
     format!("it {conformance}\n{RECORD_SEPARATOR}{typed}")
 }
