@@ -251,6 +251,7 @@ fn a_member_without_quorum_backs_up_and_shows_its_local_copy() {
     );
     let saved = one.run(&["backup", file, "--stale"]);
     assert!(saved.code == 0 && saved.stderr.contains("! STALE: no quorum"), "{saved:?}");
+    assert!(!saved.stderr.contains("--secrets"), "that flag needs quorum: {saved:?}");
     assert!(!one.refuses(&["-q", "restore", file], 106).contains("--stale"), "neither has this");
     for words in [&["attrib", "history", "n1"][..], &["attrib", "n1", "--at", "0s"], &["attrib", "conflicts"]] {
         assert_eq!(one.run(&[words, &["--stale"]].concat()).code, 0, "{words:?}");

@@ -260,6 +260,19 @@ fn restoring_a_profile_warns_if_an_older_overlay_returns() {
 }
 
 #[test]
+fn a_verification_names_every_overlay_that_the_saved_key_does_not_open() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    let private = [("key", "hush-key"), (".permissions", "0400 root:root key")];
+    rack.add_overlay("older", &private);
+    ok(member, "attrib --group everything secret.overlaykey=hush-typo");
+    rack.add_overlay("newer", &private);
+    let dir = member.in_clear("backup").display().to_string();
+    ok(member, &format!("backup --complete --secrets {dir}"));
+    assert!(fails(member, &format!("backup --verify {dir}"), 65).contains("the private files of compute, older\n"));
+}
+
+#[test]
 fn keys_are_verified_and_never_dropped_silently() {
     let [member, other] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
     ok(&member, "node define n1 bmcpass=hush-bmc");
