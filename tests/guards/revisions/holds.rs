@@ -217,6 +217,8 @@ fn each_overlay_of_a_waiting_node_is_held_or_not_by_itself() {
         "stage system2; import slurm 2; roll-out; served => system2+slurm2 original original",
         "import system2; rollback; import slurm 2; roll-out; served => slurm2 original original",
         "import system2; import slurm 2; roll-out; served => system2+slurm2 original original",
+        "import cuda 1; set n[1-3] deployment.overlays=slurm,cuda; boot n1,n2,n3; import cuda 2; import slurm 2; \
+         roll-out; served => slurm2 original original",
     ]);
 }
 
@@ -227,7 +229,37 @@ fn a_waiting_node_keeps_the_assignment_that_a_rollback_has_just_made() {
 
 #[test]
 fn a_waiting_node_keeps_its_assignment_while_a_newer_version_is_staged() {
-    play(&["import system2; stage system3; roll-out; served => system3 system2 system2"]);
+    play_each(&[
+        "import system2; stage system3; roll-out; served => system3 system2 system2",
+        "stage slurm 2; deploy n2 compute; boot n2; roll-out; served => slurm2 slurm2 original",
+    ]);
+}
+
+#[test]
+fn a_second_rollout_does_not_take_back_an_overlay_for_all_versions() {
+    play(&[
+        "import system2; roll-out; to-all system2+overlay2; roll-out; served n2 => overlay2; served n3 => overlay2",
+    ]);
+}
+
+#[test]
+fn a_waiting_node_follows_the_release_of_an_image_that_the_rollout_does_not_deploy() {
+    play(&["import login original; import system2; roll-out n[1-3] login; served n2 => system2; served n3 => system2"]);
+}
+
+#[test]
+fn a_waiting_node_keeps_the_version_of_a_profile_that_does_not_report() {
+    let mut bench = running();
+    bench.prepare(&["deploy n[2-3] live"]);
+    let booted = ["n2", "n3"].map(|name| {
+        bench.begin_boot(name);
+        bench.revision(name, "assigned")
+    });
+    bench.prepare(&["add-profile live diskless NEWER"]);
+    assert_ne!(bench.revision("n2", "assigned"), booted[0]);
+
+    bench.submit(json!({"nodes": "n[1-3]", "deploy": {"profile": "live"}, "before": {"action": "drain"}}));
+    assert_eq!(["n2", "n3"].map(|name| bench.revision(name, "assigned")), booted);
 }
 
 #[test]
@@ -245,6 +277,11 @@ fn a_waiting_node_does_not_keep_a_system_that_has_failed_its_check() {
         "import system2; roll-out n[2-3] compute without-canary; boot n2,n3; fail-check n2; cancel-job",
         "import system3; roll-out; served => system3 original system2",
     ]);
+    // Here the check fails for the last good revision itself.
+    play(&[
+        "import system2; boot n2,n3; roll-out n[2-3] compute without-canary; boot n2,n3; fail-check n2; cancel-job",
+        "import system3; roll-out; served => system3 system3 system2",
+    ]);
 }
 
 #[test]
@@ -252,6 +289,14 @@ fn a_waiting_node_that_is_booting_keeps_that_system_only_if_it_has_no_good_one()
     play(&[
         "set n4 deployment.profile=compute deployment.overlays=slurm; import system2; begin-boot n3; begin-boot n4",
         "import system3; roll-out n[1-4] compute; served n3 => original; served n4 => system2",
+    ]);
+}
+
+#[test]
+fn a_waiting_node_does_not_keep_a_system_that_it_has_only_failed_to_boot() {
+    play(&[
+        "set n4 deployment.profile=compute deployment.overlays=slurm; import system2; fail-boot n4",
+        "import system3; roll-out n[1-4] compute; served n3 => original; served n4 => system3",
     ]);
 }
 
