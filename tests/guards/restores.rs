@@ -183,7 +183,9 @@ fn each_existing_authority_is_kept_with_a_warning_if_the_backup_has_another_one(
     let mut bench = Bench::new();
     bench.prepare(&["define n[1-6]", &format!("set n[1-5] {SSH_AUTHORITY}=own"), "remove n5"]);
     let with = |authority: &str| json!({SSH_AUTHORITY: {"value": authority}});
-    let nodes = json!({"n1": with("own"), "n2": with("saved"), "n3": with("saved"), "n4": {}, "n5": with("saved"), "n6": with("saved")});
+    let nodes = json!({
+        "n1": with("own"), "n2": with("saved"), "n3": with("saved"), "n4": {}, "n5": with("saved"), "n6": with("saved"),
+    });
     let notes = bench.restore(&json!({"nodes": nodes}));
 
     let stored = ["n1", "n2", "n3", "n4", "n5", "n6"].map(|name| bench.secret(name, SSH_AUTHORITY));

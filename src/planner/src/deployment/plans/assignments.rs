@@ -253,8 +253,8 @@ impl Deployer<'_> {
     }
 }
 
-/// Returns whether the assignment of a sync has taken effect, so that a return to the one before it would bring an older
-/// overlay back.
+/// Returns whether the assignment of a sync has taken effect, so that a return to the one before it would bring an
+/// older overlay back.
 fn has_sync_arrived(revisions: &Revisions<'_>, node: &NodeName, sync: &Assignment) -> bool {
     let former = sync.clone().into_former();
     let before = revisions.assigned_by(former.as_deref(), node, &value_of(revisions.data.values, node, PROFILE));
