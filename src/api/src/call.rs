@@ -19,6 +19,7 @@ use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
 use collective_types::roster::Role;
 use schemars::{Schema, SchemaGenerator};
 
+use crate::answers::{self, NamedKeys, WithNamedKeys};
 use crate::{
     ConsoleAsk, ErrorCode, EventKind, Grantee, Import, LogFilter, Person, Refusal, Request, Response, Right, Target,
     TokenText, Wait,
@@ -57,8 +58,8 @@ macro_rules! calls {
         pub struct $name { $(pub $field: $type),+ }
     };
     ($($variant:ident($output:ty) <= [$($name:ident $({ $($field:ident: $type:ty),+ })?),* $(,)?];)+) => {
-        /// Returns the schema of the response to a request, given the name of its variant.
-        pub(crate) fn response_schema(request: &str, generator: &mut SchemaGenerator) -> Schema {
+        /// Returns the schema of the variant of [`Response`] that answers a request.
+        fn variant_schema(request: &str, generator: &mut SchemaGenerator) -> Schema {
             match request {
                 $($(stringify!($name) => generator.subschema_for::<$output>(),)*)+
                 "Import" => generator.subschema_for::<<Import as Call>::Output>(),
@@ -257,6 +258,60 @@ calls! {
         Claim { node: NodeName, assignments: Vec<String> },
         RevokeToken { name: String },
     ];
+}
+
+/// A call whose output is its type in [`answers`], instead of the response that carries that.
+///
+/// ```
+/// use collective_api::Response;
+/// use collective_api::call::{self, Call, Decoded};
+///
+/// let response = Response::done("history: 400d; audit log: 730d, up to 256 MiB per series");
+/// let retention = Decoded::<call::Retention>::parse(response);
+/// assert_eq!(retention.map(|retention| retention.audit_log_days), Ok(730));
+/// ```
+#[derive(Clone, Debug)]
+pub struct Decoded<C>(pub C);
+
+impl<C: Call> From<Decoded<C>> for Request {
+    fn from(decoded: Decoded<C>) -> Self {
+        decoded.0.into()
+    }
+}
+
+/// Declares the requests that have a type of the same name in [`answers`].
+macro_rules! answers {
+    (with_named_keys: [$($named:ident),+ $(,)?], others: [$($other:ident),+ $(,)?] $(,)?) => {
+        $(impl Call for Decoded<$named> {
+            type Output = answers::$named;
+        })+
+        $(impl Call for Decoded<$other> {
+            type Output = answers::$other;
+        })+
+
+        pub(crate) fn named_keys(request: &Request) -> Option<NamedKeys> {
+            match request {
+                $(Request::$named { .. } => Some(answers::fields_of::<answers::$named>),)+
+                _ => None,
+            }
+        }
+
+        /// Returns the schema of the response to a request, given the name of its variant.
+        pub(crate) fn response_schema(request: &str, generator: &mut SchemaGenerator) -> Schema {
+            match request {
+                $(stringify!($named) => {
+                    generator.subschema_for::<WithNamedKeys<<$named as Call>::Output, answers::$named>>()
+                })+
+                _ => variant_schema(request, generator),
+            }
+        }
+    };
+}
+
+answers! {
+    // The HTTP API adds the fields of these to their responses.
+    with_named_keys: [AuditFiles, Retention, VoterSettings],
+    others: [AuditFile, AuditRanges, Capabilities, Configuration, ProfileVersions, Revisions],
 }
 
 impl From<Import> for Request {

@@ -2,7 +2,8 @@
 //! that scripts rely on.
 //!
 //! The command line builds a [`Request`] and prints a [`Response`]. The JSON form of a response is the output of
-//! `-o json`, with its `schema` key. Within a schema version, keys are only ever added.
+//! `-o json`, with its `schema` key. Within a schema version, keys are only ever added. [`call`] has a struct for each
+//! request that names the type of its response, and [`answers`] has the types that are no variant of [`Response`].
 //!
 //! This crate must never know the core or the database, so that clients can use it without them.
 
@@ -18,6 +19,7 @@ pub use collective_types::name::{AttributeName, GroupName, MemberName, NodeName,
 pub use collective_types::roster::{Role, Timing};
 pub use collective_types::subnet::Subnet;
 
+pub mod answers;
 mod attributes;
 mod audit;
 mod balance;

@@ -334,8 +334,8 @@ pub enum Request {
         #[serde(default)]
         stale: bool,
     },
-    /// Lists the files of this member's audit log in `changes`, each as its name, its size and a checksum. A warning
-    /// means that records are missing. Answered without quorum.
+    /// Lists the `files` of this member's audit log. `coverage` says whether records are missing. Answered without
+    /// quorum.
     AuditFiles,
     /// Returns the intact records of one of these files in `message`, as JSON lines with gzip and Base64.
     AuditFile {
@@ -373,7 +373,8 @@ pub enum Request {
         #[serde(default)]
         dry_run: bool,
     },
-    /// Returns how long the history and the audit log are kept. Answered without quorum.
+    /// Returns how long the history and the audit log are kept, as `history_days`, `audit_log_days` and
+    /// `audit_log_mib`. Answered without quorum.
     Retention,
     /// Changes how long the history and the audit log are kept. An omitted limit stays as it is. Needs quorum.
     SetRetention {
@@ -1028,11 +1029,8 @@ pub enum Request {
     /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an
     /// older release. Answered without quorum.
     Capabilities,
-    /// Returns the voter settings as the attributes of one entry: `ideal`, `replace_after` in seconds, and `standbys`,
-    /// the members that may be given a vote. `unreached` lists the broken links to voters, as `MEMBER:VOTER`.
-    /// A setting without a value is absent. Answered without quorum.
-    /// `full_disks`, `hung_disks`, `slow_disks`, `no_programs`, `no_bmcs` and `some_bmcs` list the members with these
-    /// faults.
+    /// Returns the voter settings `ideal` and `replace_after_ms`, the `standbys` that may be given a vote, and the known
+    /// faults of links and members. Answered without quorum.
     VoterSettings,
     /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without
     /// quorum.

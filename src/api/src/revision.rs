@@ -97,7 +97,7 @@ pub enum VersionState {
 }
 
 impl VersionState {
-    const ALL: [Self; 4] = [Self::Released, Self::Staged, Self::Failed, Self::Retired];
+    pub(crate) const ALL: [Self; 4] = [Self::Released, Self::Staged, Self::Failed, Self::Retired];
 
     /// Returns its name.
     pub const fn word(self) -> &'static str {
@@ -110,7 +110,7 @@ impl VersionState {
     }
 }
 
-/// One entry of the response to `profile-versions`.
+/// A version of a profile or overlay, with its state and its numbers of nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionStatus {
     /// The name of the profile or overlay.

@@ -10,8 +10,9 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use collective_api::answers::WithNamedKeys;
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
+use collective_api::{Done, ErrorCode, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError};
@@ -253,7 +254,7 @@ impl<'a, 'io> Context<'a, 'io> {
         let mut users = ["SUDO_USER", "DOAS_USER"].into_iter().filter_map(|name| self.environment.get(name));
         let user = users.find(|user| !matches!(user.as_str(), "" | "root")).cloned();
         Dialer {
-            prints_text: !matches!(self.format, Format::Json | Format::Jsonl),
+            prints_text: !self.prints_json(),
             destination: self.destination.clone(),
             command: self.command.clone(),
             user,
@@ -416,6 +417,21 @@ impl<'a, 'io> Context<'a, 'io> {
         Ok(())
     }
 
+    /// Returns whether the output format is one of JSON.
+    pub(super) const fn prints_json(&self) -> bool {
+        matches!(self.format, Format::Json | Format::Jsonl)
+    }
+
+    /// Prints a response as JSON, followed by the fields of an answer, as the HTTP API does.
+    pub(super) fn print_with_named_keys(&mut self, response: Done, answer: impl Serialize) -> Result<(), Failure> {
+        let keys = WithNamedKeys { response, answer };
+        if self.format != Format::Json {
+            return self.print_document(&keys, "");
+        }
+        self.io.stdout.write_all(document(&keys)?.as_bytes())?;
+        Ok(())
+    }
+
     /// Prints text for users.
     pub(super) fn print_text(&mut self, text: &str) -> Result<(), Failure> {
         let painted = if self.colored { paint(text) } else { text.to_owned() };
@@ -432,7 +448,7 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Prints a document that the command line created itself: as JSON, or as its text.
     pub(super) fn print_document(&mut self, document: &impl Serialize, text: &str) -> Result<(), Failure> {
-        if matches!(self.format, Format::Json | Format::Jsonl) {
+        if self.prints_json() {
             let json = serde_json::to_string(document).map_err(unprintable)?;
             writeln!(self.io.stdout, "{json}")?;
             return Ok(());
@@ -549,7 +565,7 @@ fn unprintable(error: serde_json::Error) -> Failure {
 }
 
 /// Serializes a response as one JSON document.
-fn document(response: &Response) -> Result<String, Failure> {
+fn document(response: &impl Serialize) -> Result<String, Failure> {
     serde_json::to_string_pretty(response).map(|text| text + "\n").map_err(unprintable)
 }
 

@@ -18,8 +18,8 @@ impl Versions {
     }
 
     fn query(cx: &mut Context<'_, '_>, job: Option<String>) -> Self {
-        let found = cx.call_optional(call::ProfileVersions { job }, MANY_TIMEOUT);
-        Self(found.iter().flat_map(|found| &found.nodes).filter_map(VersionStatus::from_entry).collect())
+        let found = cx.call_optional(call::Decoded(call::ProfileVersions { job }), MANY_TIMEOUT);
+        Self(found.map(|found| found.versions).unwrap_or_default())
     }
 
     pub(crate) fn newest(&self, name: &str) -> Option<&VersionStatus> {

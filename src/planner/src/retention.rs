@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use collective_api::{Done, ErrorCode, Refusal, Response, WARNING_PREFIX};
+use collective_api::{ErrorCode, Refusal, Response, WARNING_PREFIX, answers};
 use collective_db::internal_keys::{AUDIT_LOG_DAYS, AUDIT_LOG_MIB, HISTORY_DAYS};
 use collective_db::retention::Retention;
 use collective_db::{Put, Values};
@@ -15,11 +15,11 @@ const MIB: RangeInclusive<u64> = 16..=4_096;
 
 /// Answers [`Request::Retention`](collective_api::Request::Retention).
 pub fn report(values: &Values) -> Response {
-    Response::Done(Done { message: describe(Retention::of(values)), ..Done::default() })
+    answer_for(Retention::of(values)).into()
 }
 
-fn describe(Retention { history_days, audit_log_days, audit_log_mib }: Retention) -> String {
-    format!("history: {history_days}d; audit log: {audit_log_days}d, up to {audit_log_mib} MiB per series")
+const fn answer_for(retention: Retention) -> answers::Retention {
+    answers::Retention::new(retention.history_days, retention.audit_log_days, retention.audit_log_mib)
 }
 
 /// Refuses a value that a retention setting cannot have. Other settings pass.
@@ -60,7 +60,7 @@ impl Planner {
         if is_reduced {
             plan.notes.push(format!("{WARNING_PREFIX}all members permanently delete the records beyond the new limit"));
         }
-        plan.message = describe(retention);
+        plan.message = answer_for(retention).to_string();
         Ok(plan)
     }
 }

@@ -153,7 +153,7 @@ fn check_deployment(
 }
 
 fn stored_versions(session: &mut dyn Session) -> Result<Vec<VersionStatus>, Refusal> {
-    Ok(session.call(call::ProfileVersions { job: None })?.nodes.iter().filter_map(VersionStatus::from_entry).collect())
+    Ok(session.call(call::Decoded(call::ProfileVersions { job: None }))?.versions)
 }
 
 /// Gives a preview the released version of its profile, and returns the released overlays of its nodes.

@@ -1,6 +1,6 @@
 //! What `deploy --revisions` shows, and which revision a sync sends.
 
-use collective_api::revision::VersionStatus;
+use collective_api::answers::ProfileVersions;
 
 use super::transcript::play;
 use super::*;
@@ -109,9 +109,7 @@ fn a_version_keeps_the_date_on_which_it_was_first_stored() {
 
 /// Returns when each version of `compute` was stored, the newest first.
 fn dates(bench: &mut Bench) -> Vec<u64> {
-    let Ok(Response::Attributes(found)) = bench.send(ADMIN, Request::ProfileVersions { job: None }) else {
-        panic!("no versions")
-    };
-    let versions = found.nodes.iter().filter_map(VersionStatus::from_entry).filter(|it| it.name == "compute");
+    let found = bench.send(ADMIN, Request::ProfileVersions { job: None }).and_then(ProfileVersions::try_from);
+    let versions = found.expect("versions").versions.into_iter().filter(|it| it.name == "compute");
     versions.map(|it| it.stored_ms.expect("a date")).collect()
 }

@@ -6,6 +6,7 @@
 //! it lacks. An empty output is written as `none`.
 
 use collective_api::OsProfile;
+use collective_api::answers::ProfileVersions;
 use collective_api::revision::{JobWrite, VersionStatus};
 use collective_planner::jobs::record::JobName;
 
@@ -181,15 +182,14 @@ impl Player {
             }
             [query @ ("states" | "unreleased")] => {
                 let job = (query == "unreleased").then(|| self.job.clone());
-                let Ok(Response::Attributes(found)) = bench.send(ADMIN, Request::ProfileVersions { job }) else {
-                    return None;
-                };
+                let response = bench.send(ADMIN, Request::ProfileVersions { job }).ok()?;
+                let versions = ProfileVersions::try_from(response).ok()?.versions;
                 let mut lines = Vec::new();
-                for entry in found.nodes.iter().filter(|entry| entry.node.starts_with("compute@")) {
-                    let VersionStatus { state, assigned, running, failed, .. } = VersionStatus::from_entry(entry)?;
+                for status in versions.into_iter().filter(|status| status.name == "compute") {
+                    let VersionStatus { name, version, state, assigned, running, failed, .. } = status;
                     lines.push(format!(
                         "{} {} {assigned}/{running}/{failed}",
-                        version_name(&digits_of(&entry.node)),
+                        version_name(&digits_of(&format!("{name}@{version}"))),
                         state.word()
                     ));
                 }

@@ -1,6 +1,7 @@
 //! The faults that running members have now, from which each forecast starts.
 
-use collective_api::{EntityAttributes, MemberStatus, call};
+use collective_api::answers::VoterSettings;
+use collective_api::{MemberStatus, call};
 use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context};
@@ -17,16 +18,6 @@ pub(crate) enum Fault {
     /// Nobody knows which BMCs these are, so this fault is not simulated.
     SomeBmcs,
 }
-
-/// The voter setting that lists the members with each fault.
-const SETTINGS: [(&str, Fault); 6] = [
-    ("full_disks", Fault::FullDisk),
-    ("hung_disks", Fault::HungDisk),
-    ("slow_disks", Fault::SlowDisk),
-    ("no_programs", Fault::NoPrograms),
-    ("no_bmcs", Fault::NoBmcs),
-    ("some_bmcs", Fault::SomeBmcs),
-];
 
 impl Fault {
     /// Returns the key of a `[[fault]]` that has the same effects, if there is one.
@@ -71,17 +62,24 @@ pub(crate) struct KnownFaults(Vec<(MemberName, Fault)>);
 impl KnownFaults {
     /// Asks the member for the faults that the others have published. A release before 0.9 lists none.
     pub(crate) fn read(cx: &mut Context<'_, '_>) -> Self {
-        let settings = cx.call_optional(call::VoterSettings, ANSWER_TIMEOUT).and_then(|mut found| found.nodes.pop());
-        Self::of(settings.as_ref(), &[])
+        let settings = cx.call_optional(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT);
+        Self::of(&settings.unwrap_or_default(), &[])
     }
 
-    /// Collects the faults in the answer to `VoterSettings`, and the old disks among these members.
-    pub(crate) fn of(settings: Option<&EntityAttributes>, members: &[MemberStatus]) -> Self {
+    /// Collects the faults that the voter settings list, and the old disks among these members.
+    pub(crate) fn of(settings: &VoterSettings, members: &[MemberStatus]) -> Self {
         let mut faults = Vec::new();
-        for (setting, fault) in SETTINGS {
-            let names = value_of(settings, setting).into_iter().flat_map(|names| names.split(','));
-            faults.extend(names.filter_map(|name| Some((MemberName::new(name).ok()?, fault))));
+        for (names, fault) in [
+            (&settings.full_disks, Fault::FullDisk),
+            (&settings.hung_disks, Fault::HungDisk),
+            (&settings.slow_disks, Fault::SlowDisk),
+            (&settings.no_programs, Fault::NoPrograms),
+            (&settings.no_bmcs, Fault::NoBmcs),
+            (&settings.some_bmcs, Fault::SomeBmcs),
+        ] {
+            faults.extend(names.iter().map(|name| (name.clone(), fault)));
         }
+
         let with_old_disk = members.iter().filter(|member| member.is_alive() && member.old_disk);
         faults.extend(with_old_disk.map(|member| (member.name.clone(), Fault::OldDisk)));
         Self(faults)
@@ -107,9 +105,4 @@ impl KnownFaults {
     pub(crate) fn of_standbys(&self, candidates: &[&str]) -> Option<String> {
         self.describe(|member, fault| fault != Fault::SomeBmcs && candidates.contains(&member.as_str()))
     }
-}
-
-/// Returns the value of an attribute, such as a voter setting.
-pub(crate) fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
-    entry?.attributes.iter().find(|(name, _)| name.as_str() == attribute)?.1.value.as_deref()
 }

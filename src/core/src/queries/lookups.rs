@@ -38,7 +38,7 @@ impl CoreView<'_> {
             Request::May { .. } => Response::done("permission granted"),
             Request::Invites => Response::Invites(self.membership.pending_invites(self.cx, self.data)),
             Request::Voters { .. } => self.voters_report(),
-            Request::VoterSettings => Response::Attributes(self.voter_settings()),
+            Request::VoterSettings => self.voter_settings().into(),
             Request::Retention => collective_planner::retention::report(self.data.documents.values()),
             Request::BootVersion => Response::BootVersion(self.boot_version()),
             Request::BootSettings { node, ticket: None } => Response::BootSettings(self.boot_settings(node, None)?),

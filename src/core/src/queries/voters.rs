@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{AttributeValue, Attributes, Done, EntityAttributes, Response};
+use collective_api::answers::{self, BrokenLink};
+use collective_api::{Done, Response};
 use collective_planner::placement::elastic::VoterPolicy;
 use collective_planner::placement::vote_obstacles::{VoteObstacle, obstacle_to_promotion};
 use collective_planner::placement::voters::{VoterPool, VoterSettings, in_words, sorted_names};
 use collective_protocols::fitness::{Condition, Fault, Fitness};
 use collective_types::identity::MemberId;
-use collective_types::name::{AttributeName, MemberName};
+use collective_types::name::MemberName;
 use collective_types::roster::{Member, Role};
+use collective_types::time::millis;
 
 use crate::view::CoreView;
 
@@ -83,47 +85,38 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the voter settings, and the known faults of links and members, in a form that programs can read.
-    pub(crate) fn voter_settings(&self) -> Attributes {
+    /// Returns the voter settings, and the known faults of links and members, from which forecasts must start.
+    pub(crate) fn voter_settings(&self) -> answers::VoterSettings {
         let settings = VoterSettings(self.data.documents.values());
         let policy = settings.policy();
         let is_standby =
             |member: &&Member| !member.is_voter() && settings.is_standby(member.id) && settings.volunteers(member.id);
-        let standbys: Vec<_> = self.cx.roster.members().filter(is_standby).map(|member| member.name.as_str()).collect();
-        let mut broken_links = Vec::new();
+
+        let mut answer = answers::VoterSettings::default();
+        answer.ideal = (policy.ideal > 0).then_some(policy.ideal);
+        answer.replace_after_ms = policy.replace_after.map(millis);
+        answer.standbys = self.cx.roster.members().filter(is_standby).map(|member| member.name.clone()).collect();
+
         for (member, voters) in self.leases.reach(self.cx, self.peers).unreached {
-            let member = self.cx.name_of(member);
-            broken_links.extend(voters.into_iter().map(|voter| format!("{member}:{}", self.cx.name_of(voter))));
+            for voter in voters {
+                answer.unreached.push(BrokenLink::new(self.cx.name_of(member), self.cx.name_of(voter)));
+            }
         }
-        let values = [
-            ("ideal", (policy.ideal > 0).then(|| policy.ideal.to_string())),
-            ("replace_after", policy.replace_after.map(|after| after.as_secs().to_string())),
-            ("standbys", (!standbys.is_empty()).then(|| standbys.join(","))),
-            ("unreached", (!broken_links.is_empty()).then(|| broken_links.join(","))),
-        ];
-        let attributes = values.into_iter().chain(self.members_by_fault()).filter_map(|(name, value)| {
-            Some((AttributeName::new(name).ok()?, AttributeValue { value: Some(value?), ..AttributeValue::default() }))
-        });
-        let entry = EntityAttributes { node: "voters".to_owned(), attributes: attributes.collect() };
-        Attributes { nodes: vec![entry], ..Attributes::default() }
+
+        answer.full_disks = self.live_members_with(has_full_disk);
+        answer.hung_disks = self.live_members_with(has_hung_disk);
+        answer.slow_disks = self.live_members_with(|it| it.has(Fault::DiskSlow) && !has_hung_disk(it));
+        answer.no_programs = self.live_members_with(|it| it.has(Fault::CannotStartPrograms));
+        answer.no_bmcs = self.live_members_with(|it| it.fitness == Fitness::LacksBmcs);
+        answer.some_bmcs = self.live_members_with(lacks_some_bmcs);
+        answer
     }
 
-    /// Returns the lists of the live members that have published each fault from which forecasts must start.
-    fn members_by_fault(&self) -> [(&'static str, Option<String>); 6] {
-        let with = |has_fault: fn(&Condition) -> bool| {
-            let live = self.cx.roster.members().filter(|member| self.is_live(member.id));
-            let affected = live.filter(|member| has_fault(self.peers.condition(self.cx, member.id)));
-            let names: Vec<_> = affected.map(|member| member.name.as_str()).collect();
-            (!names.is_empty()).then(|| names.join(","))
-        };
-        [
-            ("full_disks", with(has_full_disk)),
-            ("hung_disks", with(has_hung_disk)),
-            ("slow_disks", with(|condition| condition.has(Fault::DiskSlow) && !has_hung_disk(condition))),
-            ("no_programs", with(|condition| condition.has(Fault::CannotStartPrograms))),
-            ("no_bmcs", with(|condition| condition.fitness == Fitness::LacksBmcs)),
-            ("some_bmcs", with(lacks_some_bmcs)),
-        ]
+    /// Returns the live members that have published a fault.
+    fn live_members_with(&self, has_fault: fn(&Condition) -> bool) -> Vec<MemberName> {
+        let live = self.cx.roster.members().filter(|member| self.is_live(member.id));
+        let affected = live.filter(|member| has_fault(self.peers.condition(self.cx, member.id)));
+        affected.map(|member| member.name.clone()).collect()
     }
 
     /// Reports how many voters are wanted, and whether each member votes.

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use bytes::Bytes;
+use collective_api::answers::NamedKeys;
 use collective_api::{
     ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
 };
@@ -23,6 +24,7 @@ use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
 
 use super::api::{Access, Api, Handler};
@@ -156,7 +158,7 @@ fn api_routes() -> Router<Api> {
             match read_filter(filter).and_then(build) {
                 Ok(request) => {
                     warnings.extend(exclusions::check(&api, &caller, &request).await.unwrap_or_default());
-                    answer_with_warnings(api.ask(request, &caller).await, warnings)
+                    answer_with_warnings(api.ask(request, &caller).await, None, warnings)
                 }
                 Err(refusal) => answer(refusal),
             }
@@ -284,14 +286,15 @@ async fn requests(
     if request.is_write() || !request.is_repeatable() {
         caller.notice_disconnect().await;
     }
+    let named_keys = request.named_keys();
     // The lookup runs beside the request, so that it never delays a power command.
     let armed = armed_nodes::warning(&api, &caller, armed_nodes::booted_by(&request));
     let (armed, outcome) = tokio::join!(armed, api.ask(request, &caller));
     let warnings = warnings.into_iter().chain(armed).collect();
     if is_quick_to_encode(&outcome) {
-        return answer_with_warnings(outcome, warnings);
+        return answer_with_warnings(outcome, named_keys, warnings);
     }
-    offload::respond(move || answer_with_warnings(outcome, warnings)).await
+    offload::respond(move || answer_with_warnings(outcome, named_keys, warnings)).await
 }
 
 /// Returns whether an answer is small, whatever the size of the database, or is streamed.
@@ -468,22 +471,39 @@ fn too_large(limit: u64) -> Refusal {
 
 /// Returns an answer as HTTP. An answer in parts is computed as fast as its client reads it.
 pub(super) fn answer(answer: impl Into<Answer>) -> HttpResponse {
+    answer_with_keys(answer.into(), &Map::new())
+}
+
+/// Like [`answer`], with further keys at the end of a whole response. Clients expect `schema` to be the first one.
+fn answer_with_keys(answer: Answer, keys: &Map<String, Value>) -> HttpResponse {
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::SERVER, SERVER)];
-    let response = match answer.into() {
+    let response = match answer {
         Answer::Whole(response) => response,
         Answer::Parts(parts) => return (headers, offload::body(Pieces::new(&parts.frame(), parts))).into_response(),
     };
+
     let mut body = json(&response);
+    for (key, value) in keys {
+        let closing_brace = body.len().saturating_sub(1);
+        body.splice(closing_brace..closing_brace, format!(",\"{key}\":{value}").into_bytes());
+    }
     body.push(b'\n');
     (status_of(&response), headers, body).into_response()
 }
 
-/// Like [`answer`], with warnings: among the notes of a response that has them, or else under the key `warnings`.
-fn answer_with_warnings(mut outcome: Answer, mut warnings: Vec<String>) -> HttpResponse {
+/// Like [`answer`], with the named keys of the response, and with warnings: among the notes of a response that has
+/// them, or else under the key `warnings`.
+fn answer_with_warnings(mut outcome: Answer, named_keys: Option<NamedKeys>, mut warnings: Vec<String>) -> HttpResponse {
+    // The keys are decoded first, because a warning among the notes would be taken for a part of the answer.
+    let keys = match (&outcome, named_keys) {
+        (Answer::Whole(response), Some(named_keys)) => named_keys(response),
+        _ => Map::new(),
+    };
+
     if let Answer::Whole(Response::Done(done)) = &mut outcome {
         done.notes.append(&mut warnings);
     }
-    with_warnings(answer(outcome), warnings)
+    with_warnings(answer_with_keys(outcome, &keys), warnings)
 }
 
 /// Adds the key `warnings` to the JSON object in a response, unless there are none.

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::operation::{Operation, POWER_ACTION, PREFLIGHT_CAPABILITY};
+use collective_api::answers::{Capabilities, Configuration};
+use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::{
     ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, Target,
 };
@@ -27,8 +28,6 @@ use crate::memory;
 use crate::passwords;
 use crate::state::PendingJoin;
 
-/// The response to [`Request::Capabilities`].
-const CAPABILITIES: &[&str] = &[PREFLIGHT_CAPABILITY];
 /// The length of the pieces in which an answer goes to another member.
 const PIECE_CHARS: usize = 16 << 10;
 /// How long to wait before retrying a query that arrived during a roster change.
@@ -140,13 +139,10 @@ impl EventLoop {
             }
             Request::Actions => drop(answer.send(Response::Actions(self.invoker.actions()).into())),
             Request::Configuration => {
-                let done = Done { changes: self.configuration_in_force(), ..Done::default() };
-                let _ = answer.send(Response::Done(done).into());
+                let configuration = Configuration::new(self.configuration_in_force());
+                let _ = answer.send(Response::from(configuration).into());
             }
-            Request::Capabilities => {
-                let done = Done { changes: CAPABILITIES.iter().map(ToString::to_string).collect(), ..Done::default() };
-                let _ = answer.send(Response::Done(done).into());
-            }
+            Request::Capabilities => drop(answer.send(Response::from(Capabilities::CURRENT).into())),
             Request::Endpoint => {
                 let me = self.core.view().name().ok_or_else(|| internal("this member has no name"));
                 let https = self.config.https.zip(self.machine.certificate());

@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use collective_api::{Done, ErrorCode, Refusal, Request};
+use collective_api::answers::{AuditCoverage, AuditRanges, ListedAuditFile};
+use collective_api::call::{self, Call, Decoded};
+use collective_api::{ErrorCode, Refusal};
 use collective_db::retention::retained_period;
 use collective_protocols::fitness::Fault;
 use collective_store::{AuditAnswer, AuditComparison, AuditQuestion};
 use collective_types::name::MemberName;
 use tokio::time::Instant;
 
-use super::audit_requests::Coverage;
 use super::{CHECK_INTERVAL, Records, pace};
 use crate::event_loop::maintenance::{AuditSources, LoopHandle, MemberState};
 
@@ -36,9 +37,9 @@ pub(super) struct Backfill {
     sources: AuditSources,
     damage: Option<String>,
     /// The sources whose records were copied since then.
-    copied: BTreeMap<MemberName, Coverage>,
+    copied: BTreeMap<MemberName, AuditCoverage>,
     /// The files that were copied from each member of release 0.8, as it has listed them.
-    copied_files: BTreeSet<(MemberName, String)>,
+    copied_files: BTreeSet<(MemberName, ListedAuditFile)>,
     attempts: u32,
     /// None once nothing is left to do.
     next_attempt: Option<Instant>,
@@ -128,8 +129,8 @@ impl Backfill {
     async fn record_results(&self) -> io::Result<bool> {
         // Only voters receive all records, so no other copy proves that nothing is lost.
         let of_voters = Vec::from_iter(self.sources.voters.iter().filter_map(|voter| self.copied.get(voter)));
-        let has_whole_copy = of_voters.contains(&&Coverage::Whole);
-        let has_only_damaged_copies = !has_whole_copy && of_voters.contains(&&Coverage::Damaged);
+        let has_whole_copy = of_voters.contains(&&AuditCoverage::Whole);
+        let has_only_damaged_copies = !has_whole_copy && of_voters.contains(&&AuditCoverage::Damaged);
         let has_copied_all = self.has_copied_all();
         let damage = self.damage.clone();
         let AuditSources { collective, epoch, .. } = self.sources.clone();
@@ -147,7 +148,7 @@ impl Backfill {
                     return Ok(false);
                 }
                 // Otherwise a new member would pass for a whole copy, and end the report of the loss everywhere.
-                if has_only_damaged_copies && records.coverage(&collective) == Coverage::Incomplete {
+                if has_only_damaged_copies && records.coverage(&collective) == AuditCoverage::Incomplete {
                     log.damage().add("(copied from damaged logs)")?;
                 }
                 log.set_complete_for(&epoch).map(|()| true)
@@ -155,7 +156,7 @@ impl Backfill {
             .await
     }
 
-    async fn copy_from(&mut self, member: &MemberName, expired_ms: u64) -> anyhow::Result<Coverage> {
+    async fn copy_from(&mut self, member: &MemberName, expired_ms: u64) -> anyhow::Result<AuditCoverage> {
         let comparison = AuditComparison::since(expired_ms);
         let (coverage, lines) = match self.query(member, request_for(AuditQuestion::default())).await {
             Ok(streams) => self.copy_ranges(member, comparison, streams).await?,
@@ -175,14 +176,14 @@ impl Backfill {
         &self,
         member: &MemberName,
         mut comparison: AuditComparison,
-        mut response: Done,
-    ) -> anyhow::Result<(Coverage, usize)> {
-        let mut coverage = Coverage::Whole;
+        mut response: AuditRanges,
+    ) -> anyhow::Result<(AuditCoverage, usize)> {
+        let mut coverage = AuditCoverage::Whole;
         loop {
             // The member may find damage while it reads.
-            coverage = coverage.min(Coverage::of(&response));
-            pace(response.message.len() as u64 * COMPRESSION_RATIO).await;
-            let answer = AuditAnswer { ranges: response.changes, lines: response.message };
+            coverage = coverage.min(response.coverage);
+            pace(response.content.len() as u64 * COMPRESSION_RATIO).await;
+            let answer = AuditAnswer { ranges: response.ranges, lines: response.content };
             let advance = move |it: &Records| Ok((comparison.advance(&mut it.audit_index(), &answer)?, comparison));
             let (question, advanced) = self.records.access(advance).await?;
             comparison = advanced;
@@ -200,30 +201,29 @@ impl Backfill {
         &mut self,
         member: &MemberName,
         mut comparison: AuditComparison,
-    ) -> anyhow::Result<(Coverage, usize)> {
-        let listing = self.query(member, Request::AuditFiles).await?;
-        self.copied_files.retain(|(source, line)| source != member || listing.changes.contains(line));
-        for line in &listing.changes {
-            let listed = (member.clone(), line.clone());
+    ) -> anyhow::Result<(AuditCoverage, usize)> {
+        let listing = self.query(member, Decoded(call::AuditFiles)).await?;
+        self.copied_files.retain(|(source, file)| source != member || listing.files.contains(file));
+        for file in &listing.files {
+            let listed = (member.clone(), file.clone());
             if self.copied_files.contains(&listed) {
                 continue;
             }
-            let (name, bytes) = name_and_size(line).context("the list of its files is invalid")?;
-            if bytes >= REPORTED_BYTES {
+            if file.bytes >= REPORTED_BYTES {
                 self.report(true);
             }
-            let exported = self.query(member, Request::AuditFile { file: name.to_owned() }).await?.message;
+            let exported = self.query(member, Decoded(call::AuditFile { file: file.name.clone() })).await?.content;
             let add = move |it: &Records| comparison.add_file(&mut it.audit_index(), &exported).map(|()| comparison);
             comparison = self.records.access(add).await?;
             self.copied_files.insert(listed);
-            pace(bytes).await;
+            pace(file.bytes).await;
         }
-        Ok((Coverage::of(&listing), comparison.added))
+        Ok((listing.coverage, comparison.added))
     }
 
-    async fn query(&self, member: &MemberName, question: Request) -> anyhow::Result<Done> {
-        let request = Request::At { member: member.clone(), question: Box::new(question) };
-        Ok(Done::try_from(self.event_loop.request(request).await.context("the daemon is stopping")?)?)
+    async fn query<C: Call>(&self, member: &MemberName, call: C) -> anyhow::Result<C::Output> {
+        let request = call::At { member: member.clone(), call }.into();
+        Ok(C::parse(self.event_loop.request(request).await.context("the daemon is stopping")?)?)
     }
 }
 
@@ -236,12 +236,6 @@ fn expired_before(state: &MemberState) -> u64 {
     }
 }
 
-fn request_for(AuditQuestion { split, fetch }: AuditQuestion) -> Request {
-    Request::AuditRanges { split, fetch }
-}
-
-/// Parses a line of the response to [`Request::AuditFiles`].
-fn name_and_size(line: &str) -> Option<(&str, u64)> {
-    let mut words = line.split(' ');
-    Some((words.next()?, words.next()?.parse().ok()?))
+fn request_for(AuditQuestion { split, fetch }: AuditQuestion) -> Decoded<call::AuditRanges> {
+    Decoded(call::AuditRanges { split, fetch })
 }

@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use collective_api::{Done, ErrorCode, Refusal, Request, Response, WARNING_PREFIX};
+use collective_api::answers::{AuditCoverage, AuditFile, AuditFiles, AuditRanges};
+use collective_api::{Done, ErrorCode, Refusal, Request, Response};
 use collective_store::{AuditAnswer, AuditQuestion, RestoredFile};
 use collective_types::count::count;
 use collective_types::memory::Shortage;
@@ -15,45 +16,14 @@ use crate::memory;
 /// Bounds the memory when many members copy at once.
 static TRANSFERS: Semaphore = Semaphore::const_new(2);
 
-/// How much of the audit log a member has, from the least to the most.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Coverage {
-    /// It has lost records.
-    Damaged,
-    /// It has not finished its first copy after joining.
-    Incomplete,
-    Whole,
-}
-
-impl Coverage {
-    /// Reads it from a response. Release 0.8 sends only the warning.
-    pub(super) fn of(response: &Done) -> Self {
-        if response.warnings().next().is_some() {
-            Self::Damaged
-        } else if response.notes.is_empty() {
-            Self::Whole
-        } else {
-            Self::Incomplete
-        }
-    }
-
-    fn notes(self) -> Vec<String> {
-        match self {
-            Self::Damaged => vec![format!("{WARNING_PREFIX}damaged records are missing")],
-            Self::Incomplete => vec!["earlier records are still being copied".to_owned()],
-            Self::Whole => Vec::new(),
-        }
-    }
-}
-
 impl Records {
     /// Answers one of these requests. `own_collective` is the ID of this member's collective.
     pub(crate) async fn serve(self: Arc<Self>, request: Request, own_collective: String) -> Response {
         let _permit = TRANSFERS.acquire().await;
-        let done = match request {
+        let response = match request {
             Request::AuditFile { file } => {
                 let exported = self.access(move |records| records.audit_log.export(&file)).await;
-                exported.map(|message| Done { message, ..Done::default() })
+                exported.map(|content| AuditFile::new(content).into())
             }
             Request::AuditRanges { split, fetch } => {
                 self.audit_writer.write().await;
@@ -71,35 +41,34 @@ impl Records {
                 self.access(move |records| records.list_files(&own_collective)).await
             }
         };
-        done.map_or_else(|error| refusal_for(error).into(), Response::Done)
+        response.unwrap_or_else(|error| refusal_for(error).into())
     }
 
     /// This blocks. Call it after reading the log, which may reveal damage.
-    pub(super) fn coverage(&self, collective: &str) -> Coverage {
+    pub(super) fn coverage(&self, collective: &str) -> AuditCoverage {
         if self.audit_log.damage().read().is_some() {
-            Coverage::Damaged
+            AuditCoverage::Damaged
         } else if self.audit_log.complete_for().is_some_and(|epoch| epoch.starts_with(collective)) {
-            Coverage::Whole
+            AuditCoverage::Whole
         } else {
-            Coverage::Incomplete
+            AuditCoverage::Incomplete
         }
     }
 
-    fn compare(&self, question: &AuditQuestion, collective: &str) -> io::Result<Done> {
+    fn compare(&self, question: &AuditQuestion, collective: &str) -> io::Result<Response> {
         let AuditAnswer { ranges, lines } = self.audit_index().answer(question)?;
-        Ok(Done { message: lines, changes: ranges, notes: self.coverage(collective).notes(), ..Done::default() })
+        Ok(AuditRanges::new(ranges, lines, self.coverage(collective)).into())
     }
 
-    fn list_files(&self, collective: &str) -> io::Result<Done> {
-        let changes = self.audit_log.listing()?;
-        let notes = self.coverage(collective).notes();
-        Ok(Done { message: count(changes.len(), "file"), changes, notes, ..Done::default() })
+    fn list_files(&self, collective: &str) -> io::Result<Response> {
+        let files = self.audit_log.listing()?;
+        Ok(AuditFiles::new(files, self.coverage(collective)).into())
     }
 
-    fn restore_file(&self, file: RestoredFile<'_>) -> io::Result<Done> {
+    fn restore_file(&self, file: RestoredFile<'_>) -> io::Result<Response> {
         let added = self.audit_index().restore(file, &memory::allowance())?;
         let message = format!("{} restored", count(added, "audit record"));
-        Ok(Done { message, changed: Some(added > 0), ..Done::default() })
+        Ok(Response::Done(Done { message, changed: Some(added > 0), ..Done::default() }))
     }
 }
 

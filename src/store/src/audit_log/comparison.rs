@@ -13,6 +13,7 @@ mod tests;
 use std::collections::{BTreeSet, HashSet};
 use std::io::{self, ErrorKind};
 
+use collective_api::answers::RangeDigest;
 use collective_types::memory::Allowance;
 
 use super::index::{AuditIndex, Detail, Entry};
@@ -40,7 +41,7 @@ pub struct AuditQuestion {
 #[derive(Clone, Debug, Default)]
 pub struct AuditAnswer {
     /// The parts of the ranges to split, or the streams if the question was empty.
-    pub ranges: Vec<String>,
+    pub ranges: Vec<RangeDigest>,
     /// The lines of the ranges to fetch, with gzip and Base64.
     pub lines: String,
 }
@@ -75,7 +76,8 @@ impl AuditComparison {
         self.add_file(index, &answer.lines)?;
 
         let floors = Floors::of(index, self.expired_ms);
-        self.compare(index, parse(&answer.ranges)?, &floors)?;
+        let ranges = answer.ranges.iter().map(AuditRange::try_from).collect::<io::Result<_>>()?;
+        self.compare(index, ranges, &floors)?;
         if !self.to_split.is_empty() {
             let rest = self.to_split.len().saturating_sub(RANGES_MAX);
             return Ok(Some(AuditQuestion { split: texts(&self.to_split.split_off(rest)), fetch: Vec::new() }));
@@ -179,7 +181,8 @@ impl AuditIndex {
         for parts in self.divide(&split, Detail::SeveralParts)? {
             ranges.extend(parts.chunks(parts.len().div_ceil(PARTS).max(1)).filter_map(AuditRange::join));
         }
-        Ok(AuditAnswer { ranges: texts(&ranges), lines: pack(self.lines_in(&fetch)?.as_bytes())? })
+        let ranges = ranges.iter().map(AuditRange::to_digest).collect();
+        Ok(AuditAnswer { ranges, lines: pack(self.lines_in(&fetch)?.as_bytes())? })
     }
 
     fn lines_in(&self, ranges: &[AuditRange]) -> io::Result<String> {
@@ -220,5 +223,5 @@ fn parse(texts: &[String]) -> io::Result<Vec<AuditRange>> {
 }
 
 fn texts(ranges: &[AuditRange]) -> Vec<String> {
-    ranges.iter().map(ToString::to_string).collect()
+    ranges.iter().map(|range| range.to_digest().to_string()).collect()
 }

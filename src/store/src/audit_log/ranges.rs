@@ -1,12 +1,12 @@
 //! The ranges of time by which members compare their audit logs.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::iter::Sum;
 use std::ops::Range;
 use std::str::FromStr;
 
 use collective_api::AuditRecord;
+use collective_api::answers::RangeDigest;
 
 /// How the records begin that only their author stores as they occur.
 const LOCAL_RECORDS: [&str; 2] = [r#"{"receipt":"manager""#, r#"{"receipt":"state""#];
@@ -77,7 +77,7 @@ impl Sum for Digest {
     }
 }
 
-/// The lines that a member has in one stream and one period. Its text is `FROM UNTIL BYTES CHECKSUM STREAM`.
+/// The lines that a member has in one stream and one period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AuditRange {
     pub(super) stream: Stream,
@@ -97,13 +97,22 @@ impl AuditRange {
         })
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let mut words = text.splitn(5, ' ');
-        let times_ms = words.next()?.parse().ok()?..words.next()?.parse().ok()?;
-        let bytes = words.next()?.parse().ok()?;
-        let checksum = u64::from_str_radix(words.next()?, 16).ok()?;
-        let stream = Stream::parse(words.next()?)?;
-        (!times_ms.is_empty()).then_some(Self { stream, times_ms, digest: Digest { bytes, checksum } })
+    /// Returns its form in requests and answers.
+    pub(super) fn to_digest(&self) -> RangeDigest {
+        RangeDigest::new(self.stream.to_string(), self.times_ms.clone(), self.digest.bytes, self.digest.checksum)
+    }
+}
+
+impl TryFrom<&RangeDigest> for AuditRange {
+    type Error = io::Error;
+
+    fn try_from(range: &RangeDigest) -> io::Result<Self> {
+        if range.times_ms.is_empty() {
+            return Err(invalid_range());
+        }
+        let stream = Stream::parse(&range.stream).ok_or_else(invalid_range)?;
+        let digest = Digest { bytes: range.bytes, checksum: range.checksum };
+        Ok(Self { stream, times_ms: range.times_ms.clone(), digest })
     }
 }
 
@@ -111,13 +120,10 @@ impl FromStr for AuditRange {
     type Err = io::Error;
 
     fn from_str(text: &str) -> io::Result<Self> {
-        Self::parse(text).ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "that is not a range of the audit log"))
+        Self::try_from(&RangeDigest::parse(text).ok_or_else(invalid_range)?)
     }
 }
 
-impl fmt::Display for AuditRange {
-    fn fmt(&self, output: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stream, times_ms, digest } = self;
-        write!(output, "{} {} {} {:x} {stream}", times_ms.start, times_ms.end, digest.bytes, digest.checksum)
-    }
+fn invalid_range() -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, "that is not a range of the audit log")
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, ErrorKind, Read, Write};
 
 use collective_api::AuditRecord;
+use collective_api::answers::ListedAuditFile;
 use collective_types::memory::{Allowance, Shortage};
 use data_encoding::BASE64;
 use flate2::Compression;
@@ -26,13 +27,13 @@ const COMPLETE: &str = "complete";
 
 #[doc(hidden)]
 impl AuditLog {
-    /// Returns a line for each file with records: its name, its size and a checksum.
-    pub fn listing(&self) -> io::Result<Vec<String>> {
+    /// Lists the files that have records.
+    pub fn listing(&self) -> io::Result<Vec<ListedAuditFile>> {
         let mut listing = Vec::new();
         for name in self.file_names()? {
             let bytes = self.intact_bytes(&name)?;
             if !bytes.is_empty() {
-                listing.push(format!("{name} {} {:08x}", bytes.len(), crc32c::crc32c(&bytes)));
+                listing.push(ListedAuditFile::new(name, bytes.len() as u64, crc32c::crc32c(&bytes)));
             }
         }
         Ok(listing)

@@ -10,12 +10,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::revision::{ASSIGNED, RUNNING, Revision, TO_SYNC, VersionState, VersionStatus};
-use collective_api::{EntityAttributes, Request, Response};
+use collective_api::answers::{NodeRevisions, ProfileVersions, Revision, VersionState};
+use collective_api::{Request, Response};
 
 use super::Operator;
 use super::ledger::{Build, Spared};
-use super::routine::revision;
 use crate::check::Rule;
 use crate::machine::Machine;
 use crate::runner::Platform;
@@ -86,10 +85,8 @@ impl<P: Platform> Operator<P> {
 
     async fn released_build(&mut self) -> Option<Build> {
         let name = self.image_name();
-        let Response::Attributes(found) = self.query(&Request::ProfileVersions { job: None }).await? else {
-            return None;
-        };
-        let mut versions = found.nodes.iter().filter_map(VersionStatus::from_entry);
+        let response = self.query(&Request::ProfileVersions { job: None }).await?;
+        let mut versions = ProfileVersions::try_from(response).ok()?.versions.into_iter();
         Some(self.build_of(&versions.find(|it| it.name == name && it.state == VersionState::Released)?.version))
     }
 
@@ -102,17 +99,17 @@ impl<P: Platform> Operator<P> {
         Some(())
     }
 
-    async fn check_overlay(&mut self, node: &EntityAttributes, overlay: Overlay) -> Option<()> {
+    async fn check_overlay(&mut self, node: &NodeRevisions, overlay: Overlay) -> Option<()> {
         let [running, assigned, sent] =
-            [RUNNING, ASSIGNED, TO_SYNC].map(|key| revision(node, key).and_then(|it| self.number_of(&it, overlay)));
-        let key = (node.node.clone(), overlay);
+            [&node.running, &node.assigned, &node.to_sync].map(|it| self.number_of(it.as_ref()?, overlay));
+        let key = (node.node.to_string(), overlay);
         let known = self.running_overlays.remove(&key);
         let Some(running) = running else { return Some(()) };
         if known == Some(running)
             && let Some(next) = assigned.into_iter().chain(sent).find(|next| *next < running)
         {
             let is_ordered = overlay == Overlay::OfImage
-                && self.has_installer(&node.node).await?
+                && self.has_installer(node.node.as_str()).await?
                 && running > self.released_build().await?.overlay.number;
             let what = format!("{} runs the overlay {running} ({overlay:?}), and would return to {next}", node.node);
             return self.require(is_ordered, Rule::NoOlderOverlay, &what);

@@ -7,10 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::revision::{ASSIGNED, Channel, RUNNING, Revision, TO_SYNC, UNSENT, entry};
-use collective_api::{
-    BOOT_SCRIPT, EntityAttributes, OVERLAY_FILE, OsProfile, Phase, ProfileFile, ProfileKind, Request, Response,
-};
+use collective_api::answers::{NodeRevisions, Revisions};
+use collective_api::revision::{Channel, Revision};
+use collective_api::{BOOT_SCRIPT, OVERLAY_FILE, OsProfile, Phase, ProfileFile, ProfileKind, Request, Response};
 use collective_types::name::NodeName;
 
 use super::ledger::{Breakdown, Build, Part};
@@ -26,10 +25,6 @@ const NEW_MACHINES_MAX: usize = 2;
 
 /// A boot that has come up, by its node and its number.
 type Boot = (NodeName, u64);
-
-pub(super) fn revision(node: &EntityAttributes, key: &str) -> Option<Revision> {
-    Revision::parse(entry(node, key)?)
-}
 
 impl<P: Platform> Operator<P> {
     pub(super) async fn do_routine_work(&mut self) -> Option<()> {
@@ -71,10 +66,9 @@ impl<P: Platform> Operator<P> {
         Vec::from_iter(self.nodes.iter().chain(&self.ordered).map(NodeName::as_str)).join(",")
     }
 
-    pub(super) async fn revisions(&mut self, nodes: String) -> Option<Vec<EntityAttributes>> {
+    pub(super) async fn revisions(&mut self, nodes: String) -> Option<Vec<NodeRevisions>> {
         let request = Request::Revisions { nodes: Some(nodes) };
-        let Response::Attributes(found) = self.query(&request).await? else { return None };
-        Some(found.nodes)
+        Some(Revisions::try_from(self.query(&request).await?).ok()?.nodes)
     }
 
     /// Returns the number of a machine's boot, if that has come up and has been reported.
@@ -104,8 +98,8 @@ impl<P: Platform> Operator<P> {
         for node in self.present_nodes() {
             let Some(boot) = self.running_boot(&node) else { continue };
             let Some(found) = self.revisions(node.to_string()).await?.pop() else { continue };
-            let Some(sent) = revision(&found, TO_SYNC) else { continue };
-            self.check_sync(&node, &found, &sent)?;
+            let Some(sent) = &found.to_sync else { continue };
+            self.check_sync(&node, &found, sent)?;
             // A reboot ends the connection, and a bad overlay fails the sync just as it fails a boot.
             let overlay = self.build_of(&sent.version).overlay;
             if self.running_boot(&node) != Some(boot) || overlay.flaw.is_some() {
@@ -117,7 +111,7 @@ impl<P: Platform> Operator<P> {
             self.runner.lock().count("operator sync");
             // The machine may have rebooted before the sync was recorded.
             let afterwards = self.revisions(node.to_string()).await?;
-            for running in afterwards.iter().chain([&found]).filter_map(|it| revision(it, RUNNING)) {
+            for running in afterwards.iter().chain([&found]).filter_map(|it| it.running.as_ref()) {
                 let build = Build { overlay, ..self.build_of(&running.version) };
                 self.ledger(|ledger| ledger.on_came_up(build));
             }
@@ -126,9 +120,8 @@ impl<P: Platform> Operator<P> {
     }
 
     /// I31: checks what a sync sends to a node.
-    fn check_sync(&self, node: &NodeName, found: &EntityAttributes, sent: &Revision) -> Option<()> {
-        let unsent = entry(found, UNSENT).unwrap_or_default();
-        let is_explained = |name: &str| unsent.lines().any(|line| line.split(':').next() == Some(name));
+    fn check_sync(&self, node: &NodeName, found: &NodeRevisions, sent: &Revision) -> Option<()> {
+        let is_explained = |name: &str| found.unsent.iter().any(|unsent| unsent.name == name);
         let accounts = self.accounts_name();
         let may_lack = self.may_lack_accounts.contains(node) && is_explained(&accounts);
         let what = format!("a sync of {node} sends {sent} without the accounts {}", self.accounts);
@@ -153,7 +146,7 @@ impl<P: Platform> Operator<P> {
         boots.retain(|(node, boot)| {
             let deployment = deployments.nodes.iter().find(|it| it.node == *node && it.phase() == Phase::Running);
             let booted = deployment.and_then(|it| it.version.as_ref());
-            let running = revisions.iter().find(|it| it.node == node.as_str()).and_then(|it| revision(it, RUNNING));
+            let running = revisions.iter().find(|it| it.node == *node).and_then(|it| it.running.as_ref());
             booted.is_some_and(|version| self.build_of(version).is_sound())
                 && running.is_some_and(|it| it.version_of(&self.accounts_name()) == Some(&self.accounts))
                 && self.running_boot(node) == Some(*boot)
@@ -174,7 +167,7 @@ impl<P: Platform> Operator<P> {
     /// Returns the builds that are assigned to the nodes with the image, including absent and new ones.
     async fn assigned_builds(&mut self) -> Option<Vec<Build>> {
         let nodes = self.revisions(self.noderange()).await?;
-        Some(nodes.iter().filter_map(|node| revision(node, ASSIGNED)).map(|it| self.build_of(&it.version)).collect())
+        Some(nodes.iter().filter_map(|node| node.assigned.as_ref()).map(|it| self.build_of(&it.version)).collect())
     }
 
     /// I31: gives an urgent overlay to all versions of the image.
@@ -247,7 +240,7 @@ impl<P: Platform> Operator<P> {
             self.define(&node, index).await?;
             self.ordered = Some(node.clone());
         }
-        let assigned = revision(self.revisions(node.to_string()).await?.first()?, ASSIGNED)?;
+        let assigned = self.revisions(node.to_string()).await?.pop()?.assigned?;
         let build = self.build_of(&assigned.version);
         self.runner.stop_on_violation(self.ledger(|ledger| ledger.on_loaded(&node, build, ledger.rollback)))?;
         if !build.is_sound() {

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use collective_api::revision::{ASSIGNED, Revision, entry};
-use collective_api::{
-    Done, ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, Request, SavedDocuments, VersionRole, call,
-};
+use collective_api::answers::{AuditCoverage, Revision};
+use collective_api::call::{self, Call, Decoded};
+use collective_api::{ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, SavedDocuments, VersionRole};
 use collective_provision::services::{BootServices, addresses};
 use collective_types::count::count;
-use data_encoding::BASE64;
 
 use super::directory::{CopyError, Directory};
 use super::manifest::{AuditFile, BootFile, Kind, Manifest};
@@ -118,9 +116,9 @@ fn stored_versions(cx: &mut Context<'_, '_>) -> Result<Vec<ProfileVersion>, Fail
 /// Returns the nodes to which each revision is assigned.
 pub(super) fn assigned_revisions(cx: &mut Context<'_, '_>) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
     let mut revisions: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for node in cx.call(call::Revisions { nodes: None }, MANY_TIMEOUT)?.nodes {
-        if let Some(revision) = entry(&node, ASSIGNED) {
-            revisions.entry(revision.to_owned()).or_default().insert(node.node);
+    for node in cx.call(Decoded(call::Revisions { nodes: None }), MANY_TIMEOUT)?.nodes {
+        if let Some(revision) = node.assigned {
+            revisions.entry(revision.to_string()).or_default().insert(node.node.to_string());
         }
     }
     Ok(revisions)
@@ -182,35 +180,30 @@ impl Writer {
 
     /// Adds the audit log of one member. None has all records, because a member that was down has missed some.
     fn add_audit_log(&mut self, cx: &mut Context<'_, '_>, member: &MemberStatus, is_own: bool) -> Result<(), Failure> {
-        let listing = match query_member(cx, member, Request::AuditFiles) {
+        let listing = match query_member(cx, member, Decoded(call::AuditFiles)) {
             Err(Failure::Refused(refusal)) if !is_own => {
                 self.keep_previous_audit_log(member, &refusal.message);
                 return Ok(());
             }
             listing => listing?,
         };
-        for listed_as in &listing.changes {
-            let name = listed_as.split(' ').next().unwrap_or_default();
+        for listed in listing.files {
             // Each of hundreds of members may have a copy of the voters' records.
-            if !member.votes && !is_own && name.contains("-copied/") {
+            if !member.votes && !is_own && listed.name.contains("-copied/") {
                 continue;
             }
-            let previous = self.previous_audit.iter().find(|it| it.member == member.name && it.listed_as == *listed_as);
+            let listed_as = listed.to_string();
+            let previous = self.previous_audit.iter().find(|it| it.member == member.name && it.listed_as == listed_as);
             let file = match previous {
                 Some(previous) if self.directory.verify(Kind::Audit, &previous.file).is_ok() => previous.file.clone(),
                 _ => {
-                    let exported = query_member(cx, member, Request::AuditFile { file: name.to_owned() })?.message;
-                    let content = BASE64.decode(exported.as_bytes()).map_err(|_| call::unexpected_response())?;
-                    self.directory.add(Kind::Audit, &content)?
+                    let exported = query_member(cx, member, Decoded(call::AuditFile { file: listed.name }))?;
+                    self.directory.add(Kind::Audit, &exported.to_gzip()?)?
                 }
             };
-            self.manifest.audit_files.push(AuditFile {
-                member: member.name.clone(),
-                listed_as: listed_as.clone(),
-                file,
-            });
+            self.manifest.audit_files.push(AuditFile { member: member.name.clone(), listed_as, file });
         }
-        if listing.warnings().next().is_some() {
+        if listing.coverage == AuditCoverage::Damaged {
             self.keep_previous_audit_log(member, "its audit log is damaged");
         }
         Ok(())
@@ -229,9 +222,8 @@ impl Writer {
     }
 }
 
-fn query_member(cx: &mut Context<'_, '_>, member: &MemberStatus, question: Request) -> Result<Done, Failure> {
-    let request = Request::At { member: member.name.clone(), question: Box::new(question) };
-    Ok(Done::try_from(cx.request(&request, SAVED_WITHIN)?)?)
+fn query_member<C: Call>(cx: &mut Context<'_, '_>, member: &MemberStatus, call: C) -> Result<C::Output, Failure> {
+    cx.call(call::At { member: member.name.clone(), call }, SAVED_WITHIN)
 }
 
 fn is_in_use(stored: &ProfileVersion, assigned: &[Revision]) -> bool {

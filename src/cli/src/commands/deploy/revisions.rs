@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::revision::{ASSIGNED, LAST_GOOD, REASON, RUNNING, entry};
-use collective_api::{Attributes, call};
+use collective_api::answers::{NodeRevisions, Revision, Revisions};
+use collective_api::call::{self, Decoded};
 use serde_json::json;
 
 use crate::context::{Context, Failure, OWN_COPY};
@@ -11,29 +11,39 @@ use crate::format::{fold_for_people, table};
 use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
-const KEYS: [&str; 4] = [ASSIGNED, RUNNING, LAST_GOOD, REASON];
+/// The JSON keys of the columns.
+const KEYS: [&str; 4] = ["assigned", "running", "good", "reason"];
 
-/// Returns the nodes that have the same values for [`KEYS`].
-fn grouped(found: &Attributes) -> BTreeMap<[Option<&str>; 4], String> {
+/// Returns the values of a node for [`KEYS`].
+fn columns(node: &NodeRevisions) -> [Option<String>; 4] {
+    let text = |revision: &Option<Revision>| revision.as_ref().map(Revision::to_string);
+    [text(&node.assigned), text(&node.running), text(&node.last_good), node.reason.clone()]
+}
+
+/// Returns the nodes that have the same columns.
+fn grouped(found: &Revisions) -> BTreeMap<[Option<String>; 4], String> {
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for node in &found.nodes {
-        groups.entry(KEYS.map(|key| entry(node, key))).or_default().push(node.node.as_str());
+        groups.entry(columns(node)).or_default().push(node.node.as_str());
     }
     groups.into_iter().map(|(values, nodes)| (values, shortened(&fold_for_people(nodes)))).collect()
 }
 
 pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> {
-    let found = cx.call(call::Revisions { nodes }, MANY_TIMEOUT)?;
+    let found = cx.call(Decoded(call::Revisions { nodes }), MANY_TIMEOUT)?;
     if found.stale {
         cx.note_stale(None, OWN_COPY)?;
     }
     let mut rows = Vec::new();
     for (values, nodes) in grouped(&found) {
-        rows.push([nodes].into_iter().chain(values.map(|value| value.unwrap_or("-").to_owned())).collect());
+        rows.push([nodes].into_iter().chain(values.map(|value| value.unwrap_or_else(|| "-".to_owned()))).collect());
     }
     let text = table(cx.header.then_some(&["NODES", "ASSIGNED", "RUNNING", "LAST GOOD", "REASON"]), rows);
-    let nodes: BTreeMap<_, _> =
-        found.nodes.iter().map(|node| (&node.node, BTreeMap::from(KEYS.map(|key| (key, entry(node, key)))))).collect();
+
+    let mut nodes = BTreeMap::new();
+    for node in &found.nodes {
+        nodes.insert(node.node.as_str(), BTreeMap::from_iter(KEYS.into_iter().zip(columns(node))));
+    }
     cx.print_document(&json!({ "schema": "collective.revisions/1", "stale": found.stale, "nodes": nodes }), &text)?;
     Ok(0)
 }
@@ -41,10 +51,10 @@ pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8
 /// Prints a note for the nodes that have booted, and whose revisions differ from each other or from the newest one.
 pub(super) fn note_differences(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<(), Failure> {
     // A member of release 0.6 knows no revisions.
-    let Some(found) = cx.call_optional(call::Revisions { nodes }, MANY_TIMEOUT) else { return Ok(()) };
+    let Some(found) = cx.call_optional(Decoded(call::Revisions { nodes }), MANY_TIMEOUT) else { return Ok(()) };
     let mut nodes_by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for node in found.nodes.iter().filter(|node| entry(node, ASSIGNED).is_some() && entry(node, RUNNING).is_some()) {
-        if let Some(reason) = entry(node, REASON) {
+    for node in found.nodes.iter().filter(|node| node.assigned.is_some() && node.running.is_some()) {
+        if let Some(reason) = &node.reason {
             nodes_by_reason.entry(reason).or_default().push(node.node.as_str());
         }
     }

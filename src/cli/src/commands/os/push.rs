@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
-use collective_api::revision::{RUNNING, Revision, TO_SYNC, UNSENT, WITHHELD, entry};
+use collective_api::revision::Revision;
 use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery, for_dry_run, for_renewal};
 use collective_nodes::interfaces::interfaces;
@@ -211,15 +211,14 @@ struct Image {
 /// Loads the revision that the daemon names for a node; none if the node runs no image.
 fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result<Option<Image>, Failure> {
     let name = node.node.as_str();
-    let Some(found) = cx.call(call::Revisions { nodes: Some(name.to_owned()) }, ANSWER_TIMEOUT)?.nodes.pop() else {
-        return Ok(None);
-    };
-    let withheld: Vec<_> = entry(&found, WITHHELD).unwrap_or_default().split(',').collect();
+    let query = call::Decoded(call::Revisions { nodes: Some(name.to_owned()) });
+    let Some(found) = cx.call(query, ANSWER_TIMEOUT)?.nodes.pop() else { return Ok(None) };
+    let withheld: Vec<_> = found.withheld.iter().map(String::as_str).collect();
     let mode =
         node.settings.attributes.get("deployment.profile").map_or(DeployMode::Boot, |it| DeployMode::from_name(it));
     // The secrets of a boot must match the public files that it has fetched, as long as those are stored.
-    let keys = if part == Part::Boot { &[RUNNING, TO_SYNC][..] } else { &[TO_SYNC] };
-    for revision in keys.iter().filter_map(|key| Revision::parse(entry(&found, key)?)) {
+    let booted = if part == Part::Boot { found.running } else { None };
+    for revision in booted.into_iter().chain(found.to_sync) {
         let (preview, stripped) =
             match Preview::load_revision(cx, &mode.name_for(&revision.profile), name, &revision, &withheld) {
                 // The profile of a node that was installed on its disk may have been removed.
@@ -228,8 +227,8 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
             };
         // The boot service takes the first line of a failed action for its cause.
         if part != Part::Boot {
-            for line in entry(&found, UNSENT).unwrap_or_default().lines() {
-                cx.note(&format!("! it does not get the newest overlay of {line}"))?;
+            for unsent in &found.unsent {
+                cx.note(&format!("! it does not get the newest overlay of {unsent}"))?;
             }
             for overlay in stripped {
                 cx.note(&format!(

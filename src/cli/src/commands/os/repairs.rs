@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::revision::{ASSIGNED, FAILED, RUNNING, Revision, TO_SYNC, VersionState, entry, is_same_overlay};
-use collective_api::{
-    Deployment, EntityAttributes, JobAction, JobNodeState, JobState, Phase, call, is_same_system, stored_name,
-};
+use collective_api::answers::NodeRevisions;
+use collective_api::revision::{Revision, VersionState, is_same_overlay};
+use collective_api::{Deployment, JobAction, JobNodeState, JobState, Phase, call, is_same_system, stored_name};
 use collective_nodes::noderange::fold;
 use collective_types::name::NodeName;
 
@@ -54,20 +53,20 @@ impl Switch<'_> {
             || self.before.newest(name).map(|it| &it.version) != self.after.newest(name).map(|it| &it.version)
     }
 
-    fn repair_for(&self, deployment: &Deployment, revisions: &EntityAttributes) -> Option<Repair> {
-        let assigned = Revision::parse(entry(revisions, ASSIGNED)?)?;
-        let running = Revision::parse(entry(revisions, RUNNING)?)?;
+    fn repair_for(&self, deployment: &Deployment, revisions: &NodeRevisions) -> Option<Repair> {
+        let assigned = revisions.assigned.as_ref()?;
+        let running = revisions.running.as_ref()?;
         if !assigned.parts().any(|(name, _)| self.concerns(name)) {
             return None;
         }
         let has_failed = deployment.phase() == Phase::Failed
-            || entry(revisions, FAILED).is_some()
+            || revisions.failed.is_some()
             || (deployment.phase() == Phase::Booting && running != assigned);
         let has_other_system = self.concerns(&assigned.profile) && !is_same_system(&running.version, &assigned.version);
         // A prepared node gets its system when its owner reboots it.
         let needs_system = has_other_system && deployment.phase() != Phase::Waiting;
         if deployment.diskless && (has_failed || needs_system) {
-            return Some(self.deployment_of(&assigned).map_or(Repair::Reset, Repair::Deploy));
+            return Some(self.deployment_of(assigned).map_or(Repair::Reset, Repair::Deploy));
         }
         // A system on a disk that is healthy and merely older is no reason to erase that disk.
         let was_rolled_back =
@@ -75,9 +74,9 @@ impl Switch<'_> {
         let is_down = has_failed && deployment.phase() != Phase::Running;
         if is_down || (needs_system && (has_failed || was_rolled_back)) {
             let released = format!("{} --released", assigned.profile);
-            return Some(Repair::Reinstall(self.deployment_of(&assigned).unwrap_or(released)));
+            return Some(Repair::Reinstall(self.deployment_of(assigned).unwrap_or(released)));
         }
-        let sent = entry(revisions, TO_SYNC).and_then(Revision::parse).unwrap_or(assigned);
+        let sent = revisions.to_sync.as_ref().unwrap_or(assigned);
         let mut changed = sent.parts().filter(|(name, _)| self.concerns(name));
         changed
             .any(|(name, version)| !running.version_of(name).is_some_and(|old| is_same_overlay(old, version)))
@@ -103,12 +102,13 @@ impl Switch<'_> {
 /// Prints the commands for the nodes that have the profile or overlay `name`. `before` is from before the change.
 pub(super) fn suggest_repairs(cx: &mut Context<'_, '_>, name: &str, before: &Versions) -> Result<(), Failure> {
     let switch = Switch { name: stored_name(name), before, after: Versions::load(cx) };
-    let revisions = cx.call_optional(call::Revisions { nodes: None }, MANY_TIMEOUT).map(|found| found.nodes);
-    let revisions: BTreeMap<_, _> = revisions.iter().flatten().map(|node| (node.node.as_str(), node)).collect();
+    let revisions = cx.call_optional(call::Decoded(call::Revisions { nodes: None }), MANY_TIMEOUT);
+    let revisions: BTreeMap<_, _> =
+        revisions.iter().flat_map(|found| &found.nodes).map(|node| (&node.node, node)).collect();
     let drained = drained_nodes(cx);
     let mut repairs: BTreeMap<_, Vec<NodeName>> = BTreeMap::new();
     for found in cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes {
-        let Some(repair) = revisions.get(found.node.as_str()).and_then(|it| switch.repair_for(&found, it)) else {
+        let Some(repair) = revisions.get(&found.node).and_then(|it| switch.repair_for(&found, it)) else {
             continue;
         };
         // With `--after`, a sync would be a rollout, which assigns staged overlays.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use collective_api::answers::VoterSettings;
 use collective_api::{EntityAttributes, ManagerStatus, MemberStatus, Status, Target, call};
 use collective_nodes::schema::MANAGER;
 use collective_types::name::{MemberName, NodeName};
@@ -10,7 +11,7 @@ use collective_types::roster::{Role, Timing};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::format::fold_for_people;
-use crate::stranded::known_faults::{Fault, KnownFaults, value_of};
+use crate::stranded::known_faults::{Fault, KnownFaults};
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How many nodes are simulated. More behave alike, and take longer.
@@ -35,8 +36,8 @@ struct Pool {
 pub(super) struct Model {
     /// The members in it are sorted, those with a vote first.
     pub(super) status: Status,
-    /// The answer to `VoterSettings`; none from an older release.
-    pub(super) voter_settings: Option<EntityAttributes>,
+    /// None if the member runs an older release.
+    pub(super) voter_settings: Option<VoterSettings>,
     pub(super) faults: KnownFaults,
     pools: BTreeMap<Pool, Vec<NodeName>>,
     /// The noderanges of the groups that the scenario mentions.
@@ -57,9 +58,8 @@ impl Model {
         let found = cx.call_optional(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT);
         let policies: BTreeMap<_, _> =
             found.iter().flat_map(|found| &found.nodes).map(|entry| (entry.node.as_str(), entry)).collect();
-        let voter_settings =
-            cx.call_optional(call::VoterSettings, ANSWER_TIMEOUT).and_then(|mut found| found.nodes.pop());
-        let faults = KnownFaults::of(voter_settings.as_ref(), &status.members);
+        let voter_settings = cx.call_optional(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT);
+        let faults = KnownFaults::of(&voter_settings.clone().unwrap_or_default(), &status.members);
         let mut model = Self {
             status,
             voter_settings,
@@ -140,12 +140,10 @@ impl Model {
     /// Returns the pairs of running members of which one reports that it does not reach the other.
     pub(super) fn broken_links(&self) -> BTreeSet<[MemberName; 2]> {
         let running = self.members(|member| !is_down(member));
-        let find = |name| running.iter().find(|member| member.as_str() == name).cloned();
-        let reported = value_of(self.voter_settings.as_ref(), "unreached").unwrap_or_default();
         let mut links = BTreeSet::new();
-        for (member, voter) in reported.split(',').filter_map(|pair| pair.split_once(':')) {
-            if let (Some(member), Some(voter)) = (find(member), find(voter)) {
-                let mut link = [member, voter];
+        for broken in self.voter_settings.iter().flat_map(|settings| &settings.unreached) {
+            if running.contains(&broken.member) && running.contains(&broken.voter) {
+                let mut link = [broken.member.clone(), broken.voter.clone()];
                 link.sort();
                 links.insert(link);
             }
@@ -155,13 +153,12 @@ impl Model {
 
     /// Returns the keys for the members, their roles and the voter settings.
     fn membership(&self) -> String {
-        let setting = |name| value_of(self.voter_settings.as_ref(), name);
-        let standbys: Vec<_> = setting("standbys").into_iter().flat_map(|names| names.split(',')).collect();
+        let VoterSettings { ideal, replace_after_ms, standbys, .. } = self.voter_settings.clone().unwrap_or_default();
         let mut keys = String::new();
         for (key, members) in [
             ("members", self.members(|_| true)),
             ("witnesses", self.members(|member| member.votes && member.role == Role::Witness)),
-            ("nonvoting", self.members(|member| !member.votes && !standbys.contains(&member.name.as_str()))),
+            ("nonvoting", self.members(|member| !member.votes && !standbys.contains(&member.name))),
             ("drained", self.members(|member| member.draining)),
         ] {
             if !members.is_empty() {
@@ -169,17 +166,21 @@ impl Model {
             }
         }
         let voters = self.members(|member| member.votes).len();
-        let ideal = setting("ideal").and_then(|ideal| ideal.parse::<usize>().ok());
         // Joins could give the votes to other members than those that have them.
         if !standbys.is_empty() || ideal.is_some_and(|ideal| ideal < voters) || self.status.members.len() > JOINED_MAX {
             let _ = writeln!(keys, "restored = {voters}  # the first {voters} members vote");
         }
         if let Some(ideal) = ideal {
             let _ = writeln!(keys, "ideal-voters = {ideal}");
-            keys.extend(setting("replace_after").map(|seconds| format!("replace-after = \"{seconds}s\"\n")));
+            keys.extend(replace_after_ms.map(|ms| format!("replace-after = \"{}s\"\n", ms / 1_000)));
         }
         keys
     }
+}
+
+/// Returns the value of an attribute of a node.
+fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
+    entry?.attributes.iter().find(|(name, _)| name.as_str() == attribute)?.1.value.as_deref()
 }
 
 impl Pool {

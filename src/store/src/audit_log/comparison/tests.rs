@@ -47,7 +47,8 @@ impl Member {
             let answer = peer.index.answer(&question).expect("a valid question");
             let lines = unpack(&answer.lines, &Allowance::default()).expect("valid");
             transfer.requests += 1;
-            transfer.bytes += [question.split.concat(), question.fetch.concat(), answer.ranges.concat()].concat().len();
+            let ranges = answer.ranges.iter().map(ToString::to_string).collect();
+            transfer.bytes += [question.split.concat(), question.fetch.concat(), ranges].concat().len();
             transfer.bytes += lines.len();
             transfer.fetched += lines.lines().count();
             next = comparison.advance(&mut self.index, &answer).expect("a valid answer");

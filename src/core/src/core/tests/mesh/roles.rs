@@ -9,11 +9,8 @@ fn flag(prefix: &str, number: u8) -> Put {
 }
 
 fn standbys(view: CoreView<'_>) -> Option<String> {
-    let Ok(Response::Attributes(mut found)) = view.look_up(&Request::VoterSettings, None) else {
-        panic!("no settings")
-    };
-    let settings = found.nodes.remove(0).attributes;
-    settings.into_iter().find(|(name, _)| name.as_str() == "standbys")?.1.value
+    let names: Vec<_> = view.voter_settings().standbys.iter().map(ToString::to_string).collect();
+    (!names.is_empty()).then(|| names.join(","))
 }
 
 impl Mesh {
