@@ -1,6 +1,6 @@
 //! The properties of a request, as `table.rs` describes them.
 
-use crate::table::{Asker, Concerns, DryRun, Effect, Load, Named, QuorumOf, Reveals, fields, fields_mut, row};
+use crate::table::{Asker, Concerns, DryRun, Effect, Load, Named, QuorumOf, Reveals, Server, fields, fields_mut, row};
 use crate::{ErrorCode, Needs, Refusal, Request, ServedBy, Target};
 
 /// The maximum number of attribute names and patterns in a request. Each is matched against every attribute of every
@@ -22,7 +22,18 @@ impl Request {
 
     /// Returns what serves the request.
     pub const fn served_by(&self) -> ServedBy {
-        row(self).served_by
+        match row(self).served_by {
+            Server::Daemon => ServedBy::Daemon,
+            Server::Snapshot | Server::Managers => ServedBy::Snapshot,
+            Server::View => ServedBy::View,
+            Server::Command(barrier) => ServedBy::Command(barrier),
+        }
+    }
+
+    /// Returns whether the snapshot that serves the request must have the managers of nodes.
+    #[doc(hidden)]
+    pub const fn reads_managers(&self) -> bool {
+        matches!(row(self).served_by, Server::Managers)
     }
 
     /// Returns whether the status socket answers this request, which every user may open.

@@ -1,7 +1,7 @@
 //! The one description of each request: what it needs, who may send it, what it does, and what its response reveals.
 //!
 //! No column has a default, so a new request does not compile until it has a row and an arm in `fields!`. Other code
-//! decides by the methods in `properties.rs`, which read this table, and keeps no lists of requests.
+//! decides by the methods in `properties.rs`, which read this table.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
@@ -26,11 +26,23 @@ pub enum ServedBy {
     /// The daemon, which has the files, the network and the processes: `event_loop/requests.rs` there.
     Daemon,
     /// A read snapshot of the data, so that no lease waits for an answer about thousands of nodes:
-    /// `src/planner/src/lookups/snapshot.rs` in the core.
+    /// `src/planner/src/lookups/snapshot.rs`.
     Snapshot,
-    /// The read-only view of the core: `src/planner/src/lookups.rs` there.
+    /// The read-only view of the core: `queries/lookups.rs` there.
     View,
     /// The core, because the request changes something or waits for something: `core/commands.rs` there.
+    Command(ReadBarrier),
+}
+
+/// The column `served_by`. It is [`ServedBy`], with two kinds of snapshots.
+#[derive(Clone, Copy)]
+pub(crate) enum Server {
+    Daemon,
+    /// A snapshot that knows no managers, and so need not wait for a list of all.
+    Snapshot,
+    /// A snapshot that also has the managers of the nodes.
+    Managers,
+    View,
     Command(ReadBarrier),
 }
 
@@ -147,7 +159,7 @@ pub(crate) struct Row {
     /// The name in its JSON form.
     pub(crate) name: &'static str,
     pub(crate) needs: Needs,
-    pub(crate) served_by: ServedBy,
+    pub(crate) served_by: Server,
     pub(crate) asker: Asker,
     pub(crate) quorum: QuorumOf,
     pub(crate) member: Concerns,
@@ -157,10 +169,10 @@ pub(crate) struct Row {
     pub(crate) load: Load,
 }
 
-const SKIP: ServedBy = ServedBy::Command(ReadBarrier::Skip);
-const WAIT: ServedBy = ServedBy::Command(ReadBarrier::Wait);
-const NODES: ServedBy = ServedBy::Command(ReadBarrier::Locked(Lock::Nodes));
-const SETTINGS: ServedBy = ServedBy::Command(ReadBarrier::Locked(Lock::Settings));
+const SKIP: Server = Server::Command(ReadBarrier::Skip);
+const WAIT: Server = Server::Command(ReadBarrier::Wait);
+const NODES: Server = Server::Command(ReadBarrier::Locked(Lock::Nodes));
+const SETTINGS: Server = Server::Command(ReadBarrier::Locked(Lock::Settings));
 
 /// Returns what a read of stored data needs.
 const fn read(stale: bool) -> Needs {
@@ -179,7 +191,7 @@ macro_rules! table {
         /// Returns the row of a request. docs/reference/commands.md lists what works without quorum.
         pub(crate) const fn row(request: &Request) -> Row {
             use Needs::{Nothing, Quorum, Seat};
-            use ServedBy::{Daemon, Snapshot, View};
+            use Server::{Daemon, Managers, Snapshot, View};
 
             match request {
                 $(Request::$variant $({ $($fields)* })? $(($inner))? $(if $guard)? => Row {
@@ -325,7 +337,7 @@ table! {
     FindNodes { stale, .. }
         => "find-nodes",                 read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     Overview
-        => "overview",                   Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+        => "overview",                   Nothing,      Managers, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     Resources { stale, .. }
         => "resources",                  read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     DefineNodes { .. }
@@ -351,11 +363,11 @@ table! {
 
     // Managers and actions.
     Managers { .. }
-        => "managers",                   Nothing,      Snapshot, Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+        => "managers",                   Nothing,      Managers, Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
     Move { .. }
         => "move",                       Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
     PlanBalance { .. }
-        => "plan-balance",               Seat,         Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+        => "plan-balance",               Seat,         Managers, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     HandOver { .. }
         => "hand-over",                  Seat,         SKIP,     Admin,  Site,  Any,   Manages, Open,     Never,  Long;
     Actions
@@ -371,7 +383,7 @@ table! {
     Monitor { .. }
         => "monitor",                    Seat,         SKIP,     Admin,  Site,  Any,   Notes,   Open,     Never,  Brief;
     Machines { .. }
-        => "machines",                   Nothing,      Snapshot, Anyone, Whole, Asked, Reads,   Filtered, Never,  Brief;
+        => "machines",                   Nothing,      Managers, Anyone, Whole, Asked, Reads,   Filtered, Never,  Brief;
     Changing { .. }
         => "changing",                   Nothing,      SKIP,     Admin,  Whole, Asked, Reads,   Filtered, Never,  Brief;
     Reserve { .. }
@@ -385,7 +397,7 @@ table! {
     VoterSettings
         => "voter-settings",             Nothing,      View,     Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     WhatIf { .. }
-        => "what-if",                    Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+        => "what-if",                    Nothing,      Managers, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     Console(ask) if ask.typed.is_empty()
         => "console",                    Nothing,      Daemon,   Admin,  Whole, Asked, Notes,   Open,     Never,  Poll;
     Console(_)

@@ -83,6 +83,7 @@ impl CoreView<'_> {
 
     fn snapshot(&self, request: &Request, now: Now) -> ReadSnapshot {
         let managers = match request {
+            _ if !request.reads_managers() => Default::default(),
             // Others may have taken over all nodes.
             _ if self.leases.standing == Standing::Isolated && !self.cx.is_autonomous => Default::default(),
             Request::Managers { nodes, .. } => {
@@ -91,33 +92,6 @@ impl CoreView<'_> {
                 let one = one.filter(|node| self.data.documents.node_exists(node));
                 self.ownership.managers(self.cx, self.peers, self.leases, self.data, one.as_ref(), now.boot)
             }
-            // These name no manager, so they need not wait for a list of all.
-            Request::Attributes { .. }
-            | Request::AttributesAt { .. }
-            | Request::Conflicts { .. }
-            | Request::BootNodes { .. }
-            | Request::Deployments { .. }
-            | Request::Revisions { .. }
-            | Request::ProfileVersions { .. }
-            | Request::Jobs { .. }
-            | Request::Profiles
-            | Request::ProfileSettings { .. }
-            | Request::Tokens
-            | Request::CheckToken(_)
-            | Request::Renames
-            | Request::Resources { .. }
-            | Request::Documents { .. }
-            | Request::Expand { .. }
-            | Request::CheckExclusions { .. }
-            | Request::GroupAttributes { .. }
-            | Request::FindNodes { .. }
-            | Request::History { .. }
-            | Request::ListGroups { .. }
-            | Request::ListNodes { .. }
-            | Request::PastChanges { .. }
-            | Request::PlanUndo { .. }
-            | Request::Reveal { .. }
-            | Request::Rights { .. } => Default::default(),
             _ => self.ownership.managers(self.cx, self.peers, self.leases, self.data, None, now.boot),
         };
         let mut past = self.history_for(request);
