@@ -20,7 +20,6 @@ const ARGUMENTS_MAX: usize = 30;
 
 /// Returns what a request is about, and those of its arguments that the user's command does not name. `me` is the
 /// member that was asked.
-#[deny(clippy::wildcard_enum_match_arm, reason = "a new request must say what the audit log shows of it")]
 pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<String>) {
     let beyond_command = |words: &str| {
         let rest = words.split(' ').skip_while(|word| command.split(' ').any(|named| named == *word));
@@ -134,89 +133,6 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
             (name.clone(), rights.iter().map(ToString::to_string).chain(nodes).collect())
         }
         Request::RevokeToken { name } => (token_name(name).unwrap_or(name).to_owned(), Vec::new()),
-        Request::Show
-        | Request::Status
-        | Request::Members { .. }
-        | Request::View
-        | Request::Quorum { .. }
-        | Request::Converge
-        | Request::CatchUp
-        | Request::Ping { .. }
-        | Request::Events { .. }
-        | Request::Invites
-        | Request::Join { .. }
-        | Request::Init { .. }
-        | Request::Gencert { .. }
-        | Request::Voters { .. }
-        | Request::Rights { .. }
-        | Request::PlanUndo { .. }
-        | Request::Undo { .. }
-        | Request::SecretKeys
-        | Request::PastChanges { .. }
-        | Request::AuditFiles
-        | Request::AuditFile { .. }
-        | Request::AuditRanges { .. }
-        | Request::RestoreAuditFile { .. }
-        | Request::FinishAuditRestore
-        | Request::Retention
-        | Request::RestoreRevisions { .. }
-        | Request::RestoreSettings { .. }
-        | Request::Overview
-        | Request::Import(_)
-        | Request::ImportParsed { .. }
-        | Request::Managers { .. }
-        | Request::PlanBalance { .. }
-        | Request::Actions
-        | Request::Run { .. }
-        | Request::RunSoFar { .. }
-        | Request::Monitor { .. }
-        | Request::Machines { .. }
-        | Request::Changing { .. }
-        | Request::Running { .. }
-        | Request::Log { .. }
-        | Request::VoterSettings
-        | Request::WhatIf { .. }
-        | Request::Console(_)
-        | Request::ConsoleLog { .. }
-        | Request::Configuration
-        | Request::JobOutput { .. }
-        | Request::Renames
-        | Request::Profiles
-        | Request::ProfileSettings { .. }
-        | Request::Deployments { .. }
-        | Request::Revisions { .. }
-        | Request::ProfileVersions { .. }
-        | Request::BootVersion
-        | Request::BootNodes { .. }
-        | Request::BootSettings { .. }
-        | Request::LeaseAddress { .. }
-        | Request::RegisterBootNetworks { .. }
-        | Request::RegisterBootServer { .. }
-        | Request::Discover
-        | Request::Sightings
-        | Request::ForgetSightings
-        | Request::ReportSightings { .. }
-        | Request::Scan { .. }
-        | Request::Tokens
-        | Request::CheckToken(_)
-        | Request::Endpoint
-        | Request::Capabilities
-        | Request::May { .. }
-        | Request::Preview { .. }
-        | Request::Attributes { .. }
-        | Request::AttributesAt { .. }
-        | Request::Documents { .. }
-        | Request::History { .. }
-        | Request::Conflicts { .. }
-        | Request::ListNodes { .. }
-        | Request::FindNodes { .. }
-        | Request::Resources { .. }
-        | Request::ListGroups { .. }
-        | Request::GroupAttributes { .. }
-        | Request::Expand { .. }
-        | Request::CheckExclusions { .. }
-        | Request::At { .. }
-        | Request::Jobs { .. } => (String::new(), Vec::new()),
         _ => (String::new(), Vec::new()),
     };
     (cut(&target), cut_arguments(arguments))

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Needs, Request};
+use collective_api::{MemberName, Needs, Request};
+use collective_planner::audit_text;
+use collective_planner::lookups::unserved;
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -115,6 +117,88 @@ fn stored(member: &TestMember) -> Vec<Value> {
         response.retain(|key, _| !key.starts_with("stale"));
     }
     stored
+}
+
+#[test]
+fn every_request_has_a_handler() {
+    let member = Plan::new("mgt1").wan().start();
+    let mut targets =
+        Vec::from(["rack1", "rack7", "g"].map(|name| json!({ "request": "define-groups", "groups": name })));
+    targets.push(json!({ "request": "define-nodes", "nodes": "n1", "assignments": ["groups=rack1,rack7,g"] }));
+
+    let mut without_handler = Vec::new();
+    for example in examples() {
+        // An earlier example may have removed them, and a missing target could be refused before the dispatch.
+        for target in &targets {
+            let reply = post(&member, target);
+            assert!(reply.status == 200 || reply.body["error"]["code"] == "exists", "{}: {reply:?}", example.body);
+        }
+
+        // Nothing may reach the network. A preview is planned by the handler of its write.
+        let body = match example.request {
+            Request::Scan { .. } => example.with("network", json!("invalid")),
+            _ if example.request.is_write() && example.body.to_string().contains("10.0.") => {
+                json!({ "request": "preview", "question": example.body })
+            }
+            _ => example.body.clone(),
+        };
+        if post(&member, &body).body["error"] == json!(unserved()) {
+            without_handler.push(example.request.kind());
+        }
+    }
+    assert!(without_handler.is_empty(), "add an arm where `served_by` points to: {without_handler:?}");
+}
+
+#[test]
+fn the_audit_record_of_a_change_names_its_target() {
+    // These are recorded by their command and their response.
+    const WITHOUT_TARGET: &str = "finish-audit-restore gencert import join lease-address register-boot-networks \
+        register-boot-server restore-audit-file restore-revisions restore-settings undo";
+
+    let me = MemberName::new("mgt1").expect("a name");
+    let mut without_target = Vec::new();
+    for Example { request, .. } in examples() {
+        let (target, arguments) = audit_text::of(&request, &me, request.kind());
+        if request.is_change() && !request.is_dry_run() && target.is_empty() && arguments.is_empty() {
+            without_target.push(request.kind());
+        }
+    }
+    without_target.sort_unstable();
+    assert_eq!(without_target.join(" "), WITHOUT_TARGET, "a new change needs an arm in audit_text.rs");
+}
+
+#[test]
+fn answers_have_named_keys_beside_their_earlier_ones() {
+    let member = Plan::new("mgt1").wan().start();
+    for line in ["member retention --audit-log 730d", "member voters --ideal 3 --replace-after 10m"] {
+        member.ok(&words(line));
+    }
+
+    let retention = json!({
+        "schema": "collective.done/1",
+        "message": "history: 400d; audit log: 730d, up to 256 MiB per series",
+        "notes": [],
+        "changes": [],
+        "dry_run": false,
+        "history_days": 400,
+        "audit_log_days": 730,
+        "audit_log_mib": 256,
+    });
+    assert_eq!(post_text(&member, "/retention", "").body, retention);
+    assert_eq!(member.json(&words("member retention")), retention);
+
+    let voters = post_text(&member, "/voter-settings", "").body;
+    assert_eq!((&voters["ideal"], &voters["replace_after_ms"]), (&json!(3), &json!(600_000)));
+    assert_eq!(voters["nodes"][0]["attributes"]["replace_after"]["value"], "600");
+
+    // The warning about an unknown key must not pass for one about missing records.
+    let relayed = json!({ "request": "at", "member": "mgt1", "question": { "request": "audit-files" }, "x_id": 1 });
+    wait_until("the audit log is whole", PATIENCE, || post(&member, &relayed).body["coverage"] == "whole");
+    let listing = post(&member, &relayed).body;
+    assert!(listing["notes"][0].as_str().is_some_and(|note| note.contains("x_id")), "{listing}");
+    let file = &listing["files"][0];
+    let line = format!("{} {} {}", file["name"], file["bytes"], file["checksum"]).replace('"', "");
+    assert_eq!(listing["changes"][0], line);
 }
 
 #[test]
