@@ -4,6 +4,7 @@ pub(super) mod clock;
 mod exclusions;
 mod provision;
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -136,6 +137,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) offline: &'a Offline,
     /// Builds the command tree, for help and man pages. It is passed in because it depends on every command.
     pub(super) command_tree: fn() -> clap::Command,
+    /// That tree, for hints. Most commands print none, and need not build it again.
+    commands: LazyCell<clap::Command>,
     pub(super) format: Format,
     pub(super) quiet: bool,
     pub(super) verbose: bool,
@@ -214,6 +217,7 @@ impl<'a, 'io> Context<'a, 'io> {
             environment,
             offline,
             command_tree,
+            commands: LazyCell::new(command_tree),
         })
     }
 
@@ -240,7 +244,8 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Adds the option that selects this daemon to the commands in a hint.
     pub(super) fn hint(&self, text: &str) -> String {
-        super::hints::with_option(text, self.destination.option.as_ref())
+        let is_command = |word: &str| self.commands.get_subcommands().any(|command| command.get_name() == word);
+        super::hints::with_option(text, self.destination.option.as_ref(), is_command)
     }
 
     /// Returns the path of the daemon's socket.

@@ -3,8 +3,6 @@
 
 pub(super) use collective_api::text::{quoted, shell_word};
 
-use super::overview::is_command;
-
 const PROGRAM: &str = "collective ";
 /// The strings that may precede a command in a hint.
 const BEFORE: [&str; 6] = [": ", "; ", ", ", "`", "then ", "or "];
@@ -12,7 +10,7 @@ const BEFORE: [&str; 6] = [": ", "; ", ", ", "`", "then ", "or "];
 const WITHOUT_DAEMON: [&str; 5] = ["help", "config", "gen", "demo", "recover"];
 
 /// Adds the option that selects the daemon to the commands in a text. Those for other servers stay.
-pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String {
+pub(super) fn with_option(text: &str, option: Option<&(&str, String)>, is_command: impl Fn(&str) -> bool) -> String {
     // A hint that repeats the user's command line already has the option.
     let is_missing = |(name, value): &&(&str, String)| !text.contains(if *name == "--socket" { value } else { *name });
     let Some((name, value)) = option.filter(is_missing) else { return text.to_owned() };
@@ -25,7 +23,7 @@ pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String
         let begins = before.trim_end() == "" || BEFORE.iter().any(|mark| before.ends_with(mark));
         let mut clause = before.rsplit(';').next().unwrap_or_default().split([' ', ':']);
         let is_elsewhere = clause.any(|word| matches!(word, "on" | "On" | "there"));
-        if begins && is_command(command) && !WITHOUT_DAEMON.contains(&last_word) && !is_elsewhere {
+        if begins && !WITHOUT_DAEMON.contains(&last_word) && !is_elsewhere && is_command(command) {
             found.insert_str(at + PROGRAM.len(), &format!("{name} {} ", shell_word(value)));
         }
     }
@@ -34,7 +32,10 @@ pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String
 
 #[cfg(test)]
 mod tests {
+    use clap::Subcommand;
+
     use super::*;
+    use crate::commands::Command;
 
     #[test]
     fn commands_for_this_server_get_the_socket_that_was_named() {
@@ -50,10 +51,14 @@ mod tests {
             "again: collective power n1 off -s '/a b/s'",
         ] {
             let bare = text.replace('%', "");
-            assert_eq!(with_option(&bare, Some(&option)), text.replace('%', "--socket '/a b/s' "));
-            assert_eq!(with_option(&bare, None), bare);
+            assert_eq!(
+                with_option(&bare, Some(&option), Command::has_subcommand),
+                text.replace('%', "--socket '/a b/s' ")
+            );
+            assert_eq!(with_option(&bare, None, Command::has_subcommand), bare);
         }
         let hosts = ("--host", "mgt1".to_owned());
-        assert_eq!(with_option("collective drain mgt1", Some(&hosts)), "collective --host mgt1 drain mgt1");
+        let hint = with_option("collective drain mgt1", Some(&hosts), Command::has_subcommand);
+        assert_eq!(hint, "collective --host mgt1 drain mgt1");
     }
 }

@@ -55,15 +55,11 @@ use clap::{Arg, CommandFactory, FromArgMatches};
 use collective_api::{ErrorCode, Refusal, Refused, call};
 use collective_config::Environment;
 
-use self::args::{Cli, Command, name_of};
+use self::args::{Cli, name_of};
 use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::member::{MemberAction, MemberCommand};
-use self::commands::{
-    action, attrib, check, claim, config, confluent, console, deploy, discover, r#gen, group, hardware, help, hooks,
-    jobs, log, managers, may_deploy, member, members, monitor, r#move, node, os, proxy, range, rebalance, release,
-    reserve, rights, run, show, site, status, token, wait, what_if,
-};
+use self::commands::{Command, GROUPS, confluent, dispatch, os};
 use self::context::{ANSWER_TIMEOUT, Context, refuse};
 use self::misplaced::Named;
 use self::options::Format;
@@ -84,8 +80,8 @@ pub fn run(
     let io = &mut Io { stdin: &mut *io.stdin, stdout: &mut *io.stdout, stderr: &mut stderr, ..*io };
     let args: Vec<_> = args.into_iter().collect();
     if let Some(shell) = completion::requesting_shell(environment) {
-        return match completion::complete(overview::hide_unlisted(Cli::command()), shell, &args, environment, io.stdout)
-        {
+        let commands = overview::hide_unlisted(Cli::command(), GROUPS);
+        return match completion::complete(commands, shell, &args, environment, io.stdout) {
             Ok(()) => 0,
             Err(error) => report(&Refusal::new(ErrorCode::Usage, error.to_string(), ""), false, io),
         };
@@ -145,7 +141,7 @@ pub fn run(
             );
             return Err(refuse(ErrorCode::Usage, message, "run it on that member, or select this one with --socket"));
         }
-        let done = confluent::run_extended(&mut cx, &words).unwrap_or_else(|| command(&mut cx, cli.command));
+        let done = confluent::run_extended(&mut cx, &words).unwrap_or_else(|| dispatch(&mut cx, cli.command));
         done.map_err(|failure| match failure {
             Failure::Refused(refusal) => {
                 let command = TypedCommand::find(&args);
@@ -267,69 +263,6 @@ fn with_options_first(commands: &clap::Command, mut args: Vec<OsString>) -> Vec<
         args[place..next].rotate_left(1);
     }
     args
-}
-
-/// Runs the command.
-fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
-    match command {
-        Command::Show => show::run(cx),
-        Command::Status(args) => status::run(cx, args),
-        Command::Member { action: MemberAction::List(args) } | Command::Members(args) => members::run(cx, args),
-        Command::Member { action: MemberAction::Other(command) } | Command::MemberShortcut(command) => {
-            member::run(cx, command)
-        }
-        Command::Wait(args) => wait::run(cx, &args),
-        Command::Check => check::run(cx),
-        Command::Site { action } => site::run(cx, action),
-        Command::Attrib(args) => attrib::run(cx, args),
-        Command::Node { action } => node::run(cx, action),
-        Command::Import(args) => node::import::run(cx, &args),
-        Command::Undo(args) => attrib::undo::run(cx, &args),
-        Command::Group { action } => group::run(cx, action),
-        Command::Backup(args) => backup::backup(cx, &args),
-        Command::Restore(args) => backup::restore(cx, &args),
-        Command::Managers(args) => managers::run(cx, args),
-        Command::Move(args) => r#move::run(cx, args),
-        Command::Rebalance(args) => rebalance::run(cx, args),
-        Command::Range { action } => range::run(cx, action),
-        Command::Run(args) => run::run(cx, args),
-        Command::Power(args) => hardware::power(cx, args),
-        Command::Setboot(args) => hardware::set_boot(cx, args),
-        Command::Identify(args) => hardware::act(cx, "identify", args),
-        Command::Sensors(args) => hardware::sensors(cx, args),
-        Command::Health(args) => hardware::health(cx, args),
-        Command::Eventlog(args) => hardware::eventlog(cx, args),
-        Command::Inventory(args) => hardware::inventory(cx, args),
-        Command::Firmware(args) => hardware::firmware(cx, args),
-        Command::Bios(args) => hardware::bios(cx, args),
-        Command::Alive(args) => hardware::alive(cx, args),
-        Command::Shell(args) => hardware::shell(cx, args),
-        Command::Ssh(args) => os::ssh(cx, &args),
-        Command::Bmcpassword(args) => hardware::bmcpassword(cx, args),
-        Command::Media(args) => hardware::media(cx, args),
-        Command::Bmcreset(args) => hardware::bmcreset(cx, args),
-        Command::Console(args) => console::console(cx, args),
-        Command::Deploy(args) => deploy::run(cx, args),
-        Command::Os { action } => os::run(cx, action),
-        Command::Action { action } => action::run(cx, action),
-        Command::WhatIf(args) => what_if::run(cx, &args),
-        Command::Discover(args) => discover::run(cx, args),
-        Command::Token { action } => token::run(cx, action),
-        Command::Proxy => proxy::run(cx),
-        Command::Claim(args) => claim::run(cx, args),
-        Command::MayDeploy(args) => may_deploy::run(cx, args),
-        Command::Log(args) => log::run(cx, &args),
-        Command::Rights(args) => rights::run(cx, args),
-        Command::Jobs(args) => jobs::run(cx, args),
-        Command::Reserve(args) => reserve::run(cx, args),
-        Command::Release(args) => release::run(cx, args),
-        Command::Monitor(args) => monitor::monitor(cx, args),
-        Command::Hooks { action } => hooks::run(cx, action),
-        Command::Config { action } => config::run(cx, action),
-        Command::Gen { action } => r#gen::run(cx, action),
-        Command::Demo(args) => Ok((cx.offline.demo)(args)),
-        Command::Help(args) => help::run(cx, &args),
-    }
 }
 
 /// Reports a refusal: a line and a hint on stderr, or a document on stdout.

@@ -29,56 +29,54 @@ Run collective help COMMAND for details. collective help all lists all commands,
 the global options, and topics such as noderange and exit-codes.
 ";
 
-/// The commands that `help all` describes, under their headings.
-const SUBJECTS: [(&str, &str); 7] = [
-    ("Status and logs", "status check log jobs monitor wait"),
-    (
-        "Node control",
-        "power console health sensors eventlog inventory bios firmware setboot identify media bmcreset bmcpassword \
-         alive shell ssh reserve release run",
-    ),
-    ("Discovery and OS deployment", "discover deploy os"),
-    ("Inventory", "attrib node group import undo backup restore"),
-    ("Members", "member site what-if"),
-    ("Node placement", "managers move rebalance"),
-    ("Setup and help", "rights token action hooks config demo help"),
-];
-
-/// The commands for scripts and packages, which `help all` only names. The help of a related command points to each.
-const SPECIALIZED: &str = "show range claim may-deploy gen";
-
-/// The short spellings of the subcommands of `member`.
-const MEMBER_SHORTCUTS: &str = "members invite invites join leave delete drain undrain rename address role voters \
-                                timing retention quorum view ping events recover init gencert";
-
-fn listed() -> impl Iterator<Item = &'static str> {
-    SUBJECTS.into_iter().flat_map(|(_, names)| names.split(' '))
+/// Commands that `help all` presents together.
+pub(crate) struct Group {
+    pub(crate) listing: Listing,
+    pub(crate) names: &'static [&'static str],
 }
 
-fn unlisted() -> impl Iterator<Item = &'static str> {
-    SPECIALIZED.split(' ').chain(MEMBER_SHORTCUTS.split(' '))
+/// How `help all` presents a group of commands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listing {
+    /// With their summaries, under this heading.
+    Under(&'static str),
+    /// Only by name, because they are for scripts and packages. The help of a related command points to each.
+    ByName,
+    /// Not at all, because they are short spellings of other commands, or internal.
+    Omitted,
 }
 
-/// Returns whether there is a command of this name.
-pub(super) fn is_command(word: &str) -> bool {
-    listed().chain(unlisted()).any(|name| name == word)
+/// Returns whether `help all` describes a command.
+fn is_described(name: &str, groups: &[Group]) -> bool {
+    groups.iter().any(|group| matches!(group.listing, Listing::Under(_)) && group.names.contains(&name))
 }
 
 /// Hides the commands that `help all` does not describe, for the other lists: completion and the main man page.
-pub(super) fn hide_unlisted(commands: clap::Command) -> clap::Command {
-    unlisted().fold(commands, |commands, name| commands.mut_subcommand(name, |command| command.hide(true)))
+pub(super) fn hide_unlisted(commands: clap::Command, groups: &[Group]) -> clap::Command {
+    commands.mut_subcommands(|command| {
+        let is_hidden = !is_described(command.get_name(), groups);
+        command.hide(is_hidden)
+    })
 }
 
 /// Returns what `collective help all` prints.
-pub(super) fn all(commands: clap::Command) -> String {
+pub(super) fn all(commands: clap::Command, groups: &[Group]) -> String {
     let mut text = "Usage: collective [OPTIONS] [@MEMBER] COMMAND\n".to_owned();
-    for (heading, names) in SUBJECTS {
-        let _ = writeln!(text, "\n{heading}:");
-        for command in names.split(' ').filter_map(|name| commands.find_subcommand(name)) {
-            let _ = writeln!(text, "  {:<11}  {}", command.get_name(), command.get_about().unwrap_or_default());
+    for Group { listing, names } in groups {
+        match listing {
+            Listing::Under(heading) => {
+                let _ = writeln!(text, "\n{heading}:");
+                for command in names.iter().filter_map(|name| commands.find_subcommand(name)) {
+                    let _ = writeln!(text, "  {:<11}  {}", command.get_name(), command.get_about().unwrap_or_default());
+                }
+            }
+            Listing::ByName => {
+                let _ = writeln!(text, "\nFor scripts and packages: {}", names.join(", "));
+            }
+            Listing::Omitted => {}
         }
     }
-    let _ = writeln!(text, "\nFor scripts and packages: {}", SPECIALIZED.replace(' ', ", "));
+
     let options = commands.help_template("{options}{after-help}").render_help();
     format!("{text}\nOptions:\n{}\n", options.to_string().trim_end())
 }
@@ -89,24 +87,15 @@ mod tests {
 
     use super::*;
     use crate::args::Cli;
-
-    #[test]
-    fn every_command_is_under_one_heading() {
-        let commands = Cli::command();
-        let mut commands: Vec<_> =
-            commands.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name).collect();
-        let mut listed: Vec<_> = listed().chain(unlisted()).collect();
-        commands.sort_unstable();
-        listed.sort_unstable();
-        assert_eq!(listed, commands, "a new command belongs into SUBJECTS");
-    }
+    use crate::commands::GROUPS;
 
     #[test]
     fn the_help_of_a_listed_command_points_to_each_specialized_one() {
         let commands = Cli::command();
-        let notes = listed().filter_map(|name| commands.find_subcommand(name)?.get_after_help());
+        let described = commands.get_subcommands().filter(|command| is_described(command.get_name(), GROUPS));
+        let notes = described.filter_map(clap::Command::get_after_help);
         let notes: String = notes.map(ToString::to_string).collect();
-        for name in SPECIALIZED.split(' ') {
+        for name in GROUPS.iter().filter(|group| group.listing == Listing::ByName).flat_map(|group| group.names) {
             assert!(notes.contains(&format!("collective {name}")) || notes.contains(&format!("help {name}")), "{name}");
         }
     }

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use collective_api::ErrorCode;
 use collective_config::DaemonArgs;
 
-use crate::commands::help;
+use crate::commands::{GROUPS, help};
 use crate::context::{Context, Failure, refuse};
 use crate::examples::ClosingSections;
 use crate::output_file::missing_folder;
@@ -106,7 +106,7 @@ fn write_subcommand_pages(parent: &clap::Command, dir: &Path) -> io::Result<()> 
 }
 
 fn main_page(commands: clap::Command) -> clap_mangen::Man {
-    clap_mangen::Man::new(overview::hide_unlisted(commands))
+    clap_mangen::Man::new(overview::hide_unlisted(commands, GROUPS))
 }
 
 /// The daemon's command line, for its man page.

@@ -4,6 +4,7 @@ use clap::Args;
 use collective_api::ErrorCode;
 use collective_nodes::schema;
 
+use super::GROUPS;
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
 use crate::{overview, suggestions};
@@ -26,7 +27,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HelpArgs) -> Result<u8, Failu
     };
     let text = match topic {
         _ if words.is_empty() => overview::FIRST_SCREEN.to_owned(),
-        "all" => overview::all((cx.command_tree)()),
+        "all" => overview::all((cx.command_tree)(), GROUPS),
         "exit-codes" => EXIT_CODES.to_owned(),
         "actions" => ACTIONS.to_owned(),
         "attributes" => attributes(),

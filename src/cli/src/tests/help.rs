@@ -10,6 +10,7 @@ use snapbox::{Data, assert_data_eq};
 
 use super::Call;
 use crate::args::Cli;
+use crate::commands::GROUPS;
 use crate::commands::member::MemberCommand;
 use crate::overview;
 
@@ -32,7 +33,7 @@ fn help_of(command: Command) -> String {
 fn help_texts() -> BTreeMap<String, String> {
     let mut texts = BTreeMap::from([
         ("overview.txt".to_owned(), Call::new("collective help").run().out),
-        ("all.txt".to_owned(), overview::all(Cli::command().term_width(WIDTH))),
+        ("all.txt".to_owned(), overview::all(Cli::command().term_width(WIDTH), GROUPS)),
         ("collectived.txt".to_owned(), help_of(DaemonArgs::augment_args(Command::new("collectived")).about(None))),
     ]);
     for topic in TOPICS {
