@@ -109,10 +109,12 @@ fn on_a_terminal_results_are_shown_while_others_take_long() {
     let words = [client.get_program(), "--socket".as_ref(), members[0].socket().as_ref()]
         .map(|word| word.to_string_lossy().into_owned());
     let line = format!("{} --color never run 'n[1-3]' nap", words.join(" "));
-    let output = crate::test_member::run(crate::test_member::clean("script").args(["-qec", &line, "/dev/null"])).good();
+    let mut script = crate::test_member::clean("script");
+    let output = crate::test_member::run(script.env("TERM", "xterm").args(["-qec", &line, "/dev/null"])).good();
     let place = |text: &str| output.find(text).unwrap_or_else(|| panic!("{text:?} is missing: {output:?}"));
     assert!(place("n2: awake") < place("2 of 3 nodes finished"), "{output:?}");
     assert!(place("2 of 3 nodes finished") < place("n3: awake"), "{output:?}");
+    assert!(output.contains("\r\x1b[2Kn3: awake"), "the counter is erased first: {output:?}");
     assert_eq!(output.matches("n1: awake").count(), 1, "{output:?}");
 }
 

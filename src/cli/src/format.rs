@@ -72,13 +72,6 @@ fn paint_line(line: &str) -> String {
     words.chain([end.to_owned()]).collect()
 }
 
-/// Returns a progress bar for `done` of `total`.
-pub(super) fn bar(done: u64, total: u64) -> String {
-    const COLUMNS: u64 = 20;
-    let filled = "#".repeat((done.min(total) * COLUMNS / total.max(1)) as usize);
-    format!("[{filled:<width$}]", width = COLUMNS as usize)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -29,6 +29,7 @@ mod output_file;
 mod overview;
 mod permissions;
 mod polling;
+mod progress;
 mod prompts;
 mod render;
 mod reservations;

@@ -163,6 +163,6 @@ fn answer_prompts(command: &mut Command) -> (i32, String) {
         }
     }
     // A progress line is overwritten after a carriage return.
-    let lines = screen.lines().map(|line| line.rsplit('\r').next().unwrap_or_default().replace("\x1b[K", "") + "\n");
+    let lines = screen.lines().map(|line| line.rsplit('\r').next().unwrap_or_default().replace("\x1b[2K", "") + "\n");
     (child.wait().expect("our own child").code().unwrap_or(-1), lines.collect())
 }

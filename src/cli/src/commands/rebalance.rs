@@ -1,7 +1,7 @@
 //! `collective rebalance`: spreads nodes evenly over their candidate managers, a few at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io::{self, IsTerminal, Write as _};
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::thread;
@@ -18,6 +18,7 @@ use collective_types::name::{MemberName, NodeName};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
+use crate::progress::ProgressLine;
 use crate::render::Form;
 use crate::signals::{SIGNALED, interrupted};
 
@@ -73,13 +74,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, F
         confirm_many_moves(cx, plan.moves.iter().map(|moves| moves.nodes.len()).sum(), args.maxnodes)?;
     }
     let signal = watch_signals();
-    let mut work = Work::new(plan, args.noderange);
+    let mut work = Work::new(plan, args.noderange, ProgressLine::new(cx));
     let mut outcome = Ok(());
     while outcome.is_ok() && signal.load(Ordering::Relaxed) == 0 && work.goes_on(cx)? {
-        work.show_progress(cx);
+        work.show_progress();
         outcome = work.move_some(cx, args.at_a_time);
     }
-    work.end_progress();
+    work.progress.erase();
     let (done, trouble) = work.end();
     let is_json = matches!(cx.format, Format::Json | Format::Jsonl);
     let failure = outcome.err().or(trouble.map(Failure::Refused));
@@ -175,11 +176,11 @@ struct Work {
     stayed: BTreeMap<String, Vec<NodeName>>,
     /// The first error whose cause is not a running action.
     trouble: Option<Refusal>,
-    is_progress_shown: bool,
+    progress: ProgressLine,
 }
 
 impl Work {
-    fn new(plan: Balance, selected: Option<String>) -> Self {
+    fn new(plan: Balance, selected: Option<String>, progress: ProgressLine) -> Self {
         Self {
             selected,
             waiting: moves_of(&plan),
@@ -192,7 +193,7 @@ impl Work {
             moved: BTreeMap::new(),
             stayed: BTreeMap::new(),
             trouble: None,
-            is_progress_shown: false,
+            progress,
         }
     }
 
@@ -207,7 +208,7 @@ impl Work {
             self.is_last_try = true;
             self.waiting = std::mem::take(&mut self.refused).into();
             let nodes = fold_for_people(self.waiting.iter().map(|(node, ..)| node.as_str()));
-            self.end_progress();
+            self.progress.erase();
             cx.note(&format!("waiting for actions on {nodes}"))?;
         }
         Ok(!self.waiting.is_empty())
@@ -274,20 +275,10 @@ impl Work {
     }
 
     /// Shows on a terminal how many nodes have moved.
-    fn show_progress(&mut self, cx: &Context<'_, '_>) {
-        if cx.quiet || !io::stderr().is_terminal() {
-            return;
-        }
+    fn show_progress(&self) {
         let moved: usize = self.moved_by_plan.values().sum();
         let all: usize = self.plan.moves.iter().map(|moves| moves.nodes.len()).sum();
-        let _ = write!(io::stderr(), "\r\x1b[K{moved} of {} moved", count(all, "node"));
-        self.is_progress_shown = true;
-    }
-
-    fn end_progress(&self) {
-        if self.is_progress_shown {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
+        self.progress.show(moved as u64, all as u64, &format!("{moved} of {} moved", count(all, "node")));
     }
 
     /// Returns what was done, and what went wrong.

@@ -235,8 +235,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         confirm_warnings(cx, &request, IMPORT_TIMEOUT)?;
     }
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
-    let progress =
-        is_shown.then(|| Progress::start(cx.destination.clone(), nodes, args.dry_run, file.display().to_string()));
+    let progress = is_shown.then(|| Progress::start(cx, nodes, args.dry_run, file.display().to_string()));
     let answer = cx.request(&request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure));
     drop(progress);
     let mut done = Done::try_from(answer?)?;

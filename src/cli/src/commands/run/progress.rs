@@ -2,7 +2,7 @@
 //! immediately, even without a terminal.
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
@@ -11,8 +11,9 @@ use collective_types::name::NodeName;
 
 use crate::aliases::formats::ConfluentFormat;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, Io, unique_number};
-use crate::format::{bar, fold_for_people, paint};
+use crate::format::{fold_for_people, paint};
 use crate::options::Format;
+use crate::progress::ProgressLine;
 use crate::render::{self, Form, Style};
 
 /// How often to poll for results.
@@ -28,7 +29,7 @@ pub(super) struct Progress {
     /// Whether a user is watching, so that a progress counter is shown.
     is_watched: bool,
     colored: bool,
-    has_counter: bool,
+    counter: ProgressLine,
     began: Instant,
     after: usize,
     printed: BTreeSet<NodeName>,
@@ -48,7 +49,7 @@ impl Progress {
             confluent_format: None,
             is_watched,
             colored,
-            has_counter: false,
+            counter: ProgressLine::new(cx),
             began,
             after: 0,
             printed,
@@ -105,16 +106,13 @@ impl Progress {
             return;
         }
         let (done, all) = (self.after, self.after + found.left);
-        let (bar, seconds) = (bar(done as u64, all as u64), self.began.elapsed().as_secs());
-        let _ = write!(std::io::stderr(), "{bar} {done} of {all} nodes finished, {seconds} s");
-        self.has_counter = true;
+        let seconds = self.began.elapsed().as_secs();
+        self.counter.show(done as u64, all as u64, &format!("{done} of {all} nodes finished, {seconds} s"));
     }
 
     /// Erases the progress counter.
-    pub(super) fn erase(&mut self) {
-        if std::mem::take(&mut self.has_counter) {
-            let _ = write!(std::io::stderr(), "\r\x1b[K");
-        }
+    pub(super) fn erase(&self) {
+        self.counter.erase();
     }
 
     /// Returns whether the output of a node was printed.

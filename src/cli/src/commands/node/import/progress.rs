@@ -1,7 +1,7 @@
 //! Shows the progress of a long import. A second connection to the daemon counts the nodes that are already stored.
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,59 +11,63 @@ use collective_client::Client;
 use collective_types::name::NodeName;
 use tokio::runtime::Runtime;
 
-use crate::context::{ANSWER_TIMEOUT, runtime};
+use crate::context::{ANSWER_TIMEOUT, Context, runtime};
 use crate::destination::Destination;
+use crate::progress::ProgressLine;
 
 /// How often the line on a terminal is updated, and how often another line is printed without a terminal.
 const RENEWED: Duration = Duration::from_secs(1);
 const REPEATED: Duration = Duration::from_secs(10);
 
-/// A progress line on stderr, which ends when this value is dropped.
-pub(super) struct Progress(Arc<Mutex<Line>>);
+/// Reports the progress on stderr, until this value is dropped.
+pub(super) struct Progress(Arc<SharedLine>);
 
-#[derive(Default)]
-struct Line {
-    is_over: bool,
-    /// Whether the terminal shows a line that must be erased.
-    is_shown: bool,
-}
+/// The line on which a thread reports. It is none once the import has ended.
+type SharedLine = Mutex<Option<ProgressLine>>;
 
 impl Progress {
     /// Starts to print the progress of an import of these nodes.
-    pub(super) fn start(daemon: Destination, nodes: BTreeSet<NodeName>, is_dry: bool, file: String) -> Self {
-        let line = Arc::new(Mutex::new(Line::default()));
+    pub(super) fn start(cx: &Context<'_, '_>, nodes: BTreeSet<NodeName>, is_dry: bool, file: String) -> Self {
+        let line = ProgressLine::new(cx);
+        let pause = if line.is_visible() { RENEWED } else { REPEATED };
+        let line = Arc::new(Mutex::new(Some(line)));
+
         let shown = Arc::clone(&line);
+        let daemon = cx.destination.clone();
         // The thread is not joined: it may still be waiting for the daemon when the import is done.
-        thread::spawn(move || show(&shown, &daemon, &nodes, is_dry, &file));
+        thread::spawn(move || show(&shown, pause, &daemon, &nodes, is_dry, &file));
         Self(line)
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        let mut line = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        line.is_over = true;
-        if line.is_shown {
-            let _ = write!(std::io::stderr(), "\r\x1b[K");
-        }
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
-fn show(line: &Mutex<Line>, daemon: &Destination, nodes: &BTreeSet<NodeName>, is_dry: bool, file: &str) {
-    let is_terminal = std::io::stderr().is_terminal();
+fn show(
+    line: &SharedLine,
+    pause: Duration,
+    daemon: &Destination,
+    nodes: &BTreeSet<NodeName>,
+    is_dry: bool,
+    file: &str,
+) {
     let begun = Instant::now();
     // Prints the progress, and returns whether the import is still running.
     let print = |state: &str| {
-        let Ok(mut line) = line.lock() else { return false };
-        if !line.is_over {
-            let text = format!("{file}: {state}, {} s", begun.elapsed().as_secs());
-            let mut stderr = std::io::stderr();
-            let _ = if is_terminal { write!(stderr, "\r\x1b[K{text}") } else { writeln!(stderr, "{text}") };
-            line.is_shown = is_terminal;
+        let line = line.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(line) = line.as_ref() else { return false };
+        let text = format!("{file}: {state}, {} s", begun.elapsed().as_secs());
+        if line.is_visible() {
+            line.show_text(&text);
+        } else {
+            let _ = writeln!(std::io::stderr(), "{text}");
         }
-        !line.is_over
+        true
     };
-    let pause = if is_terminal { RENEWED } else { REPEATED };
+
     thread::sleep(pause);
     // Most imports have ended by now. The counter has to list all nodes first, which takes a moment.
     if !print("importing") {
