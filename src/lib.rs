@@ -1,10 +1,18 @@
 //! Collective makes a few management servers act as one, with a replicated node database and automatic failover.
 //!
 //! This crate builds the programs and re-exports the crates of the workspace, which docs/architecture.md describes.
-//! A program that only talks to the daemon can depend on `collective-client` alone.
 //!
-//! Every public path of an earlier release is still here. A renamed item keeps its old name in `aliases.rs`.
-//! What the documentation does not show is internal, and may change in any release.
+//! These parts are meant for programs:
+//!
+//! | To | Use the crate | Start at |
+//! |---|---|---|
+//! | Send requests to a member | `collective-client` | [`Client`](admin::Client) |
+//! | Build requests and read responses | `collective-api`, which the client re-exports as `api` | [`call`](proto::request::call) |
+//! | Run members on your own clock, disk and network | `collective-core` | The driver interface: [`Core`](proto::core::Core), with the inputs and effects in [`event`](proto::event) |
+//!
+//! The other modules are public because Collective's own programs are built from them. Every public path of an earlier
+//! release still works, and a renamed item keeps its old name in `aliases.rs`. What the documentation does not show is
+//! internal, and may change in any release.
 
 mod aliases;
 
