@@ -85,10 +85,9 @@ fn the_dashboard_shows_a_node_as_healthy_only_if_its_health_is_polled() {
     managed(&member, "n1", &["collective.monitor.power=1h"]);
     managed(&member, "n2", &["collective.monitor.power=1h", "collective.monitor.health=1h"]);
     wait_until("both nodes were polled", PATIENCE * 2, || {
-        let page = get(&member, "/?filter=power%3Don");
-        page.contains("of 2 nodes") && page.contains("title=\"n2: OK\"")
+        get(&member, "/?filter=power%3Don").contains("of 2 nodes") && get(&member, "/").contains("title=\"n2: OK\"")
     });
-    let page = get(&member, "/");
+    let page = get(&member, "/") + &get(&member, "/?filter=");
     assert!(page.contains("title=\"n1: Not monitored\"") && page.contains("health not polled"), "{page}");
 }
 

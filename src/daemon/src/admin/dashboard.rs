@@ -1,4 +1,4 @@
-//! The web dashboard (`GET /`): a single page for a wall screen, a desk or a phone.
+//! The web dashboard (`GET /`): one page with two views, the overview for a wall screen and the nodes for work.
 //!
 //! The open page is read-only, and works without JavaScript. Anyone who can reach the address may read it, so it
 //! contains no user names, and no attributes except the locations of nodes and the notes of those that a search finds.
@@ -19,11 +19,13 @@ mod filter;
 mod headline;
 mod html;
 mod jobs;
+mod location;
 mod members;
 mod monitors;
 mod node_status;
 mod order;
 mod racks;
+mod reasons;
 mod redaction;
 mod search;
 mod sites;
@@ -38,12 +40,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, Request as HttpRequest, State};
+use axum::extract::{Query, RawQuery, Request as HttpRequest, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{ApiToken, Overview, Request, Response, Status, View};
 use maud::Markup;
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use self::node_status::Tally;
 pub(super) use self::viewer::Caches;
@@ -55,6 +58,24 @@ use super::tokens;
 
 /// How long the page waits for the nodes if it has no recent copy. The script gives up after four seconds.
 const NODES_WITHIN: Duration = Duration::from_secs(3);
+/// The parameters of the node table. `page.js` has the same list.
+const TABLE_PARAMETERS: [&str; 4] = ["filter", "status", "sort", "page"];
+
+/// A view of the dashboard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum PageView {
+    #[default]
+    Overview,
+    Nodes,
+}
+
+impl PageView {
+    /// Returns the view for a query. Any parameter of the table selects the nodes, even if it is empty.
+    fn of(query: &str) -> Self {
+        let mut names = query.split('&').filter_map(|parameter| parameter.split('=').next());
+        if names.any(|name| TABLE_PARAMETERS.contains(&name)) { Self::Nodes } else { Self::Overview }
+    }
+}
 
 /// All nodes, and their drawing.
 #[derive(Debug)]
@@ -84,7 +105,7 @@ pub(super) struct Selection {
     rack: Option<String>,
     room: String,
     row: String,
-    /// A noderange, a rack, or words that the nodes in the table must match.
+    /// A noderange, a location, or words that the nodes in the table must match.
     filter: String,
     /// The status that they must have; empty for any.
     status: String,
@@ -101,6 +122,7 @@ pub(super) struct Selection {
 struct Content {
     /// The token of the viewer; none on the open page.
     token: Option<ApiToken>,
+    page_view: PageView,
     /// The status, including the states of the nodes.
     status: Status,
     view: View,
@@ -127,6 +149,7 @@ pub(super) async fn require_sign_in(api: State<Api>, request: HttpRequest, next:
 pub(super) async fn page(
     State(api): State<Api>,
     caller: Caller,
+    RawQuery(query): RawQuery,
     selection: Result<Query<Selection>, QueryRejection>,
 ) -> HttpResponse {
     let selection = selection.map(|Query(selection)| selection).unwrap_or_default();
@@ -134,41 +157,48 @@ pub(super) async fn page(
         Response::Status(status) => *status,
         other => return answer(other),
     };
-    let view = match api.ask(Request::View, &caller).await.whole() {
-        Response::View(view) => view,
-        _ => View::default(),
-    };
     let viewer = Viewer::new(&api, &caller);
-    let is_signed_in = viewer.is_signed_in();
-    if !is_signed_in {
+    if !viewer.is_signed_in() {
         redaction::redact_checks(&mut status);
     }
-    // The page waits for all caches at once, so that their time limits do not add up.
-    let (nodes, sort_keys, activity, discovered) = tokio::join!(
-        viewer.parts.nodes.get(Duration::ZERO, NODES_WITHIN, read_nodes(viewer.clone())),
-        table::read_sort_keys(&viewer, &selection),
-        activity::get(&viewer),
-        discovered::get(&viewer)
-    );
-    let search_text = selection.node.trim();
-    let mut table = None;
-    let mut details = None;
-    if let Some(nodes) = &nodes {
-        status.machines = nodes.overview.summary.clone();
-        table = table::draw(&viewer, nodes, &selection, sort_keys).await;
-        if !search_text.is_empty() {
-            let mut found = search::find(&viewer, search_text, &nodes.overview).await;
-            if !is_signed_in && let Ok(found) = &mut found {
-                redaction::redact_found(&viewer, found).await;
+    let token = caller.bearer.as_ref().map(|bearer| bearer.token.clone());
+    let page_view = PageView::of(query.as_deref().unwrap_or_default());
+    let mut content = Content { token, page_view, status, selection, ..Content::default() };
+
+    // All caches share one deadline, so that their time limits do not add up.
+    let deadline = Instant::now() + NODES_WITHIN;
+    let nodes = viewer.parts.nodes.get(Duration::ZERO, NODES_WITHIN, read_nodes(viewer.clone()));
+    match page_view {
+        PageView::Overview => {
+            if let Response::View(view) = api.ask(Request::View, &caller).await.whole() {
+                content.view = view;
             }
-            details = Some(details::found(&found, is_signed_in));
-        } else if let Some(rack) = &selection.rack {
-            details = Some(racks::details(&nodes.overview, [&selection.room, &selection.row, rack], is_signed_in));
+            (content.nodes, content.activity, content.discovered) =
+                tokio::join!(nodes, activity::get(&viewer), discovered::get(&viewer));
+        }
+        PageView::Nodes => {
+            content.nodes = nodes.await;
+            if let Some(nodes) = &content.nodes {
+                content.table = table::draw(&viewer, nodes, &content.selection, deadline).await;
+            }
         }
     }
-    let token = caller.bearer.as_ref().map(|bearer| bearer.token.clone());
-    let content = Content { token, status, view, nodes, activity, discovered, selection, table, details };
+
+    if let Some(nodes) = &content.nodes {
+        content.status.machines = nodes.overview.summary.clone();
+        content.details = draw_details(&viewer, &nodes.overview, &content.selection).await;
+    }
     assets::respond(assets::HTML, html::page(&content))
+}
+
+/// Returns the content of the details panel, if the query selects a search or a rack.
+async fn draw_details(viewer: &Viewer, overview: &Overview, selection: &Selection) -> Option<Markup> {
+    let search_text = selection.node.trim();
+    if !search_text.is_empty() {
+        return Some(details::found(&search::find(viewer, search_text, overview).await, viewer.is_signed_in()));
+    }
+    let rack = selection.rack.as_ref()?;
+    Some(racks::details(overview, [&selection.room, &selection.row, rack], viewer.is_signed_in()))
 }
 
 /// Reads and draws all nodes, outside the event loop and the thread of the API server.

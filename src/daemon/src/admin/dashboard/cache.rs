@@ -12,7 +12,7 @@ pub(super) const MAX_AGE: Duration = Duration::from_secs(30);
 const REFRESH_WITHIN: Duration = Duration::from_millis(100);
 /// A value is reused for this many times as long as it took to load, up to a limit that leaves time for a refresh.
 const REUSE_FACTOR: u32 = 4;
-const REUSE_MAX: Duration = Duration::from_secs(15);
+pub(super) const REUSE_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 struct Entry<T> {

@@ -1,6 +1,7 @@
 //! The columns of the dashboard's node table, and the attributes that those of the signed-in page show.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,16 +9,20 @@ use collective_api::{EntityAttributes, RackedNode, Target, call};
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_nodes::noderange;
 use collective_nodes::schema::CONTROLLER;
+use collective_nodes::search_key::SearchKey;
 
-use super::NODES_WITHIN;
+use super::cache::REUSE_MAX;
 use super::viewer::Viewer;
 
 /// The monitor that has a column of its own.
 pub(super) const POWER: &str = "power";
 /// The attributes that hold the addresses of a node.
 const ADDRESSES: [&str; 2] = ["net.*ipv4_address", "net.*ipv6_address"];
-/// How long the attributes of all nodes are reused for sorting. Those in the cells are always current.
-const REUSE_FOR: Duration = Duration::from_secs(15);
+/// What ends a part of an address, such as an octet, a host name or a port.
+const DELIMITERS: [char; 3] = ['.', ':', '/'];
+/// How long the attributes of all nodes are reused for sorting and filtering, for each node that has to be read. Those
+/// in the cells are always current.
+const REUSE_PER_NODE: Duration = Duration::from_micros(1_500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Column {
@@ -46,10 +51,10 @@ impl Column {
         Self::Location,
     ];
     /// The columns that need a sign-in.
-    pub(super) const ATTRIBUTES: [Self; 3] = [Self::Groups, Self::Address, Self::Bmc];
+    const ATTRIBUTES: [Self; 3] = [Self::Groups, Self::Address, Self::Bmc];
 
-    /// Returns the columns of the table, from left to right.
-    pub(super) fn shown(is_signed_in: bool) -> impl Iterator<Item = Self> {
+    /// Returns the columns that a viewer may see, from left to right.
+    pub(super) fn permitted(is_signed_in: bool) -> impl Iterator<Item = Self> {
         let attributes: &[Self] = if is_signed_in { &Self::ATTRIBUTES } else { &[] };
         Self::PUBLIC.into_iter().chain(attributes.iter().copied())
     }
@@ -120,6 +125,30 @@ impl Cells {
             _ => "",
         }
     }
+
+    /// Returns whether a word is one of the addresses, or whole parts at its start. A comma may follow it, as in a cell.
+    pub(super) fn has_address(&self, word: &str) -> bool {
+        let word = word.trim_end_matches(',');
+        let mut addresses = self.addresses.split(',').chain([self.bmc.as_str()]).map(str::trim);
+        if let Ok(address) = word.parse::<IpAddr>() {
+            return addresses.any(|value| SearchKey::Address(address).is(value));
+        }
+        // A number is far more likely a part of a name than the first octet of all addresses.
+        if word.bytes().all(|byte| byte.is_ascii_digit()) {
+            return false;
+        }
+        addresses.any(|value| {
+            let without_scheme = value.split_once("://").map_or(value, |(_, rest)| rest);
+            starts_with_parts(value, word) || starts_with_parts(without_scheme, word)
+        })
+    }
+}
+
+/// Returns whether an address starts with these parts, in any case. `10.0.1` does not start `10.0.10.1`.
+fn starts_with_parts(address: &str, parts: &str) -> bool {
+    let Some((start, rest)) = address.split_at_checked(parts.len()) else { return false };
+    start.eq_ignore_ascii_case(parts)
+        && (rest.is_empty() || rest.starts_with(DELIMITERS) || parts.ends_with(DELIMITERS))
 }
 
 /// Reads the cells of the nodes on one page.
@@ -131,9 +160,10 @@ pub(super) async fn of_nodes(viewer: &Viewer, nodes: impl Iterator<Item = &Racke
     read(viewer.clone(), noderange).await
 }
 
-/// Returns the cells of all nodes; none if they are not ready in time.
-pub(super) async fn of_all_nodes(viewer: &Viewer) -> Option<Arc<AttributeCells>> {
-    viewer.parts.attributes.get(REUSE_FOR, NODES_WITHIN, read(viewer.clone(), format!("@{EVERYTHING}"))).await
+/// Returns the cells of all nodes, given their number; none if they are not ready in time.
+pub(super) async fn of_all_nodes(viewer: &Viewer, nodes: usize, within: Duration) -> Option<Arc<AttributeCells>> {
+    let reuse_for = (REUSE_PER_NODE * u32::try_from(nodes).unwrap_or(u32::MAX)).min(REUSE_MAX);
+    viewer.parts.attributes.get(reuse_for, within, read(viewer.clone(), format!("@{EVERYTHING}"))).await
 }
 
 /// Reads with the viewer's own rights, so that the table shows nothing that the API would refuse.

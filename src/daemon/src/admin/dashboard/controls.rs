@@ -49,6 +49,7 @@ pub(super) fn selection_bar() -> Markup {
     html! {
         div #selection role="group" aria-label="Selected nodes" hidden {
             strong role="status" {}
+            span .selected {}
             div .buttons {
                 @for (action, label) in NODE_ACTIONS {
                     button id={ "selection-" (action) } type="button" data-action=(action) { (label) }

@@ -5,16 +5,19 @@
 //! | The filter is | It selects |
 //! |---|---|
 //! | The name of a node or group | What the noderange of that name selects. |
-//! | The name of a rack | The nodes of that rack. |
+//! | A [location](super::location) | The nodes of its racks. |
 //! | Any other valid noderange | Its nodes, even if there are none. |
-//! | Anything else | The nodes that match each of its words: a group, a rack, or text that the open page shows. |
+//! | Anything else | The nodes that match each of its words: a location, a group, or text that the table shows. |
 
 use std::collections::HashSet;
+use std::net::IpAddr;
 
-use collective_api::{ErrorCode, Overview, Refusal, call};
+use collective_api::{ErrorCode, Overview, Rack, RackedNode, Refusal, call};
 use collective_types::name::{GroupName, NodeName};
 use maud::{Markup, html};
 
+use super::columns::AttributeCells;
+use super::location::{self, Location};
 use super::node_status::NodeStatus;
 use super::table::Row;
 use super::viewer::Viewer;
@@ -29,7 +32,8 @@ const SIGNS_THAT_NEED_SIGN_IN: [char; 3] = ['=', '~', '/'];
 #[derive(Debug, Default)]
 pub(super) struct Filter {
     noderange: Option<Selected>,
-    racks: Vec<String>,
+    location: Option<Location>,
+    unit: Option<u8>,
     words: Vec<String>,
     /// Why the filter is not taken as a noderange, although it might have been meant as one.
     noderange_error: Option<String>,
@@ -57,8 +61,12 @@ impl Filter {
 
         let is_group = overview.groups.iter().any(|group| group.as_str() == text);
         let is_name = is_group || overview.nodes().any(|node| node.name.as_str() == text);
-        if !is_name && let Some(rack) = rack_named(overview, text) {
-            return Ok(Self { racks: vec![rack], ..Self::default() });
+        let words: Vec<_> = location::words(text).collect();
+        if !is_name
+            && let Some(location) = Location::parse(&overview.racks, &words)
+            && location.word_count() == words.len()
+        {
+            return Ok(Self { location: Some(location), ..Self::default() });
         }
 
         let noderange_error = if is_state_of_monitor(overview, text) {
@@ -84,47 +92,97 @@ impl Filter {
         Ok(Self { noderange, noderange_error, ..filter })
     }
 
-    /// Returns the filter for the racks and the text among some words, and the noderange for the groups among them.
+    /// Returns the filter for the location and the text among some words, and the noderange for the groups among them.
     pub(super) fn of_words(overview: &Overview, text: &str) -> (Self, Option<String>) {
         let mut filter = Self::default();
         let mut groups = Vec::new();
-        for word in text.split_whitespace() {
-            if let Some(group) = named(overview.groups.iter().map(GroupName::as_str), word) {
-                groups.push(format!("@{group}"));
-            } else if let Some(rack) = rack_named(overview, word) {
-                filter.racks.push(rack);
-            } else {
-                filter.words.push(word.to_owned());
+        let words: Vec<_> = location::words(text).collect();
+        let mut rest = &words[..];
+        while let Some(word) = rest.first() {
+            let group = named(overview.groups.iter().map(GroupName::as_str), word);
+            let mut used = 1;
+            match (Location::parse(&overview.racks, rest), group) {
+                // A group takes precedence over a rack of its name, but not over a longer location.
+                (Some(location), _) if group.is_none() || location.word_count() > 1 => {
+                    used = location.word_count();
+                    filter.add_location(location);
+                }
+                (_, Some(group)) => groups.push(format!("@{group}")),
+                (_, None) => filter.add_word(overview, word),
             }
+            rest = &rest[used..];
         }
         (filter, (!groups.is_empty()).then(|| groups.join("@")))
     }
 
-    pub(super) fn matches(&self, row: Row<'_>) -> bool {
-        self.noderange.as_ref().is_none_or(|selected| selected.nodes.contains(&row.node.name))
-            && self.racks.iter().all(|rack| *rack == row.rack.name)
-            && self.words.iter().all(|word| matches_text(word, row))
+    fn add_location(&mut self, location: Location) {
+        match &mut self.location {
+            Some(earlier) => earlier.intersect(location),
+            None => self.location = Some(location),
+        }
     }
 
-    /// Says how the filter was understood. If it finds nothing, it may have been meant as a noderange.
-    pub(super) fn explain(&self, finds_nothing: bool) -> Markup {
-        let words = self.words.join(" ");
-        let mut parts = Vec::from_iter(self.noderange.as_ref().map(|selected| ("noderange", &selected.text)));
-        parts.extend(self.racks.iter().map(|rack| ("rack", rack)));
-        if !words.is_empty() {
-            parts.push(("text", &words));
+    /// Adds text, or the unit with which the table ends a location. As text, `U1` would also find the node `r1u10`.
+    fn add_word(&mut self, overview: &Overview, word: &str) {
+        let racks = self.location.iter().flat_map(Location::racks);
+        let has_units = racks.flat_map(|index| &overview.racks[*index].nodes).any(|node| node.unit.is_some());
+        match word.strip_prefix(['U', 'u']).and_then(|number| number.parse().ok()) {
+            Some(unit) if has_units && self.unit.is_none() => self.unit = Some(unit),
+            _ => self.words.push(word.to_owned()),
         }
+    }
+
+    /// Returns whether it has words that may be addresses.
+    pub(super) const fn has_text(&self) -> bool {
+        !self.words.is_empty()
+    }
+
+    /// Returns the nodes that match, in the order of the racks. `cells` has the addresses that the viewer may see.
+    pub(super) fn apply<'a>(&self, overview: &'a Overview, cells: &AttributeCells) -> Vec<Row<'a>> {
+        let mut rows = Vec::new();
+        for (index, rack) in overview.racks.iter().enumerate() {
+            if self.location.as_ref().is_none_or(|location| location.racks().contains(&index)) {
+                rows.extend(
+                    rack.nodes.iter().map(|node| Row { rack, node }).filter(|row| self.matches(row.node, cells)),
+                );
+            }
+        }
+        rows
+    }
+
+    fn matches(&self, node: &RackedNode, cells: &AttributeCells) -> bool {
+        let has_address = |word| cells.get(node.name.as_str()).is_some_and(|cells| cells.has_address(word));
+        self.noderange.as_ref().is_none_or(|selected| selected.nodes.contains(&node.name))
+            && self.unit.is_none_or(|unit| node.unit == Some(unit))
+            && self.words.iter().all(|word| matches_text(word, node) || has_address(word))
+    }
+
+    /// Says how the filter was understood, given the rows that it has found.
+    pub(super) fn explain(&self, overview: &Overview, rows: &[Row<'_>], is_signed_in: bool) -> Markup {
+        let mut parts = Vec::new();
+        parts.extend(self.noderange.iter().map(|selected| html! { "noderange " strong { (selected.text) } }));
+        parts.extend(self.location.iter().map(|location| location.describe(&overview.racks)));
+        parts.extend(self.unit.map(|unit| html! { "unit " strong { (unit) } }));
+        if self.has_text() {
+            parts.push(html! { "text " strong { (self.words.join(" ")) } ", which also matches parts of names" });
+        }
+        let has_hidden_address = !is_signed_in && self.words.iter().any(|word| word.parse::<IpAddr>().is_ok());
+
         html! {
             @if !parts.is_empty() {
                 p #interpretation {
                     "Filtered by "
-                    @for (number, (kind, text)) in parts.into_iter().enumerate() {
-                        @if number > 0 { " and " }
-                        (kind) " " strong { (text) }
-                    }
-                    @if !words.is_empty() { ", which also matches parts of names" }
+                    @for (number, part) in parts.into_iter().enumerate() { @if number > 0 { " and " } (part) }
                     "."
-                    @if finds_nothing { @if let Some(error) = &self.noderange_error { " Not a noderange: " (error) } }
+                    @if rows.is_empty() && has_hidden_address {
+                        " The table has addresses only after a sign-in. Use the search in the top bar."
+                    } @else if rows.is_empty() {
+                        @if let Some(error) = &self.noderange_error { " Not a noderange: " (error) }
+                    } @else if self.location.is_none() {
+                        @if let Some(racks) = racks_with_one_name(rows) {
+                            " These nodes are in " (location::describe_racks(racks)) "."
+                        }
+                    }
                 }
             }
             @for warning in self.noderange.iter().flat_map(|selected| &selected.warnings) {
@@ -132,6 +190,14 @@ impl Filter {
             }
         }
     }
+}
+
+/// Returns the racks of some rows if they are several that look like one, as those of `rack=R1` may.
+fn racks_with_one_name<'a>(rows: &[Row<'a>]) -> Option<Vec<&'a Rack>> {
+    let mut racks: Vec<_> = rows.iter().map(|row| row.rack).collect();
+    racks.dedup_by(|one, other| std::ptr::eq(*one, *other));
+    let name = &racks.first()?.name;
+    (racks.len() > 1 && !name.is_empty() && racks.iter().all(|rack| rack.name == *name)).then_some(racks)
 }
 
 async fn select(viewer: &Viewer, noderange: &str) -> Result<Selected, Refusal> {
@@ -169,17 +235,13 @@ fn is_state_of_monitor(overview: &Overview, text: &str) -> bool {
     overview.summary.states.iter().any(|found| found.monitor.eq_ignore_ascii_case(monitor))
 }
 
-fn rack_named(overview: &Overview, text: &str) -> Option<String> {
-    named(overview.racks.iter().map(|rack| rack.name.as_str()), text).map(str::to_owned)
-}
-
 /// Returns the name that equals a text, or else one that differs from it only in letter case.
 fn named<'a>(names: impl Iterator<Item = &'a str>, text: &str) -> Option<&'a str> {
     names.filter(|name| name.eq_ignore_ascii_case(text)).min_by_key(|name| *name != text)
 }
 
 /// Returns whether a word is a part of the node's name, one of its other values, or its `MONITOR=STATE`, in any case.
-fn matches_text(word: &str, Row { rack, node }: Row<'_>) -> bool {
+fn matches_text(word: &str, node: &RackedNode) -> bool {
     if let Some((wanted_monitor, wanted_state)) = word.split_once('=') {
         return node.states.iter().any(|(monitor, state)| {
             monitor.eq_ignore_ascii_case(wanted_monitor) && state.eq_ignore_ascii_case(wanted_state)
@@ -194,8 +256,7 @@ fn matches_text(word: &str, Row { rack, node }: Row<'_>) -> bool {
         node.deployment.map(|phase| phase.word()),
         node.is_reserved.then_some("reserved"),
     ];
-    let labels = [rack.room.as_str(), &rack.row, &rack.name, NodeStatus::of(node).label()];
     let states = node.states.iter().map(|(_, state)| state.as_str());
-    let values = optional.into_iter().flatten().chain(labels).chain(states);
+    let values = optional.into_iter().flatten().chain([NodeStatus::of(node).label()]).chain(states);
     values.flat_map(str::split_whitespace).any(|value| value.eq_ignore_ascii_case(word))
 }

@@ -84,11 +84,22 @@ pub(super) fn banner(headline: &Headline, nodes: Option<&Tally>) -> Markup {
                 strong { (nodes.map_or_else(|| "Loading".to_owned(), title_of_nodes)) }
                 p {
                     @for (status, nodes) in nodes.iter().flat_map(|tally| &tally.0) {
-                        a .state.(status.class()) href={ "?status=" (status.class()) "#nodes" } {
+                        a .state.(status.class()) href={ "?status=" (status.class()) } {
                             (status.label()) " " b { (number(*nodes)) }
                         }
                     }
                 }
+            }
+        }
+    }
+}
+
+/// Draws the line that the view of the nodes has in place of the banner; nothing while the collective is healthy.
+pub(super) fn notice(headline: &Headline) -> Markup {
+    html! {
+        @if matches!(headline.tone, Tone::Critical | Tone::Warning) {
+            a .notice.(headline.tone.class()) href="./" {
+                (headline.tone.icon()) span { strong { (headline.title) } " " (text::sentence(&headline.summary)) }
             }
         }
     }
@@ -104,8 +115,8 @@ fn tone_of_nodes(tally: &Tally) -> Tone {
 }
 
 fn title_of_nodes(tally: &Tally) -> String {
-    let all: usize = tally.0.values().sum();
-    let faulty: usize = tally.0.range(..=NodeStatus::Warning).map(|(_, nodes)| nodes).sum();
+    let all = tally.total();
+    let faulty: usize = tally.0.iter().filter(|(status, _)| status.needs_attention()).map(|(_, nodes)| nodes).sum();
     match (faulty, tally.count(NodeStatus::Unknown)) {
         _ if all == 0 => "None defined".to_owned(),
         (0, 0) if tally.overall() == NodeStatus::Unmonitored => "Not monitored".to_owned(),

@@ -1,11 +1,14 @@
 //! Assembles the dashboard. `html!` escapes all text from users and other members.
 //!
-//! The script replaces each element that has `data-live` with the one of the same ID in a newer page.
+//! The script replaces each element that has `data-live` with the one of the same ID in a newer page. If the
+//! view has changed, it replaces all of `main`.
 
 use collective_api::{ApiToken, Right};
 use maud::{DOCTYPE, Markup, html};
 
-use super::{Content, alerts, controls, deployments, headline, members, monitors, table, text, tiles};
+use super::alerts::Alert;
+use super::headline::Headline;
+use super::{Content, PageView, alerts, controls, deployments, headline, jobs, members, monitors, table, text, tiles};
 
 /// How many other members the banner about stale data offers.
 const OTHER_MEMBERS_MAX: usize = 4;
@@ -17,7 +20,6 @@ pub(super) fn page(content: &Content) -> String {
     let alerts = alerts::of(status, nodes.map_or(&[], |nodes| &nodes.deployments));
     let headline = headline::of(status, &alerts, nodes.is_some());
     let is_signed_in = content.token.is_some();
-    let may_drain = content.token.as_ref().is_some_and(administers_members);
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -28,46 +30,12 @@ pub(super) fn page(content: &Content) -> String {
             body {
                 div #stale role="alert" hidden { strong { "Stale data" } span #stale-cause {} span #others {} }
                 (top_bar(content))
-                main {
-                    section #headline data-live { (headline::banner(&headline, nodes.map(|nodes| &nodes.tally))) }
-                    section #tiles data-live aria-label="Summary" { (tiles::all(status, nodes)) }
-                    div .column {
-                        section #members.panel data-live { (members::panel(status, &content.view, may_drain)) }
-                        section #monitors.panel data-live {
-                            (super::jobs::progress(status, is_signed_in))
-                            @if let Some(nodes) = nodes { (deployments::progress(&nodes.deployments)) }
-                            @if let Some(discovered) = &content.discovered { (discovered.as_ref()) }
-                            (monitors::panel(&status.machines))
-                        }
-                    }
-                    section #racks.panel data-live {
-                        @match &content.nodes {
-                            Some(nodes) => (nodes.racks),
-                            None => { h2 { "Racks" } p .empty.loading { "The nodes are still loading." } }
-                        }
-                    }
-                    div .column {
-                        section #alerts.panel data-live { (alerts::panel(&alerts)) }
-                        section #activity.panel data-live {
-                            h2 { "Recent activity" small { "UTC" } }
-                            @match &content.activity {
-                                Some(activity) => (activity.as_ref()),
-                                None => p .empty.loading { "The audit log is still loading." },
-                            }
-                        }
-                    }
-                }
-                section #nodes.panel tabindex="-1" {
-                    div .top { h2 { "Nodes" } (table::form(&content.selection)) }
-                    @if is_signed_in { (controls::selection_bar()) }
-                    div #rows data-live {
-                        @match &content.table {
-                            Some(table) => (table),
-                            None => p .empty { "The nodes are still loading." },
-                        }
-                    }
+                @match content.page_view {
+                    PageView::Overview => (overview(content, &headline, &alerts)),
+                    PageView::Nodes => (node_view(content, &headline)),
                 }
                 @if is_signed_in {
+                    (controls::selection_bar())
                     // The script fills the inspector and the dialog, so a refresh must leave them alone.
                     aside #details tabindex="-1" aria-label="Details" {
                         div #summary data-live { (details(content)) }
@@ -81,6 +49,60 @@ pub(super) fn page(content: &Content) -> String {
         }
     };
     text::escape_controls(page.into_string())
+}
+
+fn overview(content: &Content, headline: &Headline, alerts: &[Alert]) -> Markup {
+    let status = &content.status;
+    let nodes = content.nodes.as_deref();
+    let may_drain = content.token.as_ref().is_some_and(administers_members);
+    html! {
+        main #overview {
+            section #headline data-live { (headline::banner(headline, nodes.map(|nodes| &nodes.tally))) }
+            section #tiles data-live aria-label="Summary" { (tiles::all(status, nodes)) }
+            div .column {
+                section #members.panel data-live { (members::panel(status, &content.view, may_drain)) }
+                section #monitors.panel data-live {
+                    (jobs::progress(status, content.token.is_some()))
+                    @if let Some(nodes) = nodes { (deployments::progress(&nodes.deployments)) }
+                    @if let Some(discovered) = &content.discovered { (discovered.as_ref()) }
+                    (monitors::panel(&status.machines))
+                }
+            }
+            section #racks.panel data-live {
+                @match nodes {
+                    Some(nodes) => (nodes.racks),
+                    None => { h2 { "Racks" } p .empty.loading { "The nodes are still loading." } }
+                }
+            }
+            div .column {
+                section #alerts.panel data-live { (alerts::panel(alerts)) }
+                section #activity.panel data-live {
+                    h2 { "Recent activity" small { "UTC" } }
+                    @match &content.activity {
+                        Some(activity) => (activity.as_ref()),
+                        None => p .empty.loading { "The audit log is still loading." },
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn node_view(content: &Content, headline: &Headline) -> Markup {
+    html! {
+        main #node-view {
+            div #health data-live { (headline::notice(headline)) }
+            section #nodes.panel tabindex="-1" aria-label="Nodes" {
+                (table::form(&content.selection, content.token.is_some()))
+                div #rows data-live {
+                    @match &content.table {
+                        Some(table) => (table),
+                        None => p .empty.loading { "The nodes are still loading." },
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Returns the sign-in form, which says nothing about the collective. The script replaces it with the page.
@@ -140,6 +162,16 @@ fn details(content: &Content) -> Markup {
     html! { @if let Some(details) = &content.details { a .close href="./" aria-label="Close" { "×" } (details) } }
 }
 
+fn navigation(current: PageView) -> Markup {
+    html! {
+        nav #views data-live aria-label="Views" {
+            @for (view, title, link) in [(PageView::Overview, "Overview", "./"), (PageView::Nodes, "Nodes", "?filter=")] {
+                a href=(link) aria-current=[(view == current).then_some("page")] { (title) }
+            }
+        }
+    }
+}
+
 fn top_bar(content: &Content) -> Markup {
     let status = &content.status;
     let mut others: Vec<_> = status.members.iter().filter(|member| Some(&member.name) != status.me.as_ref()).collect();
@@ -148,13 +180,13 @@ fn top_bar(content: &Content) -> Markup {
     html! {
         header {
             a .brand href="./" { (brand()) }
+            (navigation(content.page_view))
             p #updated data-live {
                 // The script links to them when this member stops responding.
                 span #other-members hidden data-me=[&status.me] data-names=(others.join(",")) {}
                 "Reported by " strong { (status.me.as_ref().map_or("a removed member", |me| me.as_str())) } " at "
                 time datetime=(status.time) { (status.time.get(11..19).unwrap_or_default()) " UTC" }
             }
-            a .jump href="#nodes" { "Node table" }
             form method="get" action="./" role="search" {
                 input #node name="node" type="search" value=(content.selection.node.trim()) aria-label="Find a node"
                     placeholder="Find a node: name, IP, MAC, serial" autocapitalize="none" autocomplete="off"

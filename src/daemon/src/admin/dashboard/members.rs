@@ -12,6 +12,7 @@ use super::{controls, sites};
 const DIAGRAM_MAX: usize = 9;
 /// How many members the table lists. Those with a problem come first. A viewer who may drain them gets all.
 const TABLE_MAX: usize = 12;
+const LEADER_EXPLAINED: &str = "The leader coordinates background work. If it fails, another voter takes over.";
 /// The centre and the radii of the ellipse on which the members are placed.
 const CENTRE: (f64, f64) = (160.0, 112.0);
 const RADII: (f64, f64) = (112.0, 72.0);
@@ -21,7 +22,10 @@ pub(super) fn panel(status: &Status, view: &View, may_drain: bool) -> Markup {
     let mut members: Vec<_> = status.members.iter().map(|member| (member, problems(member, status, view))).collect();
     members.sort_by_key(|(member, problems)| (state(member, status).0, problems.is_empty()));
     html! {
-        h2 { "Members" @if let Some(leader) = &status.leader { small { "Leader: " (leader) } } }
+        h2 {
+            "Members"
+            @if let Some(leader) = &status.leader { small title=(LEADER_EXPLAINED) { "Leader: " (leader) } }
+        }
         @if status.members.len() <= DIAGRAM_MAX { (diagram(status, view)) } @else { (grid(status)) }
         table {
             tr { th { "Member" } th { "State" } th { "Vote" } th .number { "Nodes" } @if may_drain { th {} } }

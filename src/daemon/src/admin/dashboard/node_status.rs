@@ -48,6 +48,11 @@ impl NodeStatus {
         }
     }
 
+    /// Returns whether it stands for a fault.
+    pub(super) fn needs_attention(self) -> bool {
+        self <= Self::Warning
+    }
+
     /// Returns the CSS class, which is also the value of `status` in the query of the page.
     pub(super) const fn class(self) -> &'static str {
         match self {
@@ -95,6 +100,10 @@ impl Tally {
 
     pub(super) fn count(&self, status: NodeStatus) -> usize {
         self.0.get(&status).copied().unwrap_or_default()
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.0.values().sum()
     }
 
     /// Returns the status of a rack with these nodes. A rack only counts as off if no node may be on.

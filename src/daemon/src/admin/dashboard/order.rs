@@ -21,7 +21,7 @@ impl Order {
     /// not see is not valid, because the order would reveal its values.
     pub(super) fn parse(text: &str, is_signed_in: bool) -> Self {
         let key = text.strip_prefix('-').unwrap_or(text);
-        match Column::shown(is_signed_in).find(|column| column.key() == key) {
+        match Column::permitted(is_signed_in).find(|column| column.key() == key) {
             Some(column) => Self { column, is_descending: key != text },
             None => Self { column: Column::Status, is_descending: false },
         }

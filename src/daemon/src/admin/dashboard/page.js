@@ -10,8 +10,10 @@ const TIMEOUT_MS = 4000;
 const STALE_MS = 15000;
 // The pause in typing after which the node table is filtered.
 const TYPING_MS = 200;
-// The parameters of the node table. The details panel has all others.
+// The parameters of the node table. Any of them selects the view of the nodes.
 const TABLE = ["filter", "status", "sort", "page"];
+// The parameters that open the details panel.
+const DETAILS = ["node", "rack"];
 
 const root = document.documentElement;
 let updatedAt = Date.now();
@@ -36,7 +38,7 @@ async function fetchPage(url, signal) {
 
 function parsePage(text) {
   const page = new DOMParser().parseFromString(text, "text/html");
-  if (!page.getElementById("headline")) throw new Error("the response is not the dashboard");
+  if (!page.getElementById("views")) throw new Error("the response is not the dashboard");
   return page;
 }
 
@@ -62,6 +64,8 @@ function toggleTheme() {
 
 // Replaces the parts that changed. The parts themselves stay, and so do their scroll positions.
 function apply(page) {
+  const view = page.querySelector("main");
+  if (view.id !== document.querySelector("main").id) document.querySelector("main").replaceWith(view);
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = page.getElementById(part.id);
     if (!next || part.isEqualNode(next)) continue;
@@ -137,7 +141,7 @@ function schedule() {
   }, document.querySelector(".loading") ? LOADING_MS : REFRESH_MS);
 }
 
-// Opens or closes the details panel. The node table stays as it is.
+// Opens or closes the details panel. The view and its table stay as they are.
 async function navigate(address) {
   const url = new URL(address, location);
   const opens = url.search !== "";
@@ -162,21 +166,36 @@ function closeDetails() {
   dispatchEvent(new Event("refreshed"));
 }
 
-// Follows a link to the node table.
-async function showTable(url) {
-  if (url) {
-    history.pushState(null, "", url);
-    await restore();
-  }
-  const table = document.getElementById("nodes");
-  if (!table.contains(document.activeElement)) table.focus({ preventScroll: true });
-  table.scrollIntoView();
+// Follows a link to a view, or to another selection of the table.
+async function showView(url) {
+  history.pushState(null, "", url);
+  await restore();
+  // The link may be gone.
+  if (document.activeElement === document.body) document.getElementById("nodes")?.focus({ preventScroll: true });
+  scrollTo(0, 0);
 }
 
 // Shows what the address selects.
 function restore() {
-  document.forms.filter.filter.value = new URLSearchParams(location.search).get("filter") ?? "";
+  clearTimeout(typing);
+  resolveFragment();
+  const field = document.forms.filter?.filter;
+  if (field) field.value = new URLSearchParams(location.search).get("filter") ?? "";
   return refresh();
+}
+
+function hasAny(url, parameters) {
+  return parameters.some((name) => url.searchParams.has(name));
+}
+
+// `#nodes` also selects the view of the nodes, but the member cannot see it. Returns whether it was resolved.
+function resolveFragment() {
+  const url = new URL(location);
+  if (url.hash !== "#nodes" || hasAny(url, TABLE)) return false;
+  url.searchParams.set("filter", "");
+  url.hash = "";
+  history.replaceState(null, "", url);
+  return true;
 }
 
 function applyFilter() {
@@ -187,12 +206,18 @@ function applyFilter() {
   refresh();
 }
 
+function onInput(event) {
+  if (event.target.form?.id !== "filter") return;
+  clearTimeout(typing);
+  typing = setTimeout(applyFilter, TYPING_MS);
+}
+
 function onClick(event) {
   const link = event.target.closest("a[href]");
   if (!link || link.origin !== location.origin || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
-  if (link.hash !== "#nodes") navigate(link.href);
-  else showTable(link.matches(".jump") ? null : link.href);
+  if (link.matches(".close") || hasAny(new URL(link.href), DETAILS)) navigate(link.href);
+  else showView(link.href);
 }
 
 function onSubmit(event) {
@@ -212,10 +237,7 @@ function start() {
   const button = document.getElementById("theme");
   button.hidden = false;
   button.addEventListener("click", toggleTheme);
-  document.forms.filter.addEventListener("input", () => {
-    clearTimeout(typing);
-    typing = setTimeout(applyFilter, TYPING_MS);
-  });
+  addEventListener("input", onInput);
   addEventListener("click", onClick);
   addEventListener("submit", onSubmit);
   addEventListener("keydown", onKey);
@@ -223,7 +245,8 @@ function start() {
   document.addEventListener("visibilitychange", () => document.hidden || refresh());
   updatedAt = Date.now();
   setInterval(showAge, 1000);
-  schedule();
+  if (resolveFragment()) refresh();
+  else schedule();
 }
 
 // `?theme=dark` is for screens without a keyboard or mouse.

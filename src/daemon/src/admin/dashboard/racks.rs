@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use collective_api::{Overview, Rack, RackedNode};
 use maud::{Markup, html};
 
-use super::controls;
 use super::node_status::{NodeStatus, Tally};
 use super::text::{self, node_count, number, query_value};
+use super::{controls, location};
 
 /// Up to this many nodes and racks, each node is drawn.
 const DRAWN_NODES_MAX: usize = 1_500;
@@ -87,6 +87,7 @@ pub(super) fn details(overview: &Overview, wanted: [&String; 3], is_signed_in: b
             }
         }
         ul .legend { (legend(&tally)) }
+        @if !rack.name.is_empty() { p .note { a .link href=(location::table_link(rack)) { "List these nodes" } } }
         (elevation(rack, &tally, top_unit(&rack.nodes)))
     }
 }

@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use collective_api::{Check, JOB_STATE, MachineSummary, Request, Response, STATE_UNKNOWN, Status, Target};
+use collective_api::{
+    Check, JOB_STATE, MachineStatus, MachineSummary, Request, Response, STATE_UNKNOWN, Status, Target,
+};
 use collective_nodes::schema::CONTROLLER;
 
 use super::NODES_WITHIN;
-use super::search::Found;
 use super::viewer::Viewer;
 
 const PLACEHOLDER: &str = "(address hidden)";
@@ -42,16 +43,17 @@ pub(super) async fn redact_summary(viewer: &Viewer, summary: &mut MachineSummary
     }
 }
 
-/// Redacts the result of a search. Only that of a single node shows details.
-pub(super) async fn redact_found(viewer: &Viewer, found: &mut Found) {
-    let [node] = &mut found.nodes[..] else { return };
-    let Some(machine) = &mut node.machine else { return };
-    let host = bmc_hosts(viewer, &[machine.node.as_str()]).await.remove(machine.node.as_str());
-    for (monitor, known) in &mut machine.states {
-        known.detail = match &host {
-            Some(host) => redact(&known.detail, host, is_error(monitor, &known.state)),
-            None => String::new(),
-        };
+/// Redacts the details of the states of nodes.
+pub(super) async fn redact_machines(viewer: &Viewer, machines: Vec<&mut MachineStatus>) {
+    let nodes: Vec<_> = machines.iter().map(|machine| machine.node.as_str()).collect();
+    let hosts = bmc_hosts(viewer, &nodes).await;
+    for machine in machines {
+        for (monitor, known) in &mut machine.states {
+            known.detail = match hosts.get(machine.node.as_str()) {
+                Some(host) => redact(&known.detail, host, is_error(monitor, &known.state)),
+                None => String::new(),
+            };
+        }
     }
 }
 
@@ -133,6 +135,22 @@ mod tests {
             ("b1", "b10 is busy since 12:30:01", "b10 is busy since 12:30:01"),
         ] {
             assert_eq!(redact(error, host_of(bmc), true), shown.replace('#', PLACEHOLDER));
+        }
+    }
+
+    #[test]
+    fn every_address_in_an_error_is_removed() {
+        let error = "bmc=b1: 192.0.2.1,192.0.2.2 via gw,192.0.2.3: old: connection timed out";
+        assert_eq!(redact(error, "b1", true), "#: # via #: #: connection timed out".replace('#', PLACEHOLDER));
+    }
+
+    #[test]
+    fn polls_without_an_answer_and_jobs_are_errors() {
+        let job = format!("{JOB_STATE}7");
+        for (monitor, state, hides) in
+            [("power", STATE_UNKNOWN, true), (&job, "failed", true), ("bios", "warning", false)]
+        {
+            assert_eq!(redact("192.0.2.7", "b1", is_error(monitor, state)) == PLACEHOLDER, hides, "{monitor}");
         }
     }
 

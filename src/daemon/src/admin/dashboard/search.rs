@@ -12,8 +12,8 @@ use collective_nodes::schema::{self, CONTROLLER};
 use collective_nodes::search_key::SearchKey;
 use collective_types::name::NodeName;
 
-use super::text;
 use super::viewer::Viewer;
+use super::{redaction, text};
 
 /// The attributes that are searched, and their labels.
 const SEARCHED: [(&str, &str); 8] = [
@@ -75,6 +75,10 @@ pub(super) async fn find(viewer: &Viewer, text: &str, all: &Overview) -> Result<
     }
     if !names.is_empty() {
         (found.nodes, found.stale) = search.describe(&names).await?;
+    }
+    if !viewer.is_signed_in() {
+        let machines = found.nodes.iter_mut().filter_map(|node| node.machine.as_mut());
+        redaction::redact_machines(viewer, machines.collect()).await;
     }
     if let [only] = &mut found.nodes[..] {
         only.deployment = all.nodes().find(|node| node.name == only.status.node).and_then(|node| node.deployment);

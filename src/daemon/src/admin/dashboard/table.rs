@@ -4,18 +4,20 @@ use std::sync::Arc;
 
 use collective_api::{Condition, Overview, Rack, RackedNode, severity_of_state};
 use maud::{Markup, html};
+use tokio::time::Instant;
 
-use super::columns::{self, AttributeCells, Cells, Column, POWER};
+use super::columns::{self, AttributeCells, Column, POWER};
 use super::filter::{FILTER_CHARS_MAX, Filter};
 use super::node_status::{NodeStatus, Tally};
 use super::order::Order;
 use super::racks::LABEL_MAX;
+use super::reasons::{self, Reasons};
 use super::text::{self, node_count, number, query_value};
 use super::viewer::Viewer;
 use super::{Nodes, Selection, controls, deployments};
 
 const ROWS_PER_PAGE: usize = 50;
-/// How many characters of a node's groups or addresses are shown.
+/// How many characters of a node's groups, addresses or reason are shown.
 const VALUE_CHARS_MAX: usize = 200;
 
 /// A node, and where it stands.
@@ -45,46 +47,51 @@ pub(super) struct Table {
 }
 
 /// Returns the field for the filter. The script does not replace it, so that a refresh does not disturb typing.
-pub(super) fn form(selection: &Selection) -> Markup {
+pub(super) fn form(selection: &Selection, is_signed_in: bool) -> Markup {
+    let placeholder = if is_signed_in {
+        "Filter: noderange, location, address or text"
+    } else {
+        "Filter: noderange, location or text"
+    };
     html! {
-        form #filter method="get" action="./#nodes" {
+        form #filter method="get" action="./" {
             input name="filter" type="search" value=(text::cut(&selection.filter, FILTER_CHARS_MAX))
                 aria-label="Filter the nodes"
-                maxlength=(FILTER_CHARS_MAX) placeholder="Filter: noderange, group, rack or text"
+                maxlength=(FILTER_CHARS_MAX) placeholder=(placeholder)
                 autocapitalize="none"
                 autocomplete="off" spellcheck="false";
         }
     }
 }
 
-/// Returns the attributes that the selected order needs; none if they are not ready in time.
-pub(super) async fn read_sort_keys(viewer: &Viewer, selection: &Selection) -> Option<Arc<AttributeCells>> {
-    let sorts_by_attribute = Order::parse(&selection.sort, viewer.is_signed_in()).column.is_attribute();
-    if sorts_by_attribute { columns::of_all_nodes(viewer).await } else { Some(Arc::default()) }
-}
-
-/// Returns the page of the table that a viewer has selected.
+/// Returns the page of the table that a viewer has selected; none if the attributes of all nodes miss the deadline.
 pub(super) async fn draw(
     viewer: &Viewer,
     nodes: &Arc<Nodes>,
     selection: &Selection,
-    sort_keys: Option<Arc<AttributeCells>>,
+    deadline: Instant,
 ) -> Option<Markup> {
     let is_signed_in = viewer.is_signed_in();
     let filter = match Filter::resolve(viewer, &nodes.overview, &selection.filter).await {
         Ok(filter) => filter,
         Err(reason) => return Some(html! { p .empty { (reason) } }),
     };
-    let sort_keys = sort_keys?;
+    let sorts_by_attribute = Order::parse(&selection.sort, is_signed_in).column.is_attribute();
+    // On the open page, neither the order nor the filter may reveal an attribute.
+    let all_cells = if is_signed_in && (sorts_by_attribute || filter.has_text()) {
+        columns::of_all_nodes(viewer, nodes.tally.total(), deadline.duration_since(Instant::now())).await?
+    } else {
+        Arc::default()
+    };
 
     // The work on all nodes must not block the API server.
-    let (nodes, selection) = (Arc::clone(nodes), selection.clone());
-    let select = move || Table::select(&nodes.overview, selection, &filter, &sort_keys, is_signed_in);
+    let (all_nodes, selection) = (Arc::clone(nodes), selection.clone());
+    let select = move || Table::select(&all_nodes.overview, selection, &filter, &all_cells, is_signed_in);
     let table = tokio::task::spawn_blocking(select).await.ok()?;
 
-    let cells =
-        if is_signed_in { columns::of_nodes(viewer, table.shown.iter().map(|(_, node)| node)).await } else { None };
-    Some(table.render(&cells.unwrap_or_default()))
+    let cells = if is_signed_in { columns::of_nodes(viewer, table.nodes()).await } else { None };
+    let reasons = reasons::read(viewer, table.nodes(), &nodes.overview.deployments).await;
+    Some(table.render(&cells.unwrap_or_default(), &reasons))
 }
 
 impl Table {
@@ -92,16 +99,15 @@ impl Table {
         overview: &Overview,
         selection: Selection,
         filter: &Filter,
-        sort_keys: &AttributeCells,
+        all_cells: &AttributeCells,
         is_signed_in: bool,
     ) -> Self {
-        let all = overview.racks.iter().flat_map(|rack| rack.nodes.iter().map(move |node| Row { rack, node }));
-        let mut rows: Vec<_> = all.filter(|row| filter.matches(*row)).collect();
+        let mut rows = filter.apply(overview, all_cells);
         let tally = Tally::of(rows.iter().map(|row| row.node));
-        let explanation = filter.explain(rows.is_empty());
+        let explanation = filter.explain(overview, &rows, is_signed_in);
         rows.retain(|row| selection.status.is_empty() || NodeStatus::of(row.node).class() == selection.status);
         let order = Order::parse(&selection.sort, is_signed_in);
-        let rows = order.sort(rows, sort_keys);
+        let rows = order.sort(rows, all_cells);
 
         let pages = rows.len().div_ceil(ROWS_PER_PAGE).max(1);
         let page = selection.page.parse().unwrap_or(1_usize).clamp(1, pages);
@@ -111,7 +117,21 @@ impl Table {
         Self { selection, is_signed_in, order, explanation, tally, total: rows.len(), names, page, shown }
     }
 
-    pub(super) fn render(&self, cells: &AttributeCells) -> Markup {
+    fn nodes(&self) -> impl Iterator<Item = &RackedNode> {
+        self.shown.iter().map(|(_, node)| node)
+    }
+
+    pub(super) fn render(&self, cells: &AttributeCells, reasons: &Reasons) -> Markup {
+        let mut columns = Vec::new();
+        for column in Column::permitted(self.is_signed_in) {
+            let contents: Vec<_> =
+                self.shown.iter().map(|(rack, node)| content(column, Row { rack, node }, cells, reasons)).collect();
+            // The sorted column stays, because its heading is the only sign of the order.
+            if column == self.order.column || contents.iter().any(|content| !content.0.is_empty()) {
+                columns.push((column, contents));
+            }
+        }
+
         html! {
             (self.explanation)
             (self.chips())
@@ -123,10 +143,13 @@ impl Table {
                         @if self.is_signed_in {
                             th .select { input #select-page type="checkbox" aria-label="Select this page"; }
                         }
-                        @for column in Column::shown(self.is_signed_in) { (self.heading(column)) }
+                        @for (column, _) in &columns { (self.heading(*column)) }
                     }
-                    @for (rack, node) in &self.shown {
-                        (row(rack, node, cells.get(node.name.as_str()), self.is_signed_in))
+                    @for (index, node) in self.nodes().enumerate() {
+                        tr {
+                            @if self.is_signed_in { td .select { (controls::checkbox(node.name.as_str())) } }
+                            @for (column, contents) in &columns { (cell(*column, &contents[index])) }
+                        }
                     }
                 }
                 (self.pager())
@@ -136,7 +159,7 @@ impl Table {
 
     fn link(&self, status: &str, order: Order, page: usize) -> String {
         let (filter, status) = (query_value(&self.selection.filter), query_value(&text::cut(status, LABEL_MAX)));
-        format!("?filter={filter}&status={status}&sort={order}&page={page}#nodes")
+        format!("?filter={filter}&status={status}&sort={order}&page={page}")
     }
 
     fn chips(&self) -> Markup {
@@ -144,7 +167,7 @@ impl Table {
         html! {
             nav .chips aria-label="Status" {
                 a .current[current.is_empty()] href=(self.link("", self.order, 1)) {
-                    "All " b { (number(self.tally.0.values().sum())) }
+                    "All " b { (number(self.tally.total())) }
                 }
                 @for (status, nodes) in &self.tally.0 {
                     a .current[current == status.class()] href=(self.link(status.class(), self.order, 1)) {
@@ -190,55 +213,67 @@ fn without_nodes(rack: &Rack) -> Rack {
     Rack { room: rack.room.clone(), row: rack.row.clone(), name: rack.name.clone(), nodes: Vec::new() }
 }
 
-/// Returns the cells of a node, in the order of [`Column::shown`].
-fn row(rack: &Rack, node: &RackedNode, cells: Option<&Cells>, is_signed_in: bool) -> Markup {
-    let status = NodeStatus::of(node);
-    let is_unknown = node.condition == Condition::Unknown;
+fn cell(column: Column, content: &Markup) -> Markup {
+    let is_name = matches!(column, Column::Manager | Column::Site);
     html! {
-        tr {
-            @if is_signed_in { td .select { (controls::checkbox(node.name.as_str())) } }
-            th .name { a href={ "?node=" (node.name) } title=(node.name) { (node.name) } }
-            td .state.(status.class()) { (status.label()) @if node.is_reserved { " " small { "reserved" } } }
-            td {
-                @for (_, state) in node.states.iter().filter(|(monitor, _)| monitor == POWER) {
-                    (last_state(state, node))
-                }
-            }
-            td .extra {
-                @for (monitor, state) in node.states.iter().filter(|(monitor, _)| monitor != POWER) {
-                    span .whole { (monitor) ": " (last_state(state, node)) } " "
-                }
-                @if node.condition == Condition::Unmonitored && node.manager.is_some() && !node.states.is_empty() {
-                    small .whole { "health not polled" }
-                }
-            }
-            td .extra {
-                @match node.deployment {
-                    Some(phase) if is_unknown => small { (phase.word()) " (stale)" },
-                    Some(phase) => span .state.(deployments::class(phase)) { (phase.word()) },
-                    None => {}
-                }
-            }
-            td .extra.name {
-                @match &node.manager {
-                    Some(manager) => (manager),
-                    None => small { @if is_unknown { "unknown" } @else { "none" } },
-                }
-            }
-            td .extra.name { @if let Some(site) = &node.site { (site) } }
-            td {
-                @for part in [&rack.room, &rack.row] {
-                    @if !part.is_empty() { small .extra { (text::cut(part, LABEL_MAX)) } " " }
-                }
-                (text::cut(&rack.name, LABEL_MAX)) @if let Some(unit) = node.unit { " U" (unit) }
-            }
-            @if is_signed_in {
-                @for column in Column::ATTRIBUTES {
-                    @let value = text::cut(cells.map_or("", |cells| cells.of(column)), VALUE_CHARS_MAX);
-                    td .extra.value title=[value.contains(',').then_some(&value)] { (value) }
-                }
-            }
+        @if column == Column::Node {
+            th .name { (content) }
+        } @else {
+            td .extra[column.is_extra()].name[is_name].value[column.is_attribute()] { (content) }
         }
+    }
+}
+
+/// Returns what a column shows for a node, which may be nothing.
+fn content(column: Column, Row { rack, node }: Row<'_>, cells: &AttributeCells, reasons: &Reasons) -> Markup {
+    let is_unknown = node.condition == Condition::Unknown;
+    match column {
+        Column::Node => html! { a href={ "?node=" (node.name) } title=(node.name) { (node.name) } },
+        Column::Status => status(node, reasons.get(&node.name).map_or("", String::as_str)),
+        Column::Power => html! {
+            @for (_, state) in node.states.iter().filter(|(monitor, _)| monitor == POWER) { (last_state(state, node)) }
+        },
+        Column::Monitors => html! {
+            @for (monitor, state) in node.states.iter().filter(|(monitor, _)| monitor != POWER) {
+                span .whole { (monitor) ": " (last_state(state, node)) } " "
+            }
+            @if node.condition == Condition::Unmonitored && node.manager.is_some() && !node.states.is_empty() {
+                small .whole { "health not polled" }
+            }
+        },
+        Column::Deployment => html! {
+            @match node.deployment {
+                Some(phase) if is_unknown => small { (phase.word()) " (stale)" },
+                Some(phase) => span .state.(deployments::class(phase)) { (phase.word()) },
+                None => {}
+            }
+        },
+        Column::Manager => html! {
+            @match &node.manager {
+                Some(manager) => (manager),
+                None => small { @if is_unknown { "unknown" } @else { "none" } },
+            }
+        },
+        Column::Site => html! { @if let Some(site) = &node.site { (site) } },
+        Column::Location => html! {
+            @for part in [&rack.room, &rack.row] {
+                @if !part.is_empty() { small .place { (text::cut(part, LABEL_MAX)) } " " }
+            }
+            (text::cut(&rack.name, LABEL_MAX)) @if let Some(unit) = node.unit { " U" (unit) }
+        },
+        Column::Groups | Column::Address | Column::Bmc => {
+            let value = text::cut(cells.get(node.name.as_str()).map_or("", |cells| cells.of(column)), VALUE_CHARS_MAX);
+            html! { @if !value.is_empty() { span title=(value) { (value) } } }
+        }
+    }
+}
+
+fn status(node: &RackedNode, reason: &str) -> Markup {
+    let status = NodeStatus::of(node);
+    html! {
+        span .state.(status.class()) { (status.label()) }
+        @if node.is_reserved { " " small { "reserved" } }
+        @if !reason.is_empty() { " " span .reason { (text::cut(reason, VALUE_CHARS_MAX)) } }
     }
 }
 

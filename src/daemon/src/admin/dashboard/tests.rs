@@ -1,12 +1,11 @@
 //! Tests of whole pages.
 
+mod node_table;
+
 use collective_api::{Condition, Health, MemberStatus, Phase, Rack, RackedNode, Standing, Votes};
 use collective_types::name::NodeName;
 use serde_json::json;
 
-use super::columns::{AttributeCells, Cells};
-use super::filter::Filter;
-use super::table::Table;
 use super::*;
 
 fn member(name: &str, state: &str) -> MemberStatus {
@@ -45,12 +44,6 @@ fn render(status: Status, racks: Vec<Rack>) -> String {
     html::page(&Content { status, nodes, ..Content::default() })
 }
 
-/// Renders the table for a filter that is no noderange.
-fn render_table(overview: &Overview, selection: &Selection, cells: &AttributeCells, is_signed_in: bool) -> Markup {
-    let (filter, _) = Filter::of_words(overview, &selection.filter);
-    Table::select(overview, selection.clone(), &filter, cells, is_signed_in).render(cells)
-}
-
 fn seated() -> Status {
     Status { standing: Standing::Seated, quorum: Votes { quorate: true, ..Votes::default() }, ..Status::default() }
 }
@@ -82,6 +75,27 @@ fn assert_shows(page: &str, shown: &[&str], absent: &[&str]) {
     for text in absent {
         assert!(!page.contains(text), "{text} is in {page}");
     }
+}
+
+#[test]
+fn any_parameter_of_the_table_selects_the_view_of_the_nodes() {
+    for (queries, id, absent) in [
+        (&["", "node=filter", "rack=R1&row=C", "theme=dark", "filters=x"][..], "overview", "id=\"nodes\""),
+        (&["filter", "filter=", "node=n1&filter=x", "status=off", "sort=-node", "page=2"], "nodes", "id=\"racks\""),
+    ] {
+        for query in queries {
+            let page = html::page(&Content { page_view: PageView::of(query), ..Content::default() });
+            assert_shows(&page, &[&format!("id=\"{id}\""), "href=\"?filter=\""], &[absent]);
+        }
+    }
+}
+
+#[test]
+fn the_view_of_the_nodes_reports_the_collective_only_if_it_has_a_problem() {
+    let render = |status| html::page(&Content { page_view: PageView::Nodes, status, ..Content::default() });
+    assert_shows(&render(seated()), &[], &["notice"]);
+    let status = Status { health: vec![check("no-quorum", "critical", "no quorum")], ..Status::default() };
+    assert_shows(&render(status), &["notice critical", "This member rejects writes"], &[]);
 }
 
 #[test]
@@ -125,7 +139,6 @@ fn the_nodes_of_an_unreachable_site_are_not_shown_as_healthy() {
         "10 at an unreachable site",
         "tile unknown\"><h2>Health",
         "lds1: Unknown",
-        "failed (stale)",
     ];
     assert_shows(&render(status, vec![rack("L1", vec![behind])]), &shown, &["leeds1 is down", "OS deployment failed"]);
 }
@@ -143,80 +156,6 @@ fn a_partitioned_site_shows_its_own_nodes() {
     let shown =
         ["collective warning", "<h1>Site partitioned</h1>", "10 <small>of 10 here", "10 <small>on", "31 unknown"];
     assert_shows(&render(status, Vec::new()), &shown, &["mgt1 is down", "Unknown without quorum"]);
-}
-
-#[test]
-fn the_table_filters_and_pages_ten_thousand_nodes() {
-    let racked = |number: usize| {
-        let condition = if number == 9_999 { Condition::Critical } else { Condition::Ok };
-        let states = vec![("power".to_owned(), if number < 3 { "off" } else { "on" }.to_owned())];
-        RackedNode { states, ..node(&format!("n{number}"), None, 1, condition) }
-    };
-    let racks =
-        (0..250).map(|number| rack(&format!("R{number}"), (number * 40..number * 40 + 40).map(racked).collect()));
-    let overview = Overview { racks: racks.collect(), ..Overview::default() };
-    for (filter, status, page, first, total) in [
-        ("", "", "", "n9999", "1–50 of 10,000 nodes"),
-        ("", "", "2", "n49", "51–100 of 10,000 nodes"),
-        ("", "good", "999", "n9950", "9,951–9,999 of 9,999 nodes"),
-        ("", "", "x", "n9999", "1–50 of"),
-        ("r1", "", "0", "n40", "1–40 of 40 nodes"),
-        ("N99 r24", "", "", "n990", "1–10 of 10 nodes"),
-        ("power=OFF", "", "", "n0", "1–3 of 3 nodes"),
-        ("off", "critical", "", "", "No node matches"),
-    ] {
-        let selection =
-            Selection { filter: filter.into(), status: status.into(), page: page.into(), ..Selection::default() };
-        let table = render_table(&overview, &selection, &AttributeCells::new(), false).into_string();
-        let listed = table.split("?node=").nth(1).and_then(|rest| rest.split('"').next());
-        assert_eq!(listed.unwrap_or_default(), first, "{selection:?}");
-        assert!(table.contains(total) && table.len() < 25_000, "{selection:?}: {table}");
-    }
-}
-
-#[test]
-fn the_table_sorts_naturally_by_the_columns_that_the_viewer_sees() {
-    let racks = vec![
-        rack("", vec![node("n1", None, 1, Condition::Ok)]),
-        rack("R2", vec![node("n2", Some(9), 1, Condition::Ok), node("n10", Some(3), 1, Condition::Ok)]),
-        rack("R10", vec![node("n3", Some(1), 1, Condition::Critical)]),
-    ];
-    let overview = Overview { racks, ..Overview::default() };
-    let addresses = [("n2", "10.0.0.10"), ("n3", "10.0.0.9"), ("n10", "10.0.0.100")];
-    let cells = AttributeCells::from(
-        addresses.map(|(node, address)| (node.to_owned(), Cells { addresses: address.to_owned(), ..Cells::default() })),
-    );
-    for (sort, is_signed_in, expected) in [
-        ("", true, "n3 n1 n2 n10"),
-        ("-status", true, "n1 n2 n10 n3"),
-        ("node", false, "n1 n2 n3 n10"),
-        ("-node", false, "n10 n3 n2 n1"),
-        ("location", false, "n10 n2 n3 n1"),
-        ("-location", false, "n3 n2 n10 n1"),
-        ("address", true, "n3 n2 n10 n1"),
-        ("-address", true, "n10 n2 n3 n1"),
-        ("address", false, "n3 n1 n2 n10"),
-    ] {
-        let selection = Selection { sort: sort.to_owned(), ..Selection::default() };
-        let table = render_table(&overview, &selection, &cells, is_signed_in).into_string();
-        let listed: Vec<_> = table.split("?node=").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-        assert_eq!(listed.join(" "), expected, "{sort}");
-        assert_eq!(table.contains("10.0.0.9"), is_signed_in, "{table}");
-    }
-}
-
-#[test]
-fn the_node_table_escapes_html() {
-    let awkward = "\"><img/src=x>";
-    let states = vec![(awkward.to_owned(), awkward.to_owned())];
-    let nodes = vec![RackedNode { states, ..node("n1", None, 1, Condition::Ok) }];
-    let overview = Overview { racks: vec![rack(awkward, nodes)], ..Overview::default() };
-    let selection = Selection { filter: "\"><img".to_owned(), status: awkward.to_owned(), ..Selection::default() };
-    let cells = AttributeCells::from([("n1".to_owned(), Cells { bmc: awkward.to_owned(), ..Cells::default() })]);
-    let table = Some(render_table(&overview, &Selection::default(), &cells, true));
-    let page = html::page(&Content { table, selection: selection.clone(), ..Content::default() });
-    assert_eq!(page.matches("&lt;img").count(), 5, "{page}");
-    assert_shows(&(page + &render_table(&overview, &selection, &cells, true).into_string()), &[], &["<img"]);
 }
 
 #[test]

@@ -34,7 +34,6 @@ function show(page) {
   startSelection();
   startDialog();
   findOtherMembers();
-  if (location.hash === "#nodes") document.getElementById("nodes").scrollIntoView();
 }
 
 function askForToken(message) {
