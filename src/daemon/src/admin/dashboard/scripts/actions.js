@@ -2,13 +2,13 @@
 //
 // An action has a `label`, perhaps the `fields` of its form, and `plan(subject, values)`. That changes nothing, and
 // returns the `request` to send, the `preview` to show, and the `label` of the button that confirms it. Its
-// `namedAt` changes when one of the names passes to another node. It may also have the `nodes` that it affects, if
-// these are not all, and `isDestructive`.
+// `namedAt` changes when one of the names passes to another node. It may also have `isDestructive`, and the `nodes` that
+// the request names, if it skips others.
 
 import { ApiError, BMC_DEADLINE_MS, send, sendChange, sleep } from "./api.js";
 import { element, note, warning } from "./dom.js";
 import { drawJob, drawResults, readJob } from "./jobs.js";
-import { drawNames, fold } from "./names.js";
+import { drawNames, fold, withDashes } from "./names.js";
 import { describeReservation, previewReservations, readReservations } from "./reservations.js";
 
 const HOUR_MS = 3_600_000;
@@ -53,7 +53,11 @@ function requireNodes(subject, { nodes }) {
 function drawDone(done) {
   const lines = new Set([done.message, ...(done.changes ?? [])].filter(Boolean));
   const notes = new Set([...(done.notes ?? []), ...(done.warnings ?? [])]);
-  return [[...lines].map((line) => element("p", line)), [...notes].map(warning)];
+  return [[...lines].map((line) => element("p", withDashes(line))), drawWarnings([...notes])];
+}
+
+function drawWarnings(texts) {
+  return texts.map(withDashes).map(warning);
 }
 
 async function preview(question) {
@@ -68,20 +72,28 @@ function skipped({ not_machines: nodes = [] }) {
   return nodes.length > 0 && warning(`Skipped, because they only carry a service: ${fold(nodes)}`);
 }
 
+// Returns the `nodes` that get a command, and their noderange as `folded`. It names no node that is shown as skipped.
+async function withoutSkipped(found, reserved = []) {
+  const leftOut = new Set([...reserved, ...(found.not_machines ?? [])]);
+  if (leftOut.size === 0) return found;
+  const nodes = found.nodes.filter((node) => !leftOut.has(node));
+  return { nodes, folded: nodes.length > 0 ? (await expand(nodes.join(","))).folded : "" };
+}
+
 // As on the command line, only a power cycle is a job, so that no failure leaves its node off. Other commands are not,
 // because a job repeats some steps with an unknown outcome, and cannot power off a node that another job holds.
 async function planPower(subject, { command, anyway }) {
   const found = await expand(subject);
+  const reservations = await previewReservations(found.folded, Boolean(anyway));
+  const { nodes, folded } = await withoutSkipped(found, reservations.refusing);
+  const exceptions = [reservations.warnings, skipped(found)];
+  if (nodes.length === 0) return { nodes, label: command, preview: [element("p.effect", "No node is changed."), exceptions] };
+
   const call = { action: "power", arguments: [POWER_COMMANDS[command]] };
-  const target = { nodes: found.folded, anyway: Boolean(anyway) };
+  const target = { nodes: folded, anyway: Boolean(anyway) };
   const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run: call } };
   // The API previews only jobs. Their checks and warnings apply to a direct call too, but they ignore reservations.
   const { notes, warnings } = await send({ request: "preview", question: asJob });
-  const reservations = await previewReservations(found.folded, target.anyway);
-
-  const leftOut = new Set([...reservations.refusing, ...(found.not_machines ?? [])]);
-  const nodes = found.nodes.filter((node) => !leftOut.has(node));
-  const effect = nodes.length > 0 ? `${fold(nodes)}: power ${POWER_COMMANDS[command]}` : "No node is changed.";
   return {
     request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...call },
     namedAt: found.named_at,
@@ -89,10 +101,9 @@ async function planPower(subject, { command, anyway }) {
     label: command,
     isDestructive: command in DESTRUCTIVE,
     preview: [
-      element("p.effect", effect),
-      nodes.length > 0 && command in DESTRUCTIVE && element("p.message.critical", DESTRUCTIVE[command]),
-      reservations.warnings,
-      skipped(found),
+      element("p.effect", `${fold(nodes)}: power ${POWER_COMMANDS[command]}`),
+      command in DESTRUCTIVE && element("p.message.critical", DESTRUCTIVE[command]),
+      exceptions,
       drawDone({ notes, warnings }),
     ],
   };
@@ -100,9 +111,10 @@ async function planPower(subject, { command, anyway }) {
 
 async function planIdentify(subject, { led }) {
   const found = await expand(subject);
-  const request = { request: "run", nodes: found.folded, action: "identify", arguments: [led.toLowerCase()] };
+  const { nodes, folded } = await withoutSkipped(found);
+  const request = { request: "run", nodes: folded, action: "identify", arguments: [led.toLowerCase()] };
   await send({ request: "may", question: request });
-  return { request, namedAt: found.named_at, preview: [skipped(found)] };
+  return { request, namedAt: found.named_at, nodes, preview: [skipped(found)] };
 }
 
 async function planReserve(subject, { duration, reason }) {
@@ -214,15 +226,15 @@ export async function execute(request, state, onProgress) {
   switch (request.request) {
     case "submit-job": {
       const { jobs, warnings = [] } = await sendChange({ ...request, idempotency_key: key }, key);
-      return { job: jobs[0].id, content: warnings.map(warning) };
+      return { job: jobs[0].id, content: drawWarnings(warnings) };
     }
     case "control-job": {
       const { notes = [], warnings = [] } = await sendChange(request, key);
-      return { job: request.job, content: [...notes, ...warnings].map(warning) };
+      return { job: request.job, content: drawWarnings([...notes, ...warnings]) };
     }
     case "run": {
       const { results, warnings = [] } = await run(request, state, onProgress);
-      return { content: [warnings.map(warning), drawResults(results.map(resultOf))] };
+      return { content: [drawWarnings(warnings), drawResults(results.map(resultOf))] };
     }
     default:
       return { content: element("div.message.good", drawDone(await sendChange(request, key))) };

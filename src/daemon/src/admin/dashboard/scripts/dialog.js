@@ -124,12 +124,17 @@ class Confirmation {
     }
   }
 
+  // Returns what a plan is sent to. It is empty if all nodes are skipped.
+  subjectOf(plan) {
+    return plan.nodes?.join(",") ?? this.state.subject;
+  }
+
   offer(plan, notice) {
     this.terms = termsOf(plan);
     const hasPreview = plan.preview.some(Boolean);
     fill(this.preview, notice, hasPreview && element("div.preview", element("h3", "Not sent yet. If you confirm, the result will be"), plan.preview));
     const label = plan.label ?? this.action.label;
-    const subject = plan.nodes?.join(",") ?? this.state.subject;
+    const subject = this.subjectOf(plan);
     fill(this.confirmButton, subject ? titleOf(label, subject) : label);
     this.confirmButton.classList.toggle("destructive", Boolean(plan.isDestructive));
     this.confirmButton.disabled = !subject;
@@ -143,7 +148,9 @@ class Confirmation {
     const plan = await this.tryToPlan();
     this.fields.disabled = false;
     if (!plan) return;
-    if (termsOf(plan) === this.terms) return sendOnce(this.confirmButton.textContent, plan.request, this.state);
+    if (termsOf(plan) === this.terms) {
+      return sendOnce(this.confirmButton.textContent, plan.request, { ...this.state, subject: this.subjectOf(plan) });
+    }
     this.offer(plan, warning("Nothing was sent, because a node was renamed or the warnings have changed. Review and confirm again."));
   }
 }

@@ -2,7 +2,7 @@
 
 import { ApiError, send } from "./api.js";
 import { button, element, nodeCount, note, table, time, warning } from "./dom.js";
-import { drawNames } from "./names.js";
+import { drawNames, withDashes } from "./names.js";
 
 // The tone of each state of a node, the most urgent one first.
 const TONES = { unknown: "warning", failed: "critical", running: "busy", waiting: "waiting", done: "good" };
@@ -49,7 +49,7 @@ export function drawJob(job) {
   const state = job.pending ? `${job.state}, ${job.pending} pending` : job.state;
   return [
     element("p", `Job ${job.id} (${operationOf(job.spec)}, by ${job.owner}): `, element("strong", state)),
-    job.reason && note(job.reason),
+    job.reason && note(withDashes(job.reason)),
     job.stale && warning("The job may have advanced behind a partition."),
     drawResults(job.nodes),
   ];
@@ -78,7 +78,7 @@ function jobRow(job, onShow) {
     element(`span.state.${TONES[job.state] ?? "warning"}`, job.state),
     [
       element("strong", operationOf(job.spec)),
-      ` ${job.spec.nodes}: ${counts.join(", ")}`,
+      ` ${withDashes(job.spec.nodes)}: ${counts.join(", ")}`,
       element("small", `${job.id}, by ${job.owner}, ${time(job.submitted)} UTC`),
       element("div.buttons.compact", buttons),
     ],

@@ -1,7 +1,7 @@
 // Shows a selection of nodes as the command line does: with folded names, and counted by room and rack.
 
 import { send } from "./api.js";
-import { element, note } from "./dom.js";
+import { element, nodeCount, note } from "./dom.js";
 
 // How many rooms or racks are named.
 const NAMED_MAX = 12;
@@ -40,34 +40,50 @@ export function fold(nodes) {
   return names.map((parts) => parts.join("")).join(", ");
 }
 
+// Returns a text of the member with its noderanges in the notation of `fold`: n[7:8] becomes n[7-8].
+export function withDashes(text) {
+  return text.replace(/(?<![/@])\[\d+(:\d+)?(,\d+(:\d+)?)*\]/g, (range) => range.replaceAll(":", "-"));
+}
+
 export function drawNames(nodes) {
   return element("div.names", fold(nodes));
 }
 
-function countBy(nodes, attribute) {
+// Counts equal places, each of which is a list of names. The most frequent one comes first.
+function countPlaces(places) {
   const counts = new Map();
-  for (const { attributes } of nodes) {
-    const place = attributes[attribute]?.value || "none";
-    counts.set(place, (counts.get(place) ?? 0) + 1);
+  for (const place of places) {
+    const key = JSON.stringify(place);
+    counts.set(key, { place, count: (counts.get(key)?.count ?? 0) + 1 });
   }
-  return [...counts].sort(([one, ofOne], [other, ofOther]) => ofOther - ofOne || compareNames(one, other));
+  return [...counts.values()].sort((one, other) => other.count - one.count || compareNames(one.place.join(), other.place.join()));
 }
 
-function drawCounts(word, counts) {
-  const named = counts.slice(0, NAMED_MAX).map(([place, count]) => `${place}\u00a0(${count})`);
-  if (counts.length > NAMED_MAX) named.push(`and ${counts.length - NAMED_MAX} more`);
-  const places = counts.filter(([place]) => place !== "none").length;
-  return places > 0 && element("p.places", element("strong", `${places} ${word}${places === 1 ? "" : "s"}: `), named.join(", "));
+// Draws how many rooms or racks there are, and the nodes in each. A place without a name of its own is none.
+function drawCounts(kind, places, labelOf) {
+  const named = places.filter((place) => place.at(-1));
+  const counts = countPlaces(named);
+  if (counts.length === 0) return null;
+  const labels = counts.slice(0, NAMED_MAX).map(({ place, count }) => `${labelOf(place)}\u00a0(${count})`);
+  if (counts.length > NAMED_MAX) labels.push(`and ${counts.length - NAMED_MAX} more`);
+  const others = named.length < places.length && `; ${nodeCount(places.length - named.length)} in no ${kind}`;
+  return element("p.places", element("strong", `${counts.length} ${kind}${counts.length === 1 ? "" : "s"}: `), labels.join(", "), others);
 }
 
-// Counts nodes by their rooms and racks.
+// Counts nodes by their rooms and racks. A rack is its room, row and name, because names repeat.
 export async function drawPlaces(noderange) {
-  const names = ["location.room", "location.rack"];
+  const names = ["location.room", "location.row", "location.rack"];
+  let found;
   try {
-    const { nodes } = await send({ request: "attributes", target: { nodes: noderange }, names, stale: true });
-    return [drawCounts("room", countBy(nodes, names[0])), drawCounts("rack", countBy(nodes, names[1]))];
+    found = await send({ request: "attributes", target: { nodes: noderange }, names, stale: true });
   } catch {
     // The preview reports the cause.
     return note("The racks of these nodes could not be read.");
   }
+  const racks = found.nodes.map(({ attributes }) => names.map((name) => attributes[name]?.value ?? ""));
+  const rooms = racks.map(([room]) => [room]);
+  // The line above already names a room that all nodes share.
+  const hasOneRoom = countPlaces(rooms).length === 1;
+  const labelOfRack = ([room, row, name]) => [!hasOneRoom && room, row && `Row ${row}`, name].filter(Boolean).join(" · ");
+  return [drawCounts("room", rooms, ([room]) => room), drawCounts("rack", racks, labelOfRack)];
 }

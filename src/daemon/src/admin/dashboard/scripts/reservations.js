@@ -2,6 +2,7 @@
 
 import { send } from "./api.js";
 import { time, warning } from "./dom.js";
+import { withDashes } from "./names.js";
 
 // A member that hangs must not hold up the preview.
 const MEMBER_DEADLINE_MS = 3000;
@@ -11,17 +12,13 @@ function isOwn({ by }) {
   return by.split("@")[0] === `token/${document.getElementById("token-name").textContent}`;
 }
 
-function nodesOf({ folded }) {
-  return folded.replaceAll(":", "-");
-}
-
 export async function readReservations(nodes) {
   return (await send({ request: "machines", nodes })).summary.reserved;
 }
 
 export function describeReservation(found) {
   const { by, until, reason } = found.reservation;
-  return `${nodesOf(found)}: reserved by ${by}${until ? ` until ${time(until)} UTC` : ""}: ${reason}`;
+  return `${withDashes(found.folded)}: reserved by ${by}${until ? ` until ${time(until)} UTC` : ""}: ${reason}`;
 }
 
 // Each member knows only the actions on its own nodes.
@@ -36,7 +33,7 @@ async function readRunningActions(nodes) {
 
 function effectOf(reservation, anyway) {
   if (isOwn(reservation)) return "Your own reservation does not block the command.";
-  return anyway ? "The reservation will be overridden." : "Skipped: the command will be refused there, unless you choose Override.";
+  return anyway ? "The reservation will be overridden." : "Skipped: the command is not sent there, unless you choose Override.";
 }
 
 // Returns the names of the nodes that will refuse the command, and the `warnings` to show.
@@ -49,7 +46,7 @@ export async function previewReservations(nodes, anyway) {
   const ifBusy = anyway ? "That will be overridden, unless it is a firmware update." : "While that lasts, the command may be refused there.";
   const warnings = [
     ...reserved.map((found) => warning(`${describeReservation(found)}\n${effectOf(found.reservation, anyway)}`)),
-    ...busy.map((found) => warning(`${nodesOf(found)}: ${found.reservation.reason} is running, started by ${found.reservation.by}\n${ifBusy}`)),
+    ...busy.map((found) => warning(`${withDashes(found.folded)}: ${found.reservation.reason} is running, started by ${found.reservation.by}\n${ifBusy}`)),
   ];
   return { refusing, warnings };
 }
