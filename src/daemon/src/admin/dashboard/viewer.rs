@@ -117,3 +117,51 @@ impl Viewer {
         Some(overview)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the scope of a token that may look at some noderanges. `*` is the right for all nodes.
+    fn scope(noderanges: &str) -> Scope {
+        let right = |range| json!({"right": "look", "noderange": (range != "*").then_some(range)});
+        let rights: Vec<_> = noderanges.split_whitespace().map(right).collect();
+        let token = json!({"name": "ops", "owner": "ann", "expires_ms": 1, "expired": false, "administrator": false,
+            "rights": rights});
+        Scope::of(&serde_json::from_value(token).expect("a token"))
+    }
+
+    /// Returns the cached activity of a scope. If it has none, this text becomes its activity.
+    async fn activity(caches: &Caches, scope: &Scope, text: &'static str) -> String {
+        let load = async move { Some(maud::html! { (text) }) };
+        caches.of(scope).activity.get(Duration::from_secs(5), MAX_AGE, load).await.expect("a value").0.clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn viewers_share_a_cached_page_only_if_they_may_look_at_the_same_noderanges() {
+        // Each list has the tokens of one scope.
+        let scopes: [&[&str]; 8] =
+            [&["*", "a *", "* b"], &[""], &["a", "a a"], &["b"], &["a b", "b a"], &["a c"], &["b c"], &["a b c"]];
+        let caches = Caches::default();
+        assert_eq!(activity(&caches, &Scope::Public, "public").await, "public");
+        for tokens in scopes.iter().chain(&scopes) {
+            for token in *tokens {
+                assert_eq!(activity(&caches, &scope(token), token).await, tokens[0], "{token}");
+            }
+        }
+        assert_eq!(activity(&caches, &Scope::Public, "other").await, "public");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_caches_of_unused_scopes_are_dropped() {
+        let caches = Caches::default();
+        let [unused, used] = ["a", "b"].map(|range| Arc::downgrade(&caches.of(&scope(range))));
+        for _ in 0..2 {
+            tokio::time::sleep(MAX_AGE / 2).await;
+            caches.of(&scope("b"));
+        }
+        assert!(unused.upgrade().is_none() && used.upgrade().is_some());
+    }
+}
