@@ -198,9 +198,9 @@ function resolveFragment() {
   return true;
 }
 
-function applyFilter() {
+function applyFilter(text) {
   const url = new URL(location);
-  url.searchParams.set("filter", document.forms.filter.filter.value);
+  url.searchParams.set("filter", text);
   url.searchParams.delete("page");
   history.replaceState(null, "", url);
   refresh();
@@ -209,7 +209,7 @@ function applyFilter() {
 function onInput(event) {
   if (event.target.form?.id !== "filter") return;
   clearTimeout(typing);
-  typing = setTimeout(applyFilter, TYPING_MS);
+  typing = setTimeout(applyFilter, TYPING_MS, event.target.value);
 }
 
 function onClick(event) {
@@ -222,7 +222,7 @@ function onClick(event) {
 
 function onSubmit(event) {
   event.preventDefault();
-  if (event.target === document.forms.filter) applyFilter();
+  if (event.target === document.forms.filter) applyFilter(event.target.filter.value);
   else if (event.target.matches("[role=search]")) navigate(`?${new URLSearchParams(new FormData(event.target))}`);
 }
 

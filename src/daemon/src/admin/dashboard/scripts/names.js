@@ -59,15 +59,16 @@ function countPlaces(places) {
   return [...counts.values()].sort((one, other) => other.count - one.count || compareNames(one.place.join(), other.place.join()));
 }
 
-// Draws how many rooms or racks there are, and the nodes in each. A place without a name of its own is none.
+// Draws how many rooms or racks there are, and the nodes in each. A place whose last name is empty does not count.
 function drawCounts(kind, places, labelOf) {
   const named = places.filter((place) => place.at(-1));
   const counts = countPlaces(named);
   if (counts.length === 0) return null;
-  const labels = counts.slice(0, NAMED_MAX).map(({ place, count }) => `${labelOf(place)}\u00a0(${count})`);
+  const labels = counts.slice(0, NAMED_MAX).map(({ place, count }) => `${labelOf(place)} (${count})`);
   if (counts.length > NAMED_MAX) labels.push(`and ${counts.length - NAMED_MAX} more`);
   const others = named.length < places.length && `; ${nodeCount(places.length - named.length)} in no ${kind}`;
-  return element("p.places", element("strong", `${counts.length} ${kind}${counts.length === 1 ? "" : "s"}: `), labels.join(", "), others);
+  const list = labels.map((label, index) => [index > 0 && " ", element("span.whole", label, index < labels.length - 1 && ",")]);
+  return element("p.places", element("strong", `${counts.length} ${kind}${counts.length === 1 ? "" : "s"}: `), list, others);
 }
 
 // Counts nodes by their rooms and racks. A rack is its room, row and name, because names repeat.
