@@ -5,13 +5,14 @@
 """
 
 import json
+import re
 import signal
 import socket
 import sys
 import traceback
 from functools import partial
 
-from dashboard_lab import PHONE, Lab, calls, launch, url_of
+from dashboard_lab import DESKTOP, PHONE, Lab, calls, launch, url_of
 from playwright.sync_api import expect, sync_playwright
 from sandbox import attempt, create_certificate, enter, run, spawn, wait_until, write
 
@@ -206,7 +207,7 @@ def test_double_click_and_refresh(lab: Lab) -> None:
 
 def test_rack_selection(lab: Lab) -> None:
     lab.define("z[1,10]u[08-10]", "'location.rack=z{n1}' 'net.ipv4_address=10.0.{n1}.{n2}'")
-    tab = lab.sign_in("racks switch")
+    tab = lab.sign_in("racks switch", "?filter=")
     field = tab.page.get_by_label("Filter the nodes")
     field.fill("rack=z1,-rack=Z1")
     tab.shows("#rows .message", "did you mean z1?")
@@ -215,6 +216,15 @@ def test_rack_selection(lab: Lab) -> None:
     expect(tab.page.locator("#selection")).to_be_hidden()
     tab.click("Select 3 nodes anyway")
     tab.click("Clear")
+    tab.page.get_by_label("Select this page").click()
+    tab.shows("dialog", "did you mean z1?")
+    tab.click("Close")
+    expect(tab.page.locator("#rows input:checked")).to_have_count(0)
+    tab.page.get_by_label("Select this page").click()
+    tab.click("Select 3 nodes anyway")
+    tab.click("Clear")
+    field.fill("10.0.1.8")
+    expect(tab.page.locator("#rows th.name")).to_have_text(["z1u08"])
     field.fill("z1")
     tab.shows("#interpretation", "rack z1")
     tab.click("Select 3 nodes")
@@ -225,7 +235,7 @@ def test_rack_selection(lab: Lab) -> None:
         tab.shows(f"#rows [aria-sort={direction}]", "Address")
     expect(tab.page.locator("#rows th.name")).to_have_text(["z10u10", "z10u09", "z10u08"])
     tab.click("Select 3 nodes")
-    tab.shows("#selection", "6 nodes")
+    tab.shows("#selection", "6 nodes selected, 3 not shown", "z[1,10]u[08-10]")
 
     tab.choose_power("Power on")
     tab.shows("dialog", "z[1,10]u[08-10]", "2 racks: z1 (3), z10 (3)")
@@ -240,6 +250,81 @@ def test_rack_selection(lab: Lab) -> None:
     tab.has_result("done", "z[1,10]u[08-10]")
 
 
+def test_racks_with_one_name(lab: Lab) -> None:
+    for nodes, room, row in ("yard[1-2]", "'Hall X'", "Y"), ("yard[3-4]", "'Hall X'", "W"), ("yard5", "'Hall Z'", "W"):
+        lab.define(nodes, f"location.room={room} location.row={row} location.rack=Q1")
+    tab = lab.sign_in("namesakes switch", "?filter=Q1")
+    tab.shows("#interpretation", "3 racks")
+    tab.click("Select 5 nodes")
+    for action in "Power", "Identify", "Reserve", "Release":
+        tab.click(action)
+        tab.shows("dialog", "2 rooms", "3 racks: Hall X · Row W · Q1 (2), Hall X · Row Y · Q1 (2), Hall Z · Row W · Q1 (1)")
+        tab.click("Close")
+    tab.click("Clear")
+    tab.page.get_by_role("link", name="Hall X · Row Y · Q1").click()
+    tab.click("Select 2 nodes")
+    tab.choose_power("Power off")
+    tab.shows("dialog", "1 room: Hall X (2)", "1 rack: Row Y · Q1 (2)")
+    tab.finish("done")
+    assert [calls(f"yard{number}") for number in range(1, 6)] == [["power off"]] * 2 + [[]] * 3
+
+
+def test_views(lab: Lab) -> None:
+    write("machines/view2.health", "warning: PSU 2: no input")
+    lab.define("view[1-2]", "collective.monitor.health=1h location.rack=V")
+    signed_in = lab.sign_in("viewer look", "#nodes")
+    for tab in signed_in, lab.open("http://127.0.9.1:7462/#nodes"):
+        page = tab.page
+        rows = page.locator("#rows th.name")
+        tab.shows("#views [aria-current]", "Nodes")
+        page.get_by_label("Filter the nodes").fill("view")
+        expect(rows).to_have_text(["view2", "view1"])
+        expect(page.locator("#rows tr", has_text="view2")).to_contain_text("PSU 2: no input")
+        expect(page.get_by_role("link", name="Site")).to_have_count(0)
+        assert rows.first.bounding_box()["y"] < DESKTOP["height"] / 3
+
+        # The address has the filter and the panel, and the history has each view.
+        page.get_by_role("link", name="view1").click()
+        tab.shows("#details h2", "view1")
+        page.reload()
+        tab.shows("#details h2", "view1")
+        page.keyboard.press("Escape")
+        expect(rows).to_have_count(2)
+        page.get_by_role("link", name="Overview").click()
+        tab.shows("#racks", "view1")
+        expect(page.locator("#nodes")).to_have_count(0)
+        page.go_back()
+        expect(page.get_by_label("Filter the nodes")).to_have_value("view")
+        page.go_forward()
+        page.locator("#headline a.warning").click()
+        tab.shows("#rows .chips .current", "Warning")
+        page.get_by_role("link", name="Overview").click()
+        page.locator("#racks a.name[title=V]").click()
+        page.get_by_role("link", name="List these nodes").click()
+        tab.shows("#interpretation", "rack V")
+        expect(page.locator("#details")).to_be_hidden()
+
+
+def test_skipped_nodes_get_no_command(lab: Lab) -> None:
+    lab.define("skip[5-8]")
+    lab.cli("reserve skip[7-8] --for 1h other-project")
+    tab = lab.sign_in("skipper switch", "?filter=skip")
+    tab.click("Select 4 nodes")
+    tab.choose_power("Power cycle")
+    tab.shows("dialog .preview", "skip[5-6]: power cycle", "skip[7-8]: reserved by", "Skipped")
+    expect(tab.confirm).to_have_text("Power cycle 2 nodes")
+    tab.finish("): done")
+    assert [calls(f"skip{number}") for number in range(5, 9)] == [["power cycle"]] * 2 + [[]] * 2
+    for action, text in ("Jobs", "skip[5-6]: 2 done"), ("Reserve", "skip[7-8]"):
+        tab.click(action)
+        if action == "Reserve":
+            tab.page.get_by_label("Reason").fill("mine")
+        tab.shows("dialog", text)
+        expect(tab.page.locator("dialog")).not_to_contain_text(re.compile(r"\[\d:"))
+        tab.click("Close")
+    lab.cli("release skip[7-8]")
+
+
 def test_reservations(lab: Lab) -> None:
     lab.define("e[1-2]", "location.rack=E")
     tab = lab.sign_in("reserver switch", "?rack=E")
@@ -252,7 +337,7 @@ def test_reservations(lab: Lab) -> None:
     expect(tab.confirm).to_have_text("Reset e1")
     tab.confirm.click()
     tab.has_result("done", "e1")
-    tab.has_result("failed", "e2")
+    expect(tab.page.locator("dialog")).not_to_contain_text("e2")
     tab.click("Close")
     tab.choose_power("Power off")
     tab.page.get_by_label("Override").check()
@@ -401,12 +486,15 @@ def test_resend_by_the_browser(lab: Lab) -> None:
 def test_keyboard_at_phone_width(lab: Lab) -> None:
     node = "node-with-a-long-name-that-does-not-fit-on-a-phone-0001"
     lab.define(node)
-    tab = lab.open(url_of(1) + "?filter=phone", PHONE)
+    tab = lab.open(url_of(1), PHONE)
     keyboard = tab.page.keyboard
     expect(tab.page.get_by_label("API token")).to_be_focused()
     keyboard.type(lab.token("keyboard all") + "\n")
-    tab.tab_to(tab.page.get_by_role("link", name="Node table"))
+    tab.tab_to(tab.page.get_by_role("link", name="Nodes", exact=True))
     keyboard.press("Enter")
+    tab.tab_to(tab.page.get_by_label("Filter the nodes"))
+    keyboard.type("phone")
+    expect(tab.page.locator("#rows th.name")).to_have_count(1)
     tab.tab_to(tab.page.get_by_label(f"Select {node}"))
     keyboard.press("Space")
     lab.cli(f"attrib {node} location.rack=K9")
@@ -444,6 +532,9 @@ def test_open_page(lab: Lab) -> None:
         tab.find(node)
         tab.shows("#details", "(address hidden)")
         assert not any(text in tab.page.content() for text in ("192.0.2.7", "private-host", "data-action", "token/"))
+    tab.page.goto("http://127.0.9.1:7462/?filter=j[1-2]")
+    tab.shows("#rows", "power: (address hidden): Network is unreachable")
+    assert not any(text in tab.page.content() for text in ("192.0.2.7", "private-host"))
     assert tab.page.request.post("http://127.0.9.1:7462/v1/requests/status").status == 404
     lab.cli("node remove j1,j2 -y")
 

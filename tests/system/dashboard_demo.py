@@ -3,7 +3,7 @@
 
     BIN=target/release tests/system/dashboard_demo.py [/DIRECTORY]        as root, with the Python package playwright
 
-The directory gets the screenshots. The README shows desktop-node.png.
+The directory gets the screenshots. The README shows desktop-node.png, and the dashboard's guide desktop-nodes.png.
 """
 
 import re
@@ -32,6 +32,9 @@ def tour(tab: Tab, token: str, prefix: str) -> None:
         tab.inspect(name, text)
         capture(name.lower())
     tab.page.keyboard.press("Escape")
+    tab.page.get_by_role("link", name="Nodes", exact=True).click()
+    tab.shows("#rows", "Fan 3: 1200 RPM")
+    capture("nodes")
     tab.page.get_by_label("Filter the nodes").fill("gpu")
     tab.click("Select 11 nodes")
     tab.shows("#selection", "11 nodes")

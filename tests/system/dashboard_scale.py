@@ -42,8 +42,9 @@ def fetch(token: str, query: str) -> bytes:
     return connection.getresponse().read()
 
 
-def is_complete(page: bytes, token: str) -> bool:
-    return "1–50 of".encode() in page and b"still loading" not in page and (b"data-action" in page) == bool(token)
+def is_complete(page: bytes, token: str, query: str) -> bool:
+    content = "1–50 of" if query else "10,000 nodes"
+    return content.encode() in page and b"still loading" not in page and (b"data-action" in page) == bool(token)
 
 
 def sample(lab: Lab, token: str | None, query: str = "") -> dict[str, float]:
@@ -52,7 +53,7 @@ def sample(lab: Lab, token: str | None, query: str = "") -> dict[str, float]:
     page = b"" if token is None else fetch(token, query)
     took = time.monotonic() - began
     time.sleep(max(0, INTERVAL_SECONDS - took))
-    if token is not None and not is_complete(page, token):
+    if token is not None and not is_complete(page, token, query):
         print(f"repeating a sample that was incomplete after {took:.1f} s")
         return {}
     return {"processor ms": processor_ms(lab) - used, "response ms": took * 1000, "kB": len(page) / 1000}
@@ -77,11 +78,11 @@ def measure(lab: Lab) -> None:
 
 
 def act_on_all_nodes(lab: Lab) -> None:
-    tab = lab.sign_in("operator switch")
+    tab = lab.sign_in("operator switch", "?filter=")
     tab.click("Select 10,000 nodes")
     tab.choose_power("Reset")
     expect(tab.confirm).to_be_enabled()
-    tab.shows("dialog .preview", "10000")
+    tab.shows("dialog .preview", "n[1-30,131-10000]: power reset")
     tab.click("Close")
     tab.click("Reserve")
     tab.page.get_by_label("Reason").fill("site maintenance")
