@@ -126,7 +126,7 @@ impl Cells {
         }
     }
 
-    /// Returns whether a word is one of the addresses, or whole parts at its start. A comma may follow it, as in a cell.
+    /// Returns whether a word is an address, or whole parts at its start. A comma may follow it, as in a cell.
     pub(super) fn has_address(&self, word: &str) -> bool {
         let word = word.trim_end_matches(',');
         let mut addresses = self.addresses.split(',').chain([self.bmc.as_str()]).map(str::trim);

@@ -163,9 +163,10 @@ fn details(content: &Content) -> Markup {
 }
 
 fn navigation(current: PageView) -> Markup {
+    let views = [(PageView::Overview, "Overview", "./"), (PageView::Nodes, "Nodes", "?filter=")];
     html! {
         nav #views data-live aria-label="Views" {
-            @for (view, title, link) in [(PageView::Overview, "Overview", "./"), (PageView::Nodes, "Nodes", "?filter=")] {
+            @for (view, title, link) in views {
                 a href=(link) aria-current=[(view == current).then_some("page")] { (title) }
             }
         }

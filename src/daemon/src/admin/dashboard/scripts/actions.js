@@ -87,13 +87,14 @@ async function planPower(subject, { command, anyway }) {
   const reservations = await previewReservations(found.folded, Boolean(anyway));
   const { nodes, folded } = await withoutSkipped(found, reservations.refusing);
   const exceptions = [reservations.warnings, skipped(found)];
-  if (nodes.length === 0) return { nodes, label: command, preview: [element("p.effect", "No node is changed."), exceptions] };
 
   const call = { action: "power", arguments: [POWER_COMMANDS[command]] };
-  const target = { nodes: folded, anyway: Boolean(anyway) };
+  // If all nodes are skipped, the preview still finds out whether the member would refuse anyway.
+  const target = { nodes: folded || found.folded, anyway: Boolean(anyway) };
   const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run: call } };
   // The API previews only jobs. Their checks and warnings apply to a direct call too, but they ignore reservations.
   const { notes, warnings } = await send({ request: "preview", question: asJob });
+  if (nodes.length === 0) return { nodes, label: command, preview: [element("p.effect", "No node is changed."), exceptions] };
   return {
     request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...call },
     namedAt: found.named_at,
