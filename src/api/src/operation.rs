@@ -4,6 +4,8 @@
 //! module parses them, and other code decides by the result. It is not part of the library's public API.
 
 mod class;
+pub mod output;
+pub mod sensors;
 
 use std::num::NonZeroUsize;
 use std::time::Duration;

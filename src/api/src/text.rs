@@ -1,5 +1,9 @@
 //! Words for messages and hints that both members and clients write. It is not part of the library's public API.
 
+pub mod abbreviation;
+pub mod confluent_sensors;
+pub mod template;
+
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::{MemberName, SiteName, natural_cmp};

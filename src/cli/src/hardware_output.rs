@@ -1,72 +1,20 @@
 //! Adds typed values to the JSON results of `sensors`, `inventory` and `firmware`.
-//!
-//! On request, the built-in actions follow each line with its value in JSON. A line without one, from a custom action
-//! or a manager of 0.5, is parsed instead. A line in another format yields no value.
 
 pub(crate) mod bios;
 pub(crate) mod firmware;
 pub(crate) mod inventory;
-pub(crate) mod sensors;
 
 use std::borrow::Cow;
 
 use collective_api::ActionResult;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::Number;
+pub(crate) use collective_api::operation::output::{Entry, NOT_READ, Protocol, TYPED, entries};
+use collective_api::operation::output::{VALUE_MARK, number, split_mark};
+pub(crate) use collective_api::operation::sensors;
+use serde::Serialize;
 
 use self::firmware::Firmware;
 use self::inventory::Inventory;
 use self::sensors::Sensor;
-
-/// The prefix of the line in which `bmc` lists the resources that it could not read.
-pub(crate) const NOT_READ: &str = "not read: ";
-
-/// The second argument with which the built-in actions print values.
-pub(crate) const TYPED: &str = "typed";
-/// The prefix of a line that contains a typed value.
-const VALUE_MARK: char = '\u{1e}';
-
-/// The protocol with which a value was read.
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Protocol {
-    Ipmi,
-    Redfish,
-}
-
-/// A line of standard output, with the JSON that follows it.
-#[derive(Clone, Copy)]
-pub(crate) struct Entry<'a> {
-    pub(crate) line: &'a str,
-    json: Option<&'a str>,
-}
-
-impl<'a> Entry<'a> {
-    /// Returns the value; none if there is none, or if the masking of a secret has broken it.
-    pub(crate) fn value<T: DeserializeOwned>(self) -> Option<T> {
-        serde_json::from_str(self.json?).ok()
-    }
-
-    /// Returns what the BMC did not return, if the line names that.
-    pub(crate) fn unread(self) -> Option<&'a str> {
-        if self.json.is_some() { None } else { self.line.strip_prefix(NOT_READ) }
-    }
-}
-
-/// Returns the lines of standard output with their values.
-pub(crate) fn entries(result: &ActionResult) -> impl Iterator<Item = Entry<'_>> {
-    let mut entries: Vec<Entry<'_>> = Vec::new();
-    for line in result.lines(false) {
-        match (line.strip_prefix(VALUE_MARK), entries.last_mut()) {
-            (None, _) => entries.push(Entry { line, json: None }),
-            // Truncated output may have lost the line of a value.
-            (Some(json), Some(last)) if last.json.is_none() => last.json = Some(json),
-            (Some(_), _) => {}
-        }
-    }
-    entries.into_iter()
-}
 
 /// Keeps those lines of the standard output for which `keep` is true, and all of standard error.
 pub(crate) fn keep_lines(result: &mut ActionResult, mut keep: impl FnMut(&str) -> bool) {
@@ -136,24 +84,6 @@ impl<'a> TypedResult<'a> {
         let mut plain = result.clone();
         keep_lines(&mut plain, |line| !line.starts_with(VALUE_MARK));
         Self { result: Cow::Owned(plain), report: Some(Report { values, not_read }) }
-    }
-}
-
-/// Splits a line from the mark at its end, such as ` (warning)`, if it has one of these.
-fn split_mark<'a>(line: &'a str, marks: &[&'static str]) -> (&'a str, Option<&'static str>) {
-    if let Some((bare, last)) = line.strip_suffix(')').and_then(|line| line.rsplit_once(" ("))
-        && let Some(mark) = marks.iter().find(|mark| **mark == last)
-    {
-        return (bare, Some(*mark));
-    }
-    (line, None)
-}
-
-/// Parses a finite number. An integer stays an integer.
-fn number(text: &str) -> Option<Number> {
-    match text.parse::<i64>() {
-        Ok(integer) => Some(integer.into()),
-        Err(_) => Number::from_f64(text.parse().ok()?),
     }
 }
 

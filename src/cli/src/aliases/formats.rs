@@ -2,18 +2,18 @@
 //! another form, such as one of a custom action, stays as it is.
 
 use collective_api::ActionResult;
-use serde::Deserialize;
+use collective_api::text::confluent_sensors::{
+    FAILED, Health, capitalized, is_beyond_recovery, reading, severity, states, unit,
+};
 
 use crate::hardware_output::firmware::Firmware;
-use crate::hardware_output::sensors::{Sensor, State};
+use crate::hardware_output::sensors::Sensor;
 use crate::hardware_output::{Entry, Protocol, entries};
 
 /// What the action `power` prints after it has reset a node.
 const WAS_RESET: &str = "on->reset";
 /// The verdicts of the action `health` that have a cause.
 const BAD_VERDICTS: [&str; 3] = ["warning", "critical", "unknown"];
-/// Confluent's word for the health of a sensor beyond a non-recoverable threshold.
-const FAILED: &str = "failed";
 
 /// The output format of one of Confluent's commands.
 #[derive(Clone, Debug)]
@@ -40,14 +40,6 @@ struct Output {
     lines: Vec<String>,
     /// What Confluent's format has no place for. It goes to standard error.
     notes: Vec<String>,
-}
-
-/// The typed value of the action `health`.
-#[derive(Deserialize)]
-struct Health {
-    faults: Vec<Sensor>,
-    gaps: Option<String>,
-    protocol: Protocol,
 }
 
 impl ConfluentFormat {
@@ -135,56 +127,10 @@ fn ipmi_firmware_line(image: &Firmware) -> Option<String> {
     is_bmc.then(|| format!("BMC Version: {}", image.version))
 }
 
-/// Returns the reading. Confluent computes those of IPMI as floating-point numbers, and takes those of Redfish as they
-/// are.
-fn reading(sensor: &Sensor) -> Option<String> {
-    let value = sensor.value.as_ref()?;
-    let keeps_form = value.is_f64() || sensor.protocol == Some(Protocol::Redfish);
-    Some(if keeps_form { value.to_string() } else { format!("{value}.0") })
-}
-
-fn unit(sensor: &Sensor) -> &str {
-    match sensor.unit.as_deref().unwrap_or_default() {
-        "degrees C" => "°C",
-        "degrees F" => "°F",
-        "degrees K" => "K",
-        other => other,
-    }
-}
-
 /// Returns the health of a sensor, unless it is good, and its states.
 fn description(sensor: &Sensor) -> String {
     let words: Vec<_> = severity(sensor).map(str::to_owned).into_iter().chain(states(sensor)).collect();
     words.join(",")
-}
-
-fn severity(sensor: &Sensor) -> Option<&'static str> {
-    match sensor.state? {
-        State::Critical if is_beyond_recovery(sensor) => Some(FAILED),
-        State::Critical => Some("critical"),
-        State::Warning => Some("warning"),
-        _ => None,
-    }
-}
-
-fn is_beyond_recovery(sensor: &Sensor) -> bool {
-    sensor.crossed.iter().any(|threshold| matches!(&**threshold, "lower non-recoverable" | "upper non-recoverable"))
-}
-
-fn states(sensor: &Sensor) -> Vec<String> {
-    let mut states: Vec<_> = sensor.crossed.iter().map(|threshold| format!("{threshold} threshold")).collect();
-    states.extend(sensor.detail.iter().flat_map(|detail| detail.split(", ")).map(capitalized));
-    match sensor.state {
-        Some(State::Unavailable | State::Off | State::Unused) => states.push("Unavailable".to_owned()),
-        Some(State::Absent) => states.push("Absent".to_owned()),
-        _ => {}
-    }
-    states
-}
-
-fn capitalized(words: &str) -> String {
-    let mut letters = words.chars();
-    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
 #[cfg(test)]

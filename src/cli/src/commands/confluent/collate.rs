@@ -1,19 +1,19 @@
 //! `collate`: reads lines of the form `NODE: TEXT`, and prints each distinct output once, with the nodes that have it.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::ErrorCode;
+use collective_api::text::abbreviation::{Groups, abbreviated, groups_by_size};
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
-use collective_nodes::noderange::fold;
 use collective_types::name::natural_cmp;
 use similar::{Algorithm, ChangeTag};
 
-use super::template::{groups_of, read_nodes};
+use super::template::read_nodes;
 use crate::context::{Context, Failure, refuse};
 
 const RULE: &str = "====================================";
@@ -73,9 +73,6 @@ struct Block<'a> {
     lines: Vec<&'a str>,
 }
 
-/// The nodes of each group, the largest group first.
-type Groups = Vec<(String, BTreeSet<String>)>;
-
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Failure> {
     if cx.io.stdin_is_terminal {
         return Err(refuse(
@@ -84,7 +81,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Fa
             "nodepower NODES | collate",
         ));
     }
-    let groups = if args.abbreviate { Some(read_groups(cx)?) } else { None };
+    let groups = if args.abbreviate { Some(groups_by_size(&read_nodes(cx, EVERYTHING, [GROUPS])?)) } else { None };
     let redraws = args.watch && cx.io.stdout_is_terminal;
 
     let mut outputs = Outputs::default();
@@ -153,18 +150,6 @@ fn append_to_logs(pattern: &str, text: &str) -> Result<(), Failure> {
         file.write_all(lines.as_bytes()).map_err(failed)?;
     }
     Ok(())
-}
-
-fn read_groups(cx: &mut Context<'_, '_>) -> Result<Groups, Failure> {
-    let mut groups: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for node in read_nodes(cx, EVERYTHING, [GROUPS])? {
-        for group in groups_of(&node) {
-            groups.entry(group.to_owned()).or_default().insert(node.node.clone());
-        }
-    }
-    let mut groups: Groups = groups.into_iter().collect();
-    groups.sort_by_key(|(_, nodes)| Reverse(nodes.len()));
-    Ok(groups)
 }
 
 impl Outputs {
@@ -259,20 +244,6 @@ fn differences(base: &[&str], other: &[&str]) -> String {
     text
 }
 
-/// Returns a noderange of the largest groups that are wholly among the nodes, and of ranges for the rest.
-fn abbreviated(nodes: &[&str], groups: &Groups) -> String {
-    let mut rest: BTreeSet<&str> = nodes.iter().copied().collect();
-    let mut whole_groups = Vec::new();
-    for (group, members) in groups {
-        if members.iter().all(|node| rest.contains(node.as_str())) {
-            rest.retain(|node| !members.contains(*node));
-            whole_groups.push(group.as_str());
-        }
-    }
-    let parts = [fold(whole_groups), fold(rest)];
-    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -309,13 +280,6 @@ mod tests {
     fn indentation_and_lines_without_a_node_are_kept() {
         assert_eq!(report("", "n1: a\nn1:   b: c\nstray\n"), "=|n1|=|a|  b: c||=|UNKNOWN|=|stray||");
         assert_eq!(report("", ""), "");
-    }
-
-    #[test]
-    fn only_whole_groups_abbreviate_a_list() {
-        let group = |name: &str, nodes: &[&str]| (name.to_owned(), nodes.iter().map(|&node| node.to_owned()).collect());
-        let groups = vec![group("big", &["n1", "n2", "n9"]), group("gpu", &["n1", "n2"]), group("one", &["n1"])];
-        assert_eq!(abbreviated(&["n1", "n2", "n3", "n4", "n5"], &groups), "gpu,n[3:5]");
     }
 
     #[test]

@@ -3,49 +3,63 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
-use super::{Entry, NOT_READ, Protocol, number, split_mark};
+use super::output::{Entry, NOT_READ, Protocol, number, split_mark};
 
-pub(crate) const ACTION: &str = "sensors";
+/// The name of the action.
+pub const ACTION: &str = "sensors";
 
 /// A sensor as `-o json` prints it.
 #[derive(Deserialize, Serialize)]
-pub(crate) struct Sensor {
-    pub(crate) name: String,
-    pub(crate) value: Option<Number>,
-    pub(crate) unit: Option<String>,
+pub struct Sensor {
+    /// Its name, which is unique within a node.
+    pub name: String,
+    /// Its reading.
+    pub value: Option<Number>,
+    /// The unit of the reading, such as `degrees C`.
+    pub unit: Option<String>,
     /// `None` if the sensor has only a description that does not indicate its health.
-    pub(crate) state: Option<State>,
-    pub(crate) detail: Option<String>,
+    pub state: Option<State>,
+    /// Its states in words, separated by commas.
+    pub detail: Option<String>,
     /// The thresholds that the BMC reports as crossed, such as `upper critical`.
     #[serde(default, skip_serializing)]
-    pub(crate) crossed: Vec<String>,
+    pub crossed: Vec<String>,
     /// `None` from a custom action, or a manager of 0.8.
     #[serde(skip_serializing)]
-    pub(crate) protocol: Option<Protocol>,
+    pub protocol: Option<Protocol>,
     /// Its cell in a table: the number, or else the state in words.
     #[serde(skip_serializing)]
-    pub(crate) cell: String,
+    pub cell: String,
 }
 
+/// The state of a sensor.
 #[derive(Clone, Copy, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum State {
+pub enum State {
+    /// It is healthy.
     Ok,
+    /// It needs attention.
     Warning,
+    /// It has a fault.
     Critical,
+    /// It has no reading.
     Unavailable,
+    /// Its slot is empty.
     Absent,
+    /// It has no power.
     Off,
+    /// It is disabled, or a spare.
     Unused,
 }
 
 impl Sensor {
     /// Returns the sensor of a line; none if the line is about no sensor.
-    pub(crate) fn of(entry: Entry<'_>) -> Option<Self> {
+    pub fn of(entry: Entry<'_>) -> Option<Self> {
         entry.value().or_else(|| Self::parse(entry.line))
     }
 
-    pub(crate) const fn is_faulty(&self) -> bool {
+    /// Returns whether its state is warning or critical.
+    pub const fn is_faulty(&self) -> bool {
         matches!(self.state, Some(State::Warning | State::Critical))
     }
 
