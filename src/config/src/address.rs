@@ -1,6 +1,7 @@
 //! Parses addresses to listen on and to advertise in their common notations.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, de::Error};
 
@@ -22,6 +23,38 @@ pub(super) fn parse(text: &str) -> Result<SocketAddr, String> {
             "invalid listen address {text:?}; use a local IP address without a scheme, such as 10.0.0.1:PORT, or \
              [::]:PORT for all addresses"
         ))
+    }
+}
+
+/// The port of Confluent's HTTP API.
+const CONFLUENT_PORT: u16 = 4005;
+
+/// The address of Confluent's HTTP API. It is a loopback address, because clients send their tokens without TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ConfluentAddress(pub(super) SocketAddr);
+
+impl FromStr for ConfluentAddress {
+    type Err = String;
+
+    /// Parses an address with or without a port. A port alone means 127.0.0.1.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let numeric = text.trim().replace("localhost", "127.0.0.1");
+        let address = if let Ok(port) = numeric.parse::<u16>() {
+            Some((Ipv4Addr::LOCALHOST, port).into())
+        } else if let Ok(address) = numeric.trim_matches(['[', ']']).parse::<IpAddr>() {
+            Some((address, CONFLUENT_PORT).into())
+        } else {
+            numeric.parse::<SocketAddr>().ok()
+        };
+        address.filter(|address| address.ip().is_loopback()).map(Self).ok_or_else(|| {
+            format!("Confluent's API has no TLS, so it needs a loopback address, such as 127.0.0.1:{CONFLUENT_PORT}")
+        })
+    }
+}
+
+impl<'de> Deserialize<'de> for ConfluentAddress {
+    fn deserialize<D: Deserializer<'de>>(value: D) -> Result<Self, D::Error> {
+        String::deserialize(value)?.parse().map_err(D::Error::custom)
     }
 }
 

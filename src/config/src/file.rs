@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use serde::Deserialize;
 
-use super::{ConfigError, Layer, address};
+use super::{ConfigError, FullLayer, address};
 
 /// The maximum size of a file in bytes. A real one has a few thousand.
 const BYTES_MAX: u64 = 1 << 20;
@@ -24,7 +24,7 @@ const PIPE_WITHIN: Duration = Duration::from_secs(2);
 /// # Errors
 /// [`ConfigError::Read`] when the file cannot be read or is not a configuration file; otherwise [`ConfigError::Parse`]
 /// with the position.
-pub(super) fn read(path: &Path) -> Result<Layer, ConfigError> {
+pub(super) fn read(path: &Path) -> Result<FullLayer, ConfigError> {
     let refuse = |reason: String| ConfigError::Read { path: path.to_owned(), reason };
     let bytes = read_bytes(path).map_err(|error| {
         refuse(match error.kind() {
@@ -54,13 +54,13 @@ pub(super) fn read(path: &Path) -> Result<Layer, ConfigError> {
 }
 
 /// Parses the text of a file. The key `listen` fills two fields of the layer, so it is read separately.
-fn parse(text: &str) -> Result<Layer, toml::de::Error> {
+fn parse(text: &str) -> Result<FullLayer, toml::de::Error> {
     #[derive(Deserialize)]
     struct Listen {
         #[serde(default, deserialize_with = "address::deserialize_list")]
         listen: Vec<SocketAddr>,
     }
-    let layer: Layer = toml::from_str(text)?;
+    let layer: FullLayer = toml::from_str(text)?;
     Ok(layer.listening_on(&toml::from_str::<Listen>(text)?.listen))
 }
 
@@ -184,7 +184,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("writable");
         assert!(read(folder.path()).expect_err("wrong").to_string().ends_with("it is a directory; specify a file"));
         assert!(read(Path::new("/dev/zero")).expect_err("wrong").to_string().contains("limit of 1 MiB"));
-        assert_eq!(read(Path::new("/dev/null")).expect("empty"), Layer::default());
+        assert_eq!(read(Path::new("/dev/null")).expect("empty"), FullLayer::default());
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod address;
 mod allocator;
 mod boot;
 mod file;
+mod full;
 mod host;
 mod levels;
 
@@ -22,7 +23,9 @@ use collective_types::name::MemberName;
 use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
+use address::ConfluentAddress;
 pub use allocator::{restart_with_allocator_settings, tune_system_allocator};
+pub use full::FullConfig;
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 
@@ -158,7 +161,7 @@ macro_rules! from_text {
     )*};
 }
 
-from_text!(String, PathBuf, MemberName, LogFilter, usize, bool);
+from_text!(String, PathBuf, MemberName, LogFilter, usize, bool, ConfluentAddress);
 
 impl FromText for SocketAddr {
     fn from_text(text: &str) -> Result<Self, String> {
@@ -187,9 +190,15 @@ impl FromText for Vec<SetupItem> {
     }
 }
 
-/// Defines the keys once, and generates a layer, in which any key may be missing, and the code that merges layers.
+/// Defines the keys once, and generates the layers, in which any key may be missing, and the code that merges them.
+///
+/// [`Layer`] and [`Config`] cannot get new fields without breaking programs, so new keys follow the word `@added`.
 macro_rules! keys {
-    ($($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*) => {
+    (
+        $($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*
+        @added
+        $($(#[$added_doc:meta])* $added:ident: $added_type:ty, $added_variable:literal;)*
+    ) => {
         /// One layer of configuration: the keys that it sets.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
         #[serde(deny_unknown_fields)]
@@ -200,7 +209,40 @@ macro_rules! keys {
             pub listen_also: Vec<SocketAddr>,
         }
 
-        impl Layer {
+        impl From<Layer> for FullLayer {
+            fn from(layer: Layer) -> Self {
+                Self { $($key: layer.$key,)* $($added: None,)* listen_also: layer.listen_also }
+            }
+        }
+
+        impl From<FullLayer> for Layer {
+            fn from(layer: FullLayer) -> Self {
+                Self { $($key: layer.$key,)* listen_also: layer.listen_also }
+            }
+        }
+
+        /// The keys of [`Config`], in the order in which they are shown. [`FullConfig::KEYS`] has all keys.
+        pub const KEYS: &[&str] = &[$(stringify!($key)),*];
+
+        full_layer! {
+            $($(#[$doc])* $key: $type, $variable;)*
+            $($(#[$added_doc])* $added: $added_type, $added_variable;)*
+        }
+    };
+}
+
+/// Generates the layer that has all keys.
+macro_rules! full_layer {
+    ($($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*) => {
+        #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct FullLayer {
+            $($(#[$doc])* $key: Option<$type>,)*
+            #[serde(skip)]
+            listen_also: Vec<SocketAddr>,
+        }
+
+        impl FullLayer {
             /// Reads the layer from the environment variables.
             fn from_environment(environment: &Environment) -> Result<Self, ConfigError> {
                 let mut layer = Self::default();
@@ -225,8 +267,10 @@ macro_rules! keys {
             }
         }
 
-        /// The keys in the order in which they are shown.
-        pub const KEYS: &[&str] = &[$(stringify!($key)),*];
+        impl FullConfig {
+            /// All keys, in the order in which they are shown.
+            pub const KEYS: &[&str] = &[$(stringify!($key)),*];
+        }
     };
 }
 
@@ -278,9 +322,14 @@ keys! {
     boot_pool: String, "COLLECTIVE_BOOT_POOL";
     /// The parts of the local setup in which this member may differ from the others.
     setup_ignore: Vec<SetupItem>, "COLLECTIVE_SETUP_IGNORE";
+    @added
+    /// Whether Confluent's API is served on a socket.
+    confluent_socket: bool, "COLLECTIVE_CONFLUENT_SOCKET";
+    /// The address at which it is served over HTTP.
+    confluent_http: ConfluentAddress, "COLLECTIVE_CONFLUENT_HTTP";
 }
 
-impl Layer {
+impl FullLayer {
     /// Sets the addresses to listen on, unless there are none.
     fn listening_on(self, addresses: &[SocketAddr]) -> Self {
         match addresses {
@@ -300,7 +349,7 @@ impl Layer {
     }
 }
 
-/// The configuration in force.
+/// The configuration in force. [`FullConfig`] adds the keys of Confluent's API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Config {
     /// This member's name. If none, it is derived from the host name; see [`Config::member_name`].
@@ -396,8 +445,12 @@ pub struct Overrides {
 impl Config {
     /// Returns each key with its value, as a line of a configuration file. A key without a value is a comment.
     pub fn lines(&self) -> Vec<String> {
+        self.lines_of(KEYS, serde_json::to_value(self).unwrap_or_default())
+    }
+
+    /// Returns the lines for these keys of `all`, which contains this configuration.
+    fn lines_of(&self, keys: &[&str], mut all: serde_json::Value) -> Vec<String> {
         // Strings, numbers, booleans and arrays are the same in JSON and TOML.
-        let mut all = serde_json::to_value(self).unwrap_or_default();
         if !self.listen_also.is_empty() {
             all["listen"] = self.listen_addresses().map(|address| address.to_string()).collect();
         }
@@ -405,7 +458,7 @@ impl Config {
             Some(value) => format!("{key} = {value}"),
             None => format!("# {key} ="),
         };
-        KEYS.iter().map(line).collect()
+        keys.iter().map(line).collect()
     }
 
     /// Returns all UDP addresses to listen on.
@@ -418,16 +471,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] for the first error, with file, line and column.
     pub fn load(path: Option<&Path>, overrides: Overrides) -> Result<(Self, Origins), ConfigError> {
-        let mut merged = Layer::default();
-        let mut origins: Origins = KEYS.iter().map(|key| (*key, Origin::Default)).collect();
-        for file in files(path)? {
-            let layer = file::read(&file)?;
-            layer.over(&mut merged, &mut origins, |_, _| Origin::File(file.clone()));
-        }
-        let variables = Layer::of_variables(overrides.environment)?;
-        variables.over(&mut merged, &mut origins, |_, variable| Origin::Variable(variable.to_owned()));
-        overrides.flags.over(&mut merged, &mut origins, |key, _| Origin::Flag(flag_of(key)));
-        Ok((merged.into(), origins))
+        FullConfig::load(path, overrides).map(|(config, origins)| (config.base, origins))
     }
 
     /// Returns the timing that the configuration sets; none if it leaves `profile` at its default.
@@ -561,6 +605,14 @@ impl DaemonArgs {
     /// # Errors
     /// As [`Config::load`].
     pub fn load(self, environment: Environment) -> Result<(Config, Origins), ConfigError> {
+        self.load_full(environment).map(|(config, origins)| (config.base, origins))
+    }
+
+    /// Like [`Self::load`], with all keys.
+    ///
+    /// # Errors
+    /// As [`Config::load`].
+    pub fn load_full(self, environment: Environment) -> Result<(FullConfig, Origins), ConfigError> {
         let file = self.config.or_else(|| environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
         let flags = Layer {
             name: self.name,
@@ -587,7 +639,8 @@ impl DaemonArgs {
             value,
             message,
         })?;
-        Config::load(file.as_deref(), Overrides { flags: flags.listening_on(&listen), environment })
+        let flags = FullLayer::from(flags).listening_on(&listen).into();
+        FullConfig::load(file.as_deref(), Overrides { flags, environment })
     }
 }
 

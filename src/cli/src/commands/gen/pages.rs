@@ -67,7 +67,7 @@ fn plain(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use collective_config::{Config, KEYS, Overrides};
+    use collective_config::{Config, FullConfig, Overrides};
 
     use super::*;
 
@@ -75,7 +75,7 @@ mod tests {
     fn the_example_explains_every_key_and_is_valid() {
         let of_key = |line: &str| line.strip_prefix('#').filter(|line| !line.starts_with(' ')).map(str::to_owned);
         let settings: Vec<_> = EXAMPLE.lines().filter_map(of_key).filter(|line| !line.is_empty()).collect();
-        for key in KEYS {
+        for key in FullConfig::KEYS {
             assert!(settings.iter().any(|line| line.starts_with(&format!("{key} = "))), "{key}");
         }
         let folder = tempfile::tempdir().expect("writable");
