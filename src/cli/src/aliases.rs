@@ -125,6 +125,9 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
     };
     let mut rest = rest.to_vec();
     if command[0] == "attrib" {
+        for place in words.iter().skip(1) {
+            expand_hm(&mut rest[*place]);
+        }
         for word in &mut rest {
             // `-s FILE` is a batch file for Confluent, but the socket for Collective.
             if let Some(file) = word.to_str().and_then(|word| word.strip_prefix("-s")) {
@@ -144,6 +147,15 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
     }
     let program = std::iter::once(OsString::from("collective"));
     program.chain(command.iter().map(OsString::from)).chain(rest).collect()
+}
+
+/// Expands Confluent's abbreviation at the start of an attribute's name, as in `hm.manager`.
+fn expand_hm(word: &mut OsString) {
+    if let Some(rest) = word.to_str().and_then(|word| word.strip_prefix("hm"))
+        && (rest.is_empty() || rest.starts_with(['.', '*']))
+    {
+        *word = format!("hardwaremanagement{rest}").into();
+    }
 }
 
 /// Separates the options of `nodelist` that only concern the display of names or attributes: the delimiter, which has
@@ -212,6 +224,7 @@ mod tests {
         for (theirs, ours) in [
             ("/usr/bin/nodeattrib n1 collective.manager=mgt1", "collective attrib n1 collective.manager=mgt1"),
             ("nodeattrib -b n1", "collective attrib -b n1"),
+            ("nodeattrib hm hm.port hmac", "collective attrib hm hardwaremanagement.port hmac"),
             ("nodeattrib n1 -s file", "collective attrib n1 --set file"),
             ("nodeattrib -sfile n1", "collective attrib --set=file n1"),
             ("nodegroupattrib -m 5 rack1 custom.x=1", "collective attrib --group rack1 -m 5 custom.x=1"),
