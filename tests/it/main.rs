@@ -11,6 +11,7 @@ mod assignments;
 mod audit_log;
 mod bmc_passwords;
 mod branch_site;
+mod confluent_api;
 mod confluent_programs;
 mod consistency;
 mod consoles;

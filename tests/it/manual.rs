@@ -12,7 +12,7 @@ mod testbed;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use collective::config::{Config, KEYS, Layer};
+use collective::config::{Config, FullConfig, Layer};
 use collective::nodes::schema::{DEFINITIONS, Effect, Values};
 use collective::proto::request::{Check, ErrorCode, EventKind};
 
@@ -51,8 +51,8 @@ fn the_reference_lists_all_attributes() {
 #[test]
 fn the_reference_lists_all_configuration_keys_with_their_defaults() {
     let page = read("docs/reference/configuration.md");
-    let defaults = serde_json::to_value(Config::from(Layer::default())).expect("plain data");
-    for key in KEYS {
+    let defaults = serde_json::to_value(FullConfig::from(Config::from(Layer::default()))).expect("plain data");
+    for key in FullConfig::KEYS {
         let start = format!("| `{key}` | ");
         let row = page.lines().find(|line| line.starts_with(&start)).unwrap_or_else(|| panic!("{key} is missing"));
         let shown = row[start.len()..].split(" |").next().unwrap_or_default();

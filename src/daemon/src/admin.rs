@@ -5,12 +5,15 @@
 //! [`Request`](collective_api::Request) and returns a `Response`. A few GET routes offer the same data to curl, and
 //! nodes, groups and jobs are also resources.
 //! Over HTTPS, the rights of an API token take the place of the user's.
+//!
+//! Confluent's API has optional listeners of its own, and its requests pass the same checks.
 
 mod api;
 mod armed_nodes;
 mod boot_relay;
 mod caller;
 mod certificate;
+mod confluent;
 mod dashboard;
 mod exclusions;
 mod fast_path;
@@ -42,6 +45,7 @@ pub use collective_api::http_status;
 pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};
 pub use certificate::ServerCertificate;
+pub(crate) use confluent::{CONFLUENT_SOCKET, ConfluentListeners};
 pub(crate) use limits::FileReservation;
 pub use metrics::Counts;
 pub use server::{router, serve};

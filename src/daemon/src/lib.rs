@@ -52,7 +52,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
-use collective_config::{Config, HostName};
+use collective_config::{Config, FullConfig, HostName};
 use collective_net::Switch;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -61,7 +61,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::actions::Stops;
-use crate::admin::{AdminSockets, Counts, ServerCertificate, ServerThread};
+use crate::admin::{AdminSockets, CONFLUENT_SOCKET, ConfluentListeners, Counts, ServerCertificate, ServerThread};
 pub use announce::ANNOUNCE_FLAG;
 pub use demo::demo;
 use event_loop::{Ended, EventLoop};
@@ -96,10 +96,15 @@ pub struct Options {
 /// # Errors
 /// When the daemon cannot start, with what to do about it; or when its disk failed, after which the process must end.
 pub fn run(config: Config, options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
+    run_with_full_config(config.into(), options)
+}
+
+/// Like [`run`], with the keys that [`Config`] lacks.
+fn run_with_full_config(config: FullConfig, options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let Options { ready, stop, guard, switch, is_service } = options;
         let service = if is_service { Service::of_this_process().map(Arc::new) } else { None };
-        let counts = Arc::new(Counts::new(config.state_dir.clone()));
+        let counts = Arc::new(Counts::new(config.base.state_dir.clone()));
         let monitors = Arc::<Monitors>::default();
         let machine = Arc::new(Host::new(switch, guard, service.clone(), counts.clone(), monitors.clone()));
         let result = serve(&config, machine, stopped(stop)?, ready, (service.as_ref(), counts, monitors)).await;
@@ -112,12 +117,13 @@ pub fn run(config: Config, options: Options) -> BoxFuture<'static, anyhow::Resul
 
 /// Runs a daemon with its local API.
 async fn serve(
-    config: &Config,
+    full_config: &FullConfig,
     machine: Arc<Host>,
     stop: impl Future<Output = ()> + Send,
     ready: Option<oneshot::Sender<SocketAddr>>,
     (service, counts, monitors): (Option<&Arc<Service>>, Arc<Counts>, Arc<Monitors>),
 ) -> anyhow::Result<()> {
+    let config = &full_config.base;
     if let Some(service) = service {
         service.without_loop("loading the database");
     }
@@ -128,7 +134,7 @@ async fn serve(
     tokio::spawn(faults::keep_blocking_thread());
     // The message contains its cause already, which the error chain would repeat.
     let sockets = AdminSockets::bind(&config.runtime_dir).map_err(|error| anyhow::anyhow!("{error}"))?;
-    let mut sockets = sockets.with_counts(counts).with_plain_on(Handle::current());
+    let mut sockets = sockets.with_counts(Arc::clone(&counts)).with_plain_on(Handle::current());
     if let Some(address) = config.http {
         sockets =
             sockets.with_http(address).with_context(|| format!("cannot listen on http = \"{address}\" (--http)"))?;
@@ -142,6 +148,8 @@ async fn serve(
             .with_https(address, certificate)
             .with_context(|| format!("cannot listen on https = \"{address}\" (--https)"))?;
     }
+    machine.config.get_or_init(|| full_config.clone());
+    let confluent = ConfluentListeners::bind(full_config)?;
     let (handler, inner, requests) = handler::channel();
     if let Some(service) = service {
         tokio::spawn(systemd::update_status_loop(service.clone(), inner.clone()));
@@ -157,7 +165,8 @@ async fn serve(
     console_logging::start(inner.clone(), monitors);
     bmc_passwords::start(inner.clone());
     host_certificates::start(inner);
-    let admin = ServerThread::start(sockets, handler)?;
+    let admin = ServerThread::start(sockets, Arc::clone(&handler))?;
+    let confluent = confluent.start(handler, counts)?;
     let stop = async {
         stop.await;
         if let Some(service) = service {
@@ -168,6 +177,7 @@ async fn serve(
     // Let the clients that are served on this thread receive the outcomes of their writes.
     tokio::task::yield_now().await;
     drop(admin);
+    drop(confluent);
     remove_sockets(&config.runtime_dir);
     result
 }
@@ -252,7 +262,7 @@ fn stopped(stop: Option<oneshot::Receiver<()>>) -> anyhow::Result<impl Future<Ou
 }
 
 fn remove_sockets(runtime_dir: &std::path::Path) {
-    for name in [ADMIN_SOCKET, USERS_SOCKET, STATUS_SOCKET] {
+    for name in [ADMIN_SOCKET, USERS_SOCKET, STATUS_SOCKET, CONFLUENT_SOCKET] {
         let path: PathBuf = runtime_dir.join(name);
         if let Err(error) = fs_err::remove_file(&path) {
             tracing::debug!(%error, "cannot remove a socket");

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use collective_api::{ActionResult, Actions, LoggedEvent};
-use collective_config::Config;
+use collective_config::{Config, FullConfig};
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event, Invocation, InvocationId, Service as NodeService, ServiceNews, Ticket};
 use collective_core::hooks::Source;
@@ -111,6 +111,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
     #[doc(hidden)]
     fn certificate(&self) -> Option<Arc<ServerCertificate>> {
         None
+    }
+
+    /// Adds the keys that [`Config`] lacks, as this machine applies them.
+    #[doc(hidden)]
+    fn full_config(&self, base: Config) -> FullConfig {
+        base.into()
     }
 
     /// Returns the result of the last scan of the files outside the database.
@@ -339,6 +345,7 @@ pub(super) struct Host {
     records: OnceLock<Arc<Records>>,
     pub(super) faults: Arc<LocalFaults>,
     pub(super) certificate: OnceLock<Arc<ServerCertificate>>,
+    pub(super) config: OnceLock<FullConfig>,
     /// The configured address, while this machine does not have it.
     missing: Arc<Mutex<Option<IpAddr>>>,
     /// The result of the last scan of the files outside the database.
@@ -461,6 +468,12 @@ impl Machine for Host {
 
     fn certificate(&self) -> Option<Arc<ServerCertificate>> {
         self.certificate.get().cloned()
+    }
+
+    fn full_config(&self, base: Config) -> FullConfig {
+        let Some(mut config) = self.config.get().cloned() else { return base.into() };
+        config.base = base;
+        config
     }
 
     fn found(&self) -> Found {

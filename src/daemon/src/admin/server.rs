@@ -12,7 +12,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -25,10 +25,10 @@ use super::limits::{Connection, Kind, Limits, Peer};
 pub use super::routes::router;
 use super::routes::{not_on_this_port, remote_routes, routes, watching};
 use super::sockets::AdminSockets;
-use super::{FIRST_BYTE_TIMEOUT, ServerCertificate, UNREAD_TIMEOUT, fast_path};
+use super::{FIRST_BYTE_TIMEOUT, ServerCertificate, UNREAD_TIMEOUT, confluent, fast_path};
 
 /// How long a refused client gets to send its request, and then to read the error.
-const REFUSAL_LINGER: Duration = Duration::from_secs(1);
+pub(super) const REFUSAL_LINGER: Duration = Duration::from_secs(1);
 /// The maximum size of a request line with its headers, in bytes.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
@@ -64,13 +64,15 @@ pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
 }
 
 /// A socket that accepts clients.
-enum Listener {
+pub(super) enum Listener {
     /// The admin socket, with the API and the runtime that serve plain requests.
     Admin(UnixListener, Api, Handle),
     /// A unix socket that is open to all users.
     Public(UnixListener),
     Network(TcpListener),
     Https(TcpListener, Arc<ServerCertificate>),
+    /// The socket of Confluent's API, whose protocol is not HTTP.
+    Confluent(UnixListener, Api, confluent::Administrators),
 }
 
 /// The connection to a client. One type for all, so that the web server is compiled once.
@@ -84,6 +86,11 @@ impl Listener {
         let (listener, plain) = match self {
             Self::Admin(listener, api, runtime) => (listener, Some((api.clone(), runtime.clone()))),
             Self::Public(listener) => (listener, None),
+            Self::Confluent(listener, api, administrators) => {
+                let (stream, _) = listener.accept().await?;
+                tasks.spawn(confluent::serve_socket_client(stream, api.clone(), *administrators, limits.clone()));
+                return Ok(());
+            }
             Self::Network(listener) => {
                 let (stream, address) = listener.accept().await?;
                 let peer = Peer::Address(address.ip());
@@ -102,10 +109,7 @@ impl Listener {
             }
         };
         let (stream, _) = listener.accept().await?;
-        let credentials = stream.peer_cred().map_or_else(
-            |_| PeerCredentials::default(),
-            |found| PeerCredentials { uid: Some(found.uid()), gid: Some(found.gid()), pid: found.pid() },
-        );
+        let credentials = credentials_of(&stream);
         let peer = if plain.is_some() { Peer::Admin } else { Peer::User(credentials.uid) };
         let process = Arc::new(Process::new(credentials));
         match limits.admit(peer) {
@@ -124,6 +128,13 @@ impl Listener {
         };
         Ok(())
     }
+}
+
+pub(super) fn credentials_of(stream: &UnixStream) -> PeerCredentials {
+    stream.peer_cred().map_or_else(
+        |_| PeerCredentials::default(),
+        |found| PeerCredentials { uid: Some(found.uid()), gid: Some(found.gid()), pid: found.pid() },
+    )
 }
 
 /// Serves or refuses a client of the HTTPS API. The handshake counts against the limits, too.
@@ -147,7 +158,7 @@ async fn serve_tls(stream: TcpStream, address: IpAddr, acceptor: TlsAcceptor, ro
 }
 
 /// Accepts clients on one socket forever.
-async fn serve_socket(listener: io::Result<Listener>, router: Router, limits: &Limits) {
+pub(super) async fn serve_socket(listener: io::Result<Listener>, router: Router, limits: &Limits) {
     let listener = match listener {
         Ok(listener) => listener,
         Err(error) => {

@@ -107,7 +107,7 @@ impl AdminSockets {
     }
 }
 
-fn listen_tcp(address: SocketAddr) -> io::Result<TcpStdListener> {
+pub(super) fn listen_tcp(address: SocketAddr) -> io::Result<TcpStdListener> {
     let listener = TcpStdListener::bind(address)?;
     // The standard library allows only 128 waiting clients.
     rustix::net::listen(&listener, BACKLOG)?;
@@ -116,7 +116,7 @@ fn listen_tcp(address: SocketAddr) -> io::Result<TcpStdListener> {
 }
 
 /// Listens on a path.
-fn listen(path: &Path, mode: u32) -> Result<StdListener, BindError> {
+pub(super) fn listen(path: &Path, mode: u32) -> Result<StdListener, BindError> {
     let error = |source| BindError::Io { path: path.to_owned(), source };
     if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
         return Err(BindError::TooLong(path.to_owned()));

@@ -23,15 +23,20 @@ impl ServerThread {
     /// When the system cannot start a thread or open files.
     pub fn start(sockets: AdminSockets, handler: Arc<dyn Handler>) -> io::Result<Self> {
         raise_open_file_limit();
+        Self::spawn("admin", serve(sockets, handler))
+    }
+
+    /// Starts a thread that runs a server.
+    pub(super) fn spawn(name: &str, server: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel::<()>();
-        let thread = Builder::new().name("admin".to_owned()).spawn(move || {
+        let thread = Builder::new().name(name.to_owned()).spawn(move || {
             runtime.spawn(crate::faults::keep_blocking_thread());
             runtime.block_on(async {
                 tokio::select! {
                     biased;
                     _ = stopped => {}
-                    () = serve(sockets, handler) => {}
+                    () = server => {}
                 }
             });
         })?;

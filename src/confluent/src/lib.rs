@@ -1,0 +1,34 @@
+//! Serves the resource tree of Confluent's API, so that programs written for Confluent work with Collective.
+//!
+//! ```text
+//! socket.rs ─┐                                   ┌─ socket.rs: one frame for each message
+//!            ├─ operation.rs ─ tree.rs ─ Reply ──┤
+//! http.rs ───┘                   │               └─ http.rs: all messages in one JSON object
+//!                             Backend
+//! ```
+//!
+//! A transport reads a verb, a path and parameters, which `operation` parses without any I/O. `tree` performs the
+//! operation with ordinary requests, which the [`Backend`] authorizes and records like those of any other client.
+//!
+//! This crate must never know the command line, the daemon or the database. It never reveals a secret, and never
+//! confirms a change on behalf of a client.
+
+mod backend;
+mod error;
+#[cfg(any(fuzzing, test))]
+#[doc(hidden)]
+pub mod fuzz;
+pub mod http;
+mod operation;
+mod reply;
+pub mod socket;
+mod tree;
+
+use std::time::Duration;
+
+pub use backend::{Backend, Responses};
+
+/// The maximum size of a frame or an HTTP body from a client, in bytes.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// How long a client may take to send the rest of a frame, or an HTTP body.
+const REQUEST_WITHIN: Duration = Duration::from_secs(10);

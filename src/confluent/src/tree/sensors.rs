@@ -1,0 +1,270 @@
+//! Converts the output of the actions `sensors` and `health` into Confluent's readings.
+
+use collective_api::ActionResult;
+use collective_api::operation::output::{Entry, Protocol, entries};
+use collective_api::operation::sensors::Sensor;
+use collective_api::text::confluent_sensors::{FAILED, Health, is_beyond_recovery, reading, severity, states, unit};
+use serde::Serialize;
+use serde_json::{Number, json};
+
+use crate::error::Error;
+use crate::operation::SensorChoice;
+use crate::reply::{Message, message};
+
+const CELSIUS: &str = "°C";
+const WATTS: &str = "W";
+
+/// Words in the name of an inlet sensor, the most specific first.
+const INLET_WORDS: [&str; 3] = ["inlet", "intake", "ambient"];
+const CPU_WORDS: [&str; 3] = ["cpu", "proc", "processor"];
+/// Words in the names of sensors that measure another part, or a distance from a limit.
+const OTHER_PART_WORDS: [&str; 11] =
+    ["ps", "psu", "supply", "gpu", "vr", "vrm", "dimm", "mem", "memory", "dts", "margin"];
+/// The names that vendors give to the power consumption of a whole node.
+const TOTAL_POWER_NAMES: [&str; 12] = [
+    "total power",
+    "sys power",
+    "system power",
+    "system power control",
+    "server power control",
+    "chassis power control",
+    "power control",
+    "power consumption",
+    "pwr consumption",
+    "pw consumption",
+    "power meter",
+    "system level",
+];
+
+/// IPMI's thresholds, in the order of their numbers in `state_ids`, which count from 1.
+const THRESHOLDS: [&str; 6] = [
+    "lower non-critical",
+    "lower critical",
+    "lower non-recoverable",
+    "upper non-critical",
+    "upper critical",
+    "upper non-recoverable",
+];
+
+/// A sensor as Confluent reports it.
+#[derive(Debug, Serialize)]
+pub(super) struct Reading {
+    name: String,
+    value: Option<Number>,
+    units: String,
+    states: Vec<String>,
+    state_ids: Vec<usize>,
+    health: &'static str,
+    #[serde(rename = "type")]
+    kind: &'static str,
+}
+
+impl Reading {
+    fn of(sensor: &Sensor) -> Self {
+        let (kind, ipmi_type) = kind_of(sensor);
+        let numbers = sensor.crossed.iter().filter_map(|crossed| THRESHOLDS.iter().position(|name| name == crossed));
+        Self {
+            name: sensor.name.clone(),
+            value: reading(sensor).and_then(|digits| digits.parse().ok()),
+            units: unit(sensor).to_owned(),
+            states: states(sensor),
+            // One byte each: the sensor type, the event type "threshold", and the threshold.
+            state_ids: numbers.map(|number| (ipmi_type << 16) + (1 << 8) + number + 1).collect(),
+            health: severity(sensor).unwrap_or("ok"),
+            kind,
+        }
+    }
+
+    fn named(name: &str, sensor: &Sensor) -> Self {
+        Self { name: name.to_owned(), ..Self::of(sensor) }
+    }
+}
+
+/// Returns the type of a sensor and its number in IPMI. The actions report no type, so it follows from the unit.
+fn kind_of(sensor: &Sensor) -> (&'static str, usize) {
+    match unit(sensor) {
+        CELSIUS | "°F" | "K" => ("Temperature", 1),
+        "V" => ("Voltage", 2),
+        "A" => ("Current", 3),
+        // IPMI has no type for power.
+        WATTS if sensor.protocol == Some(Protocol::Ipmi) => ("Current", 3),
+        WATTS => ("Power", 3),
+        "RPM" => ("Fan", 4),
+        "%" if has_word(sensor, &["fan"]) => ("Fan", 4),
+        "J" | "Wh" | "kWh" => ("Energy", 11),
+        _ => ("Other", 11),
+    }
+}
+
+/// Returns the readings that a path selects from the output of `sensors`.
+pub(super) fn readings(result: &ActionResult, choice: &SensorChoice) -> Result<Vec<Reading>, Error> {
+    let sensors: Vec<_> = entries(result).filter_map(Sensor::of).collect();
+    let chosen = match choice {
+        SensorChoice::Category(_) => return Ok(sensors.iter().map(Reading::of).collect()),
+        SensorChoice::Named(name) => {
+            let wanted = resource_name(name);
+            sensors.iter().find(|sensor| resource_name(&sensor.name) == wanted).map(Reading::of)
+        }
+        SensorChoice::InletTemperature => inlet(&sensors).map(|sensor| Reading::named("Inlet Temperature", sensor)),
+        SensorChoice::AverageCpuTemperature => Some(average_cpu_temperature(&sensors)),
+        SensorChoice::TotalPower => total_power(&sensors).map(|sensor| Reading::named("Total Power", sensor)),
+    };
+
+    match (chosen, entries(result).find_map(Entry::unread)) {
+        (Some(reading), _) => Ok(vec![reading]),
+        (None, Some(unread)) => Err(Error::not_found(format!("sensor not found; not read: {unread}"))),
+        (None, None) => Err(Error::not_found("sensor not found")),
+    }
+}
+
+/// Returns the names under which the sensors in the output of `sensors` appear in paths.
+pub(super) fn resource_names(result: &ActionResult) -> impl Iterator<Item = String> {
+    entries(result).filter_map(Sensor::of).map(|sensor| resource_name(&sensor.name))
+}
+
+fn resource_name(sensor: &str) -> String {
+    sensor.to_lowercase().replace(" - ", "-").replace("_-_", "-").replace(' ', "_").replace('/', "-")
+}
+
+/// Returns the words of a sensor's name in lower case, without numbers: `CPU1_Temp` has `cpu` and `temp`.
+fn words(sensor: &Sensor) -> Vec<String> {
+    let words = sensor.name.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty());
+    words.map(str::to_lowercase).collect()
+}
+
+fn has_word(sensor: &Sensor, wanted: &[&str]) -> bool {
+    words(sensor).iter().any(|word| wanted.contains(&word.as_str()))
+}
+
+fn is_temperature_of(sensor: &Sensor, wanted: &[&str]) -> bool {
+    unit(sensor) == CELSIUS && has_word(sensor, wanted) && !has_word(sensor, &OTHER_PART_WORDS)
+}
+
+fn inlet(sensors: &[Sensor]) -> Option<&Sensor> {
+    INLET_WORDS.iter().find_map(|word| {
+        sensors.iter().find(|sensor| is_temperature_of(sensor, &[word]) && !has_word(sensor, &CPU_WORDS))
+    })
+}
+
+fn total_power(sensors: &[Sensor]) -> Option<&Sensor> {
+    TOTAL_POWER_NAMES
+        .iter()
+        .find_map(|name| sensors.iter().find(|sensor| unit(sensor) == WATTS && words(sensor).join(" ") == *name))
+}
+
+/// As in Confluent, the value is `null` if no processor has a reading, for example because the node is off.
+fn average_cpu_temperature(sensors: &[Sensor]) -> Reading {
+    let cpus = sensors.iter().filter(|sensor| is_temperature_of(sensor, &CPU_WORDS) && !has_word(sensor, &INLET_WORDS));
+    let values: Vec<_> = cpus.filter_map(|sensor| sensor.value.as_ref()?.as_f64()).collect();
+    let average = if values.is_empty() { None } else { Some(values.iter().sum::<f64>() / values.len() as f64) };
+    Reading {
+        name: "Average Processor Temperature".to_owned(),
+        value: average.and_then(Number::from_f64),
+        units: CELSIUS.to_owned(),
+        states: Vec::new(),
+        state_ids: Vec::new(),
+        health: "ok",
+        kind: "Temperature",
+    }
+}
+
+/// Returns the verdict and its causes from the output of `health`; none if the output has no verdict.
+pub(super) fn health(result: &ActionResult) -> Option<Vec<Message>> {
+    let entry = entries(result).next()?;
+    let (word, cause) = entry.line.split_once([':', ';']).unwrap_or((entry.line, ""));
+    let mut verdict = ["ok", "warning", "critical", "unknown"].into_iter().find(|verdict| *verdict == word)?;
+
+    let mut causes = Vec::new();
+    if let Some(Health { faults, protocol, .. }) = entry.value() {
+        for sensor in faults {
+            if is_beyond_recovery(&sensor) {
+                verdict = FAILED;
+            }
+            causes.push(Reading::of(&Sensor { protocol: Some(protocol), ..sensor }));
+        }
+    }
+    // The cause of an unknown health, and that which a custom action prints, is only a text.
+    if causes.is_empty() && verdict != "ok" && !cause.is_empty() {
+        causes.push(Reading {
+            name: "BMC".to_owned(),
+            value: None,
+            units: String::new(),
+            states: vec![cause.trim().to_owned()],
+            state_ids: Vec::new(),
+            health: verdict,
+            kind: "Other",
+        });
+    }
+    Some(vec![message(&json!({ "health": { "value": verdict } })), message(&json!({ "sensors": causes }))])
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_api::NodeName;
+    use serde_json::Value;
+
+    use super::*;
+
+    fn output(lines: &[&str]) -> ActionResult {
+        ActionResult { output: vec![lines.join("\n")], ..ActionResult::new(NodeName::new("n1").expect("a name"), None) }
+    }
+
+    fn value(lines: &[&str], choice: &SensorChoice) -> Option<Value> {
+        Some(json!(readings(&output(lines), choice).ok()?)[0]["value"].clone())
+    }
+
+    fn health_of(lines: &[&str]) -> Option<Vec<Value>> {
+        Some(health(&output(lines))?.iter().map(|text| serde_json::from_str(text).expect("JSON")).collect())
+    }
+
+    #[test]
+    fn normalized_sensors_ignore_other_parts_with_similar_names() {
+        let lines = [
+            "PSU1 Inlet Temp: 40 degrees C",
+            "CPU1 Inlet: 35 degrees C",
+            "Ambient Temp: 25 degrees C",
+            "01-Inlet Ambient: 21 degrees C",
+            "CPU1_Temp: 50 degrees C",
+            "Processor 2 Temp: 61 degrees C",
+            "CPU 3 Temp: no reading",
+            "CPU1 DTS: -40 degrees C",
+            "CPU1 VR Temp: 90 degrees C",
+            "CPU Power: 120 W",
+            "Pwr Consumption: 300 W",
+        ];
+        assert_eq!(value(&lines, &SensorChoice::InletTemperature), Some(json!(21.0)));
+        assert_eq!(value(&lines, &SensorChoice::AverageCpuTemperature), Some(json!(55.5)));
+        assert_eq!(value(&lines, &SensorChoice::TotalPower), Some(json!(300.0)));
+
+        assert_eq!(value(&lines[..2], &SensorChoice::InletTemperature), None);
+        assert_eq!(value(&lines[..2], &SensorChoice::AverageCpuTemperature), Some(Value::Null));
+        assert_eq!(value(&lines[..10], &SensorChoice::TotalPower), None);
+    }
+
+    #[test]
+    fn each_listed_name_selects_its_sensor() {
+        let lines = ["Fan 1: 1 RPM", "Fan 1 (2): 2 RPM", "I/O - Board: 3 V", "Power: 4 W", "a, b: 5"];
+        let names: Vec<_> = resource_names(&output(&lines)).collect();
+        assert_eq!(names, ["fan_1", "fan_1_(2)", "i-o-board", "power", "a,_b"]);
+        for (number, name) in (1..).zip(names) {
+            assert_eq!(value(&lines, &SensorChoice::Named(name)), Some(json!(f64::from(number))));
+        }
+        assert_eq!(value(&lines, &SensorChoice::Named("fan".to_owned())), None);
+    }
+
+    #[test]
+    fn health_has_the_faulty_sensors_or_else_the_cause_in_words() {
+        let fault = json!({"name": "CPU", "value": 110, "unit": "degrees C", "state": "critical", "cell": "110",
+            "crossed": ["upper critical", "upper non-recoverable"]});
+        let typed = format!("\u{1e}{}", json!({"faults": [fault], "gaps": null, "protocol": "ipmi"}));
+        let reading = json!({"name": "CPU", "value": 110.0, "units": "°C", "health": "failed", "type": "Temperature",
+            "states": ["upper critical threshold", "upper non-recoverable threshold"], "state_ids": [65797, 65798]});
+        let expected = vec![json!({"health": {"value": "failed"}}), json!({"sensors": [reading]})];
+        assert_eq!(health_of(&["critical: CPU", &typed]), Some(expected));
+
+        let unknown = health_of(&["unknown: no sensor has a reading"]).expect("a verdict");
+        assert_eq!(unknown[1]["sensors"][0]["states"], json!(["no sensor has a reading"]));
+        assert_eq!(health_of(&["ok; not read: fans"]).expect("a verdict")[1], json!({"sensors": []}));
+        assert_eq!(health_of(&["all fine"]), None);
+    }
+}
