@@ -192,7 +192,8 @@ impl FromText for Vec<SetupItem> {
 
 /// Defines the keys once, and generates the layers, in which any key may be missing, and the code that merges them.
 ///
-/// [`Layer`] and [`Config`] cannot get new fields without breaking programs, so new keys follow the word `@added`.
+/// [`Layer`] and [`Config`] cannot get new fields without breaking programs, so new keys follow the word `@added`,
+/// and become fields of [`FullConfig`].
 macro_rules! keys {
     (
         $($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*
@@ -221,7 +222,7 @@ macro_rules! keys {
             }
         }
 
-        /// The keys of [`Config`], in the order in which they are shown. [`FullConfig::KEYS`] has all keys.
+        /// The keys of [`Config`], in the order in which they are shown.
         pub const KEYS: &[&str] = &[$(stringify!($key)),*];
 
         full_layer! {
@@ -349,7 +350,7 @@ impl FullLayer {
     }
 }
 
-/// The configuration in force. [`FullConfig`] adds the keys of Confluent's API.
+/// The configuration in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Config {
     /// This member's name. If none, it is derived from the host name; see [`Config::member_name`].
@@ -612,6 +613,7 @@ impl DaemonArgs {
     ///
     /// # Errors
     /// As [`Config::load`].
+    #[doc(hidden)]
     pub fn load_full(self, environment: Environment) -> Result<(FullConfig, Origins), ConfigError> {
         let file = self.config.or_else(|| environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
         let flags = Layer {

@@ -12,6 +12,7 @@
 use std::io;
 use std::time::Duration;
 
+use collective_api::Refusal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -66,10 +67,7 @@ pub async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, backend: &dy
 ///
 /// # Errors
 /// When the connection fails.
-pub async fn refuse(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    refusal: collective_api::Refusal,
-) -> io::Result<()> {
+pub async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, refusal: Refusal) -> io::Result<()> {
     let mut frames = Frames::default();
     frames.push_greeting();
     frames.push_error(&refusal.into());

@@ -199,11 +199,10 @@ async fn evaluate(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Ve
 
 /// Renames nodes one by one, once all new names are known to be valid and distinct.
 async fn rename(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Reply, Error> {
-    // The renames name single nodes, so the member would not see a mistyped exclusion.
-    let check = call::CheckExclusions { nodes: scope.noderange(), for_change: true };
     let names = evaluate(backend, scope, text).await?;
-    backend.call(check).await?;
     refuse_very_many(names.len())?;
+    // The renames name single nodes, so the member would not see a mistyped exclusion.
+    backend.call(call::CheckExclusions { nodes: scope.noderange(), for_change: true }).await?;
 
     let parse = |name: &str| NodeName::new(name).map_err(|error| Error::bad_request(error.to_string()));
     let mut renames = Vec::new();
