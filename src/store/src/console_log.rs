@@ -1,7 +1,7 @@
 //! Console logs on disk: each node's console output with a timestamp on every line, rotated between two files.
 //!
-//! A file ends with the rows that the screen shows but has not finished, such as a prompt. They are replaced whenever
-//! they change, so a reader sees them at once, and a progress bar still takes a single line.
+//! A file ends with the lines that are still on the screen. They are replaced whenever they change, so a reader sees a
+//! prompt at once, and a progress bar still takes a single line.
 
 mod screen;
 
@@ -10,12 +10,13 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use collective_api::ConsoleLine;
 use collective_types::name::NodeName;
+use collective_types::time::{WallTime, millis};
 
-use self::screen::Screen;
+use self::screen::{Line, Screen};
 use super::dir::{self, Make};
 
 /// The directory of the files, in the state directory.
@@ -32,8 +33,6 @@ pub struct ConsoleWriter {
     node: NodeName,
     file: Option<LogFile>,
     screen: Screen,
-    /// The unfinished lines at the end of the file.
-    unfinished: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -48,7 +47,7 @@ impl ConsoleWriter {
     /// Creates the log writer for a node. Its file is created with the first line.
     pub fn new(state_dir: &Path, node: &NodeName) -> Self {
         let dir = state_dir.join(DIRECTORY);
-        Self { dir, node: node.clone(), file: None, screen: Screen::default(), unfinished: Vec::new() }
+        Self { dir, node: node.clone(), file: None, screen: Screen::default() }
     }
 
     /// Adds what a console has printed. It can be read at once, even if its line has not ended.
@@ -56,8 +55,10 @@ impl ConsoleWriter {
     /// # Errors
     /// When the disk is full or fails.
     pub fn append(&mut self, printed: &[u8], now: SystemTime) -> io::Result<()> {
-        let finished = self.screen.draw(printed);
-        self.write(&finished, self.screen.unfinished(), now)
+        match self.screen.draw(printed, wall_time(now)) {
+            Some(finished) => self.write(&finished),
+            None => Ok(()),
+        }
     }
 
     /// Ends the lines that are still on the screen, so that further output does not replace them.
@@ -65,19 +66,18 @@ impl ConsoleWriter {
     /// # Errors
     /// When the disk is full or fails.
     pub fn finish(&mut self, now: SystemTime) -> io::Result<()> {
-        let finished = self.screen.finish();
-        self.write(&finished, Vec::new(), now)
+        let finished = self.screen.finish(wall_time(now));
+        self.write(&finished)
     }
 
     /// Replaces the unfinished lines at the end of the file.
-    fn write(&mut self, finished: &[String], unfinished: Vec<String>, now: SystemTime) -> io::Result<()> {
-        if finished.is_empty() && unfinished == self.unfinished {
+    fn write(&mut self, finished: &[Line]) -> io::Result<()> {
+        let mut text = timestamped(finished);
+        let finished_bytes = text.len() as u64;
+        text += &timestamped(&self.screen.unfinished());
+        if text.is_empty() && self.file.is_none() {
             return Ok(());
         }
-        let time = humantime::format_rfc3339_millis(now).to_string();
-        let mut text = timestamped(finished, &time);
-        let finished_bytes = text.len() as u64;
-        text += &timestamped(&unfinished, &time);
 
         let mut log = self.take_file()?;
         log.file.write_all_at(text.as_bytes(), log.finished_bytes)?;
@@ -88,7 +88,6 @@ impl ConsoleWriter {
         log.finished_bytes += finished_bytes;
         log.bytes = end;
         self.file = Some(log);
-        self.unfinished = unfinished;
         Ok(())
     }
 
@@ -112,8 +111,16 @@ impl ConsoleWriter {
     }
 }
 
-fn timestamped(lines: &[String], time: &str) -> String {
-    lines.iter().map(|line| format!("{time} {line}\n")).collect()
+fn wall_time(time: SystemTime) -> WallTime {
+    WallTime(time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, millis))
+}
+
+fn timestamped(lines: &[Line]) -> String {
+    let format = |line: &Line| {
+        let time = SystemTime::UNIX_EPOCH + Duration::from_millis(line.time.0);
+        format!("{} {}\n", humantime::format_rfc3339_millis(time), line.text)
+    };
+    lines.iter().map(format).collect()
 }
 
 /// Returns what the console of a node has printed since a time, at most the last `last` lines.
@@ -166,8 +173,6 @@ fn drop_oldest(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -197,6 +202,22 @@ mod tests {
         let sizes = std::fs::read_dir(dir.path().join(DIRECTORY)).expect("there");
         let sizes: Vec<_> = sizes.map(|file| file.and_then(|file| file.metadata()).expect("there").len()).collect();
         assert!(sizes.len() == 2 && sizes.iter().all(|bytes| *bytes < 2 * FILE_BYTES), "{sizes:?}");
+    }
+
+    #[test]
+    fn a_redrawn_status_line_changes_neither_the_lines_above_it_nor_their_times() {
+        let dir = tempfile::tempdir().expect("writable");
+        let node = NodeName::new("n1").expect("a name");
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let mut log = ConsoleWriter::new(dir.path(), &node);
+        log.append(b"FAILED\r\nwaiting\r\n", at(1)).expect("written");
+        for second in 2..50 {
+            log.append(format!("\x1bM\r\x1b[Kwaiting {second}s\r\n").as_bytes(), at(second)).expect("written");
+        }
+        log.finish(at(59)).expect("written");
+
+        let stored = std::fs::read_to_string(paths(&log.dir, &node).0).expect("readable");
+        assert_eq!(stored, "1970-01-01T00:00:01.000Z FAILED\n1970-01-01T00:00:49.000Z waiting 49s\n");
     }
 
     #[test]
