@@ -312,8 +312,11 @@ esac"#;
     member.ok(&["attrib", "n[1-3]", "net.ipv4_address=10.1.1.{n1}/24"]);
     let alive = member.run(&["alive", "n[1-4]"]);
     assert_eq!(alive.stdout, "n1: ping\nn2: no_ping\n");
-    for expected_message in ["n3: mgt1 cannot ping the node: Network is unreachable", "n4: the name cannot be resolved"]
-    {
+    for expected_message in [
+        "n2: no reply to a ping from mgt1",
+        "n3: mgt1 cannot ping the node: Network is unreachable",
+        "n4: the name cannot be resolved",
+    ] {
         assert!(alive.stderr.contains(expected_message), "{alive:?}");
     }
 

@@ -1,8 +1,8 @@
-//! Tests that a node moves to a member that reaches its BMC.
+//! Tests that members ask each other about BMCs and nodes that do not answer them.
 
 use crate::actions::{manager, script};
 use crate::power::{lines_of, managed};
-use crate::test_member::three;
+use crate::test_member::{PATIENCE, three, wait_until};
 
 #[test]
 fn a_node_moves_to_a_candidate_that_reaches_its_bmc_and_not_back_at_once() {
@@ -40,4 +40,22 @@ grep -qw "$COLLECTIVE_MEMBER" {} || silent
         assert_eq!(manager(&members[1], node).as_deref(), Some(next_manager), "{node}");
     }
     assert_eq!(lines_of(&commands), ["n1 off mgt3"]);
+}
+
+#[test]
+fn status_names_the_member_that_alone_cannot_ping_a_node() {
+    let members = three();
+    let ping = r#"for last; do :; done; [ "$last" != dead ] && [ "$COLLECTIVE_MEMBER" != mgt1 ]"#;
+    for member in &members {
+        std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+        script(&member.home().join("bin/ping"), ping);
+    }
+    managed(&members[0], "dead,up", &["collective.managercandidates=mgt1,mgt2", "collective.managerpolicy=ordered"]);
+
+    let alive = members[2].run(&["alive", "dead,up"]);
+    assert_eq!(alive.stdout, "dead: no_ping\nup: no_ping\n");
+    assert!(alive.stderr.contains("no reply to a ping from mgt1"), "{alive:?}");
+    let warning = "mgt1 cannot ping nodes that another member reaches: for example up";
+    wait_until("mgt1 is named", PATIENCE, || members[2].run(&["status"]).stdout.contains(warning));
+    assert_eq!(manager(&members[2], "up").as_deref(), Some("mgt1"));
 }

@@ -244,6 +244,8 @@ checks! {
     TokenExpiring       => "token-expiring",       Warning,  Other,     Unaffected;
     /// An API token has expired, and is not revoked yet.
     TokenExpired        => "token-expired",        Warning,  Other,     Unaffected;
+    /// A member cannot ping nodes that another one reaches.
+    NodeNetwork         => "node-network",         Warning,  Other,     Unaffected;
 }
 
 impl Check {

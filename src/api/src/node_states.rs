@@ -22,6 +22,9 @@ use crate::revision::STATE_INCOMPLETE;
 pub const STATE_UNKNOWN: &str = "unknown";
 /// The placeholder for the state of a node that has not been polled yet.
 pub const STATE_AWAITED: &str = "not looked at yet";
+/// The action that pings a node.
+#[doc(hidden)]
+pub const ALIVE_ACTION: &str = "alive";
 /// The state of `alive` for a node that does not answer.
 pub const STATE_NO_PING: &str = "no_ping";
 /// The start of the detail of an unknown state while polling is paused after a rejected BMC login.

@@ -444,7 +444,7 @@ pub enum Work {
         arguments: Vec<String>,
     },
     /// Ping the BMC that an action would use for the invocation's node, which another member may manage. The status is
-    /// that of `bmc ping`.
+    /// that of `bmc ping`. For the action `alive`, ping the node itself by running that action.
     PingBmc {
         /// The name of the action.
         action: String,

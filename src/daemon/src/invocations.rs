@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use collective_api::operation::ActionClass;
 use collective_api::{
-    ActionDescription, ActionResult, ActionSummary, AuditRecord, CONSOLE_ACTION, ErrorCode, EventKind, JobAction,
-    LoggedEvent, Refusal,
+    ALIVE_ACTION, ActionDescription, ActionResult, ActionSummary, AuditRecord, CONSOLE_ACTION, ErrorCode, EventKind,
+    JobAction, LoggedEvent, Refusal,
 };
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
@@ -133,13 +133,20 @@ impl Commands {
         }
     }
 
-    /// Finds out whether this member reaches the BMC that an action would use.
+    /// Finds out whether this member reaches the BMC that an action would use, or the node that `alive` would ping.
     fn ping_bmc(&self, invocation: &Invocation, action: &str, arguments: &[String], authority: &Authority, done: Done) {
         let attribute = |name: &str| actions::look_up(&invocation.attributes, name);
         let action = Actions::find(&self.actions_dir, &self.shared, action);
-        let command = action.and_then(|action| action.prepare(&invocation.node, arguments, authority, &attribute));
+        let ping = action.ok().and_then(|action| {
+            let command = action.prepare(&invocation.node, arguments, authority, &attribute).ok()?;
+            // A site may replace `alive`. Only the manager may run an action that changes the node.
+            if action.name == ALIVE_ACTION && action.may_monitor() && command.device.is_none() {
+                return Some(actions::Invocation { node: None, is_urgent: true, ..command });
+            }
+            actions::ping_instead_of(command)
+        });
         let mut result = ActionResult::new(invocation.node.clone(), Some(authority.member.clone()));
-        let Some(ping) = command.ok().and_then(actions::ping_instead_of) else {
+        let Some(ping) = ping else {
             result.error = Some(Refusal::new(ErrorCode::NotFound, "the action calls no BMC for this node", ""));
             return done(result);
         };
@@ -324,6 +331,9 @@ impl Invoker for Commands {
                     .await
                     .map_err(Refusal::from),
             };
+            // Clients take a token for a sign that the action may have had an effect.
+            let has_failed_to_start =
+                matches!(outcome, Ok(Outcome { status: Status::NotStarted(_), stopped: None, .. }));
             let (status, error) = match outcome {
                 Ok(outcome) => {
                     let cause = if stops.load(Ordering::Relaxed) {
@@ -337,7 +347,8 @@ impl Invoker for Commands {
                 }
                 Err(refusal) => (None, Some(refusal)),
             };
-            let (manager, token) = (Some(member), Some(invocation.token));
+            let manager = Some(member);
+            let token = (!has_failed_to_start).then_some(invocation.token);
             let (output, stderr) = captured.into_lines();
             let mut result = ActionResult { node: invocation.node, manager, token, status, output, stderr, error };
             if is_bmc && changes {

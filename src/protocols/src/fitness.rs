@@ -73,6 +73,8 @@ pub enum Fault {
     BootFilesNotStored,
     /// The boot service keeps the files of a former collective.
     FormerBootFiles,
+    /// Another member reaches nodes that this one manages, and repeatedly cannot ping.
+    NodesUnreachable,
 }
 
 /// The name of each fault in gossip.
@@ -102,6 +104,7 @@ const FAULTS: &[(Fault, &str)] = &[
     (Fault::BootPeerUnreachable, "boot-peer"),
     (Fault::BootFilesNotStored, "boot-store"),
     (Fault::FormerBootFiles, "former-boot-files"),
+    (Fault::NodesUnreachable, "nodes"),
 ];
 
 /// The faults of a member, each with a detail for people. The detail is public, and may be empty.

@@ -20,11 +20,14 @@ mod running;
 mod second_opinion;
 mod starting;
 mod unreached_bmcs;
+mod unreached_nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
+use collective_api::{
+    ALIVE_ACTION, ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response,
+};
 use collective_planner::action_results::ActionResults;
 use collective_planner::deployment::status::PowerOn;
 use collective_planner::jobs::holds::Hold;
@@ -47,6 +50,7 @@ use crate::operations::actions::routing::{RemoteBatch, Unrouted};
 use crate::operations::actions::second_opinion::SecondOpinions;
 use crate::operations::actions::starting::{Lane, Permission, Running, Weight};
 use crate::operations::actions::unreached_bmcs::UnreachedBmcs;
+use crate::operations::actions::unreached_nodes::UnreachedNodes;
 use crate::operations::services::Services;
 use crate::operations::states::{Found, States};
 use crate::ownership::Ownership;
@@ -75,6 +79,7 @@ pub(crate) struct Actions {
     permissions: Calls<u64>,
     second_opinions: SecondOpinions,
     unreached: UnreachedBmcs,
+    unreached_nodes: UnreachedNodes,
     survey: BmcSurvey,
     unsent: Unsent,
     attempts: Attempts,
@@ -342,6 +347,14 @@ impl Actions {
         {
             self.survey.on_answer(ping);
         }
+        // A job expects its check to fail while the node reboots.
+        if let Some(running) = self.invocations.get(&id)
+            && running.attempt.is_none()
+            && let Some(Batch { task: Task::Run { action, .. }, .. }) = self.batches.get(&running.batch)
+            && action == ALIVE_ACTION
+        {
+            self.unreached_nodes.on_alive(cx.now.boot, &running.name, &result);
+        }
         if is_unreached {
             self.second_opinions.begin(cx, id, result);
         } else {
@@ -496,6 +509,7 @@ impl Actions {
             self.elsewhere.probe_due(),
             self.permissions.probe_due(),
             self.unreached.next_due(),
+            self.unreached_nodes.next_due(),
             self.survey.next_due(now),
         ];
         let others = [self.early_due(), self.ends_due, self.second_opinions.next_due(), self.has_more.then_some(now)];

@@ -129,6 +129,10 @@ pub(super) enum Duty {
     KeepEnds,
     /// Pings the BMC that an invocation of this member did not reach.
     Ping(InvocationId),
+    /// Pings that BMC again, after another member has reached it.
+    Recheck(InvocationId),
+    /// Pings a node that has failed `alive`, after another member has reached it.
+    PingNode(NodeName),
     /// Pings the BMC of this node, to find out whether this member reaches it again.
     Probe(NodeName),
     /// Pings a BMC, to find out whether this member reaches any.
@@ -202,7 +206,9 @@ impl Actions {
             // If this member's disk fails, the others may still be a majority.
             Duty::Keep(line) => self.on_line_done(line, cx.me, result.status == Some(0)),
             Duty::KeepEnds => {}
-            Duty::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
+            Duty::Ping(id) => self.second_opinions.on_first_ping(cx, id, &result),
+            Duty::Recheck(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
+            Duty::PingNode(node) => self.unreached_nodes.on_own_ping(&node, &result),
             Duty::Probe(node) => self.unreached.on_own_result(&node, &result),
             Duty::Survey(ping) => self.survey.on_result(ping, &result),
             Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),

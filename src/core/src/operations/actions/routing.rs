@@ -277,6 +277,7 @@ impl Actions {
                 self.on_permission(cx, from, response);
                 self.second_opinions.on_response(cx, from, response);
                 self.unreached.on_response(cx, from, response);
+                self.unreached_nodes.on_response(cx, from, response);
             }
         }
     }

@@ -1,11 +1,15 @@
 //! Asks other candidates for a second opinion when this member cannot reach a BMC, and moves the node to one that can.
 //!
 //! ```text
-//!   no login ─> this member and some standbys ping the BMC ─┬─ only a standby reaches it ─> hand over, run it there
-//!                                                           └─ otherwise ─> the failure, with what was found
+//!   no login ─> this member and some standbys ping the BMC
+//!                 ├─ only a standby reaches it ─> this member pings again, in vain ─> hand over, run it there
+//!                 └─ otherwise ─> the failure, with what was found
 //! ```
 //! A ping needs no login and changes nothing, so it needs no claim. This member pings too, because the BMC may only
-//! have been restarting. The move is a [failover](crate::operations::service_failover), whose backoff prevents flapping.
+//! have been restarting. Its failure counts only if the ping began after the standby's success, because the ports of a
+//! switch that reboots return at different moments.
+//!
+//! The move is a [failover](crate::operations::service_failover), whose backoff prevents flapping.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +39,8 @@ use crate::ownership::failure_history::Standbys;
 const ASKED_MAX: usize = 5;
 /// How long the pings may take. One takes two seconds without an answer.
 pub(super) const PING_WITHIN: Duration = Duration::from_secs(6);
+/// How long after a standby's success this member pings again. Its own switch port may return this much later.
+const RECHECK_AFTER: Duration = Duration::from_secs(2);
 /// The exit status of a ping without an answer.
 pub(super) const NO_ANSWER: i32 = 69;
 
@@ -52,7 +58,50 @@ struct Inquiry {
     result: ActionResult,
     /// This member and the standbys that were asked; empty until they are.
     findings: BTreeMap<MemberName, Finding>,
+    recheck: Recheck,
     until: Instant,
+}
+
+/// The state of this member's second ping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Recheck {
+    Unneeded,
+    Due(Instant),
+    Begun,
+}
+
+impl Inquiry {
+    /// Schedules the second ping once only a standby has reached the BMC. Returns whether to send it now.
+    fn update_recheck(&mut self, cx: &Context) -> bool {
+        let me = cx.name_of(cx.me);
+        if self.findings.get(&me) == Some(&Finding::Reaches) {
+            self.recheck = Recheck::Unneeded;
+            return false;
+        }
+
+        match self.recheck {
+            Recheck::Unneeded if witness(cx, &self.findings).is_some() => {
+                self.recheck = Recheck::Due(cx.now.boot + RECHECK_AFTER);
+                false
+            }
+            Recheck::Due(at) if at <= cx.now.boot => {
+                self.recheck = Recheck::Begun;
+                self.findings.insert(me, Finding::Pending);
+                self.until = cx.now.boot + PING_WITHIN;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn is_open(&self, now: Instant) -> bool {
+        let is_pending = self.findings.values().any(|finding| *finding == Finding::Pending);
+        matches!(self.recheck, Recheck::Due(_)) || (is_pending && now < self.until)
+    }
+
+    const fn next_due(&self) -> Instant {
+        if let Recheck::Due(at) = self.recheck { at } else { self.until }
+    }
 }
 
 /// The result of one member's check.
@@ -76,7 +125,16 @@ enum Verdict {
 impl SecondOpinions {
     /// Holds back the result of an invocation that did not reach its BMC.
     pub(super) fn begin(&mut self, cx: &Context, id: InvocationId, result: ActionResult) {
-        self.inquiries.insert(id, Inquiry { result, findings: BTreeMap::new(), until: cx.now.boot + PING_WITHIN });
+        let until = cx.now.boot + PING_WITHIN;
+        self.inquiries.insert(id, Inquiry { result, findings: BTreeMap::new(), recheck: Recheck::Unneeded, until });
+    }
+
+    /// Handles the result of this member's first ping, whose failure must not pass for that of the second.
+    pub(super) fn on_first_ping(&mut self, cx: &Context, id: InvocationId, result: &ActionResult) {
+        let is_superseded = self.inquiries.get(&id).is_some_and(|inquiry| inquiry.recheck == Recheck::Begun);
+        if result.status == Some(0) || !is_superseded {
+            self.note(id, cx.name_of(cx.me), Some(result));
+        }
     }
 
     /// Handles the result of a member's ping.
@@ -86,7 +144,9 @@ impl SecondOpinions {
             Some(NO_ANSWER) => Finding::NoAnswer,
             _ => Finding::Unknown,
         };
-        if let Some(inquiry) = self.inquiries.get_mut(&id) {
+        if let Some(inquiry) = self.inquiries.get_mut(&id)
+            && inquiry.findings.get(&member) != Some(&Finding::Reaches)
+        {
             inquiry.findings.insert(member, finding);
         }
     }
@@ -99,12 +159,12 @@ impl SecondOpinions {
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.inquiries.values().map(|inquiry| inquiry.until).min()
+        self.inquiries.values().map(Inquiry::next_due).min()
     }
 }
 
 impl Actions {
-    /// Pings a BMC for the manager of its node.
+    /// Pings a BMC or a node for its manager.
     pub(crate) fn on_ping_call(&mut self, cx: &mut Context, data: &Data, from: MemberId, call: u64, ping: BmcPing) {
         self.ping(cx, data, ping, Duty::Call(from, call));
     }
@@ -119,7 +179,7 @@ impl Actions {
         cx.out.push(Effect::Run { id, job: invocation, until: cx.now.boot + PING_WITHIN });
     }
 
-    /// Sends the pings of new inquiries, and concludes those that are complete.
+    /// Sends the pings that are due, for BMCs and for nodes, and concludes the inquiries that are complete.
     pub(crate) fn update_second_opinions(
         &mut self,
         cx: &mut Context,
@@ -129,10 +189,16 @@ impl Actions {
         services: &Services,
         states: &mut States,
     ) {
+        self.probe_unreached_nodes(cx, leases, data, ownership);
+
         let mut puts = Vec::new();
         for (id, mut inquiry) in std::mem::take(&mut self.second_opinions.inquiries) {
-            let is_pending = inquiry.findings.values().any(|finding| *finding == Finding::Pending);
-            if is_pending && cx.now.boot < inquiry.until {
+            if inquiry.update_recheck(cx)
+                && let Some(ping) = self.invocations.get(&id).and_then(|running| self.ping_for(id, &running.name))
+            {
+                self.ping(cx, data, ping, Duty::Recheck(id));
+            }
+            if inquiry.is_open(cx.now.boot) {
                 self.second_opinions.inquiries.insert(id, inquiry);
                 continue;
             }
@@ -196,11 +262,9 @@ impl Actions {
     ) -> BTreeMap<MemberName, Finding> {
         let mut findings = BTreeMap::new();
         let Some(ping) = self.ping_for(id, node) else { return findings };
-        for name in standbys.eligible.iter().chain(&standbys.backing_off).take(ASKED_MAX) {
-            if let Some(member) = cx.roster.by_name(name).map(|member| member.id) {
-                self.second_opinions.calls.begin(cx, member, encoding::ping_bmc(ping.clone(), PING_WITHIN), id);
-                findings.insert(name.clone(), Finding::Pending);
-            }
+        for (member, name) in standbys_to_ask(cx, standbys) {
+            self.second_opinions.calls.begin(cx, member, encoding::ping_bmc(ping.clone(), PING_WITHIN), id);
+            findings.insert(name, Finding::Pending);
         }
         if !findings.is_empty() {
             findings.insert(cx.name_of(cx.me), Finding::Pending);
@@ -208,6 +272,12 @@ impl Actions {
         }
         findings
     }
+}
+
+/// Returns the standbys that are asked for a ping, the best first.
+pub(super) fn standbys_to_ask(cx: &Context, standbys: &Standbys) -> Vec<(MemberId, MemberName)> {
+    let names = standbys.eligible.iter().chain(&standbys.backing_off).take(ASKED_MAX);
+    names.filter_map(|name| Some((cx.roster.by_name(name)?.id, name.clone()))).collect()
 }
 
 /// Returns a member that reaches the BMC.

@@ -52,6 +52,11 @@ const fn report_of(fault: Fault) -> Report {
             symptom: "reaches no BMC any more",
             remedy: "check the BMC network and DNS",
         },
+        Fault::NodesUnreachable => Report {
+            check: Check::NodeNetwork,
+            symptom: "cannot ping nodes that another member reaches",
+            remedy: "repair the route, firewall or DNS for the nodes' network, and drain the member until then",
+        },
         Fault::ServiceStuck => Report {
             check: Check::ServiceStuck,
             symptom: "cannot stop the services of nodes that must fail over",

@@ -53,13 +53,38 @@ impl Mesh {
 
     /// Runs an action on n1, whose BMC does not answer the login from m3.
     pub(super) fn fail_login_from_m3(&mut self) {
+        self.begin_second_opinion_on_m3();
+        self.until(|mesh| mesh.alert(1, "bmc-network").is_some());
+    }
+
+    fn begin_second_opinion_on_m3(&mut self) {
         self.member(1).request(Request::run("n1", "power", Vec::new()));
         self.until(|mesh| !mesh.running[&3].jobs.is_empty());
         let member = self.member(3);
         let error = Refusal::new(ErrorCode::BmcUnreached, Work::BMC_UNREACHED, "");
         let result = ActionResult::not_run(member.ran[0].clone(), None, error);
         member.handle(Event::JobDone { id: member.jobs[0], result });
-        self.until(|mesh| mesh.alert(1, "bmc-network").is_some());
+        self.deliver();
+    }
+
+    /// Runs `alive` on a node of m3, where it gets no reply.
+    fn fail_alive_on_m3(&mut self, node: &str) {
+        self.member(3).request(Request::run(node, "alive", Vec::new()));
+        self.until(|mesh| !mesh.running[&3].jobs.is_empty());
+        let member = self.member(3);
+        let id = member.jobs.remove(0);
+        let result = ActionResult { status: Some(1), ..ActionResult::new(member.ran.remove(0), None) };
+        member.handle(Event::JobDone { id, result });
+        self.deliver();
+    }
+
+    /// Lets time pass, during which no member may be blamed for silent nodes.
+    #[track_caller]
+    fn assert_no_member_is_blamed(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.pass(Duration::from_secs(1));
+            assert_eq!(self.alert(1, "node-network"), None);
+        }
     }
 }
 
@@ -206,6 +231,71 @@ fn a_member_without_its_bmc_network_gets_no_nodes_until_its_ping_succeeds() {
     mesh.assert_alert(2, "bmc-network", "m3");
     mesh.member(3).ping_status = 0;
     mesh.until(|mesh| mesh.alert(1, "bmc-network").is_none());
+}
+
+#[test]
+fn a_node_moves_only_if_the_switch_port_of_its_manager_returns_more_than_two_seconds_late() {
+    for (late_ms, moves) in [(100, false), (1_800, false), (2_300, true)] {
+        let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+        mesh.member(3).ping_status = 69;
+        mesh.begin_second_opinion_on_m3();
+        mesh.pass(Duration::from_millis(late_ms));
+        assert_eq!(mesh.alert(1, "bmc-network").is_some(), moves, "{late_ms}");
+        mesh.member(3).ping_status = 0;
+        mesh.pass(Duration::from_secs(4));
+        assert_eq!([mesh.managed_by(2), mesh.managed_by(3)], [usize::from(moves), usize::from(!moves)], "{late_ms}");
+    }
+}
+
+#[test]
+fn a_member_that_alone_cannot_ping_its_node_is_named_until_that_ends() {
+    let remedies: [fn(&mut Mesh); 3] = [
+        |mesh| mesh.member(3).ping_status = 0,
+        |mesh| [1, 2].into_iter().for_each(|number| mesh.member(number).ping_status = 1),
+        |mesh| mesh.member(1).set("n1", "collective.manager=m2"),
+    ];
+    for remedy in remedies {
+        let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+        mesh.member(3).ping_status = 1;
+        mesh.fail_alive_on_m3("n1");
+        mesh.assert_no_member_is_blamed(8);
+        mesh.assert_n1_stays(Duration::from_secs(4));
+        mesh.assert_alert(1, "node-network", "m3 cannot ping");
+        assert_eq!(mesh.fitness(3), Fitness::Fit);
+
+        remedy(&mut mesh);
+        mesh.pass(Duration::from_secs(11));
+        assert_eq!(mesh.alert(1, "node-network"), None);
+    }
+}
+
+#[test]
+fn a_node_that_returns_is_not_held_against_its_manager() {
+    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+    for _ in 0..4 {
+        mesh.member(3).ping_status = 1;
+        mesh.fail_alive_on_m3("n1");
+        mesh.assert_no_member_is_blamed(2);
+        mesh.member(3).ping_status = 0;
+        mesh.assert_no_member_is_blamed(5);
+    }
+}
+
+#[test]
+fn a_dead_rack_blames_no_member_and_hides_no_lost_network() {
+    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+    mesh.define("dead[1-20]", &M3_FIRST);
+    mesh.until(|mesh| mesh.managed_by(3) == 21);
+    let rack: Vec<NodeName> = (1..=20).map(|number| format!("dead{number}").parse().expect("a name")).collect();
+    mesh.running.values_mut().for_each(|member| member.silent_bmcs.extend(rack.clone()));
+    rack.iter().for_each(|node| mesh.fail_alive_on_m3(node.as_str()));
+    mesh.assert_no_member_is_blamed(35);
+
+    mesh.member(3).ping_status = 1;
+    rack.iter().for_each(|node| mesh.fail_alive_on_m3(node.as_str()));
+    mesh.fail_alive_on_m3("n1");
+    mesh.pass(Duration::from_secs(17));
+    mesh.assert_alert(1, "node-network", "for example n1");
 }
 
 #[test]
