@@ -65,10 +65,11 @@ fn a_configured_keepalive_interval_replaces_the_default_limit() {
         return test_support::skip("the test needs the package openssh-client");
     }
     let member = TestMember::on_loopback("mgt1");
-    member.ok(&["node", "define", "n[1-2]"]);
+    member.ok(&["node", "define", "n[1-3]"]);
     let dir = member.home();
     let config = dir.join("ssh_config");
-    fs::write(&config, "Host n2\nServerAliveInterval 60\nServerAliveCountMax 45\n").expect("our directory");
+    fs::write(&config, "Host n2\nServerAliveInterval 60\nServerAliveCountMax 45\nHost n3\nBatchMode yes\n")
+        .expect("our directory");
 
     // With -G, ssh prints the settings in effect instead of connecting.
     fs::create_dir_all(dir.join("bin")).expect("our directory");
@@ -76,4 +77,5 @@ fn a_configured_keepalive_interval_replaces_the_default_limit() {
 
     assert_eq!(member.ok(&["shell", "n1", "id"]), "n1: serveralivecountmax 30\nn1: serveraliveinterval 10\n");
     assert_eq!(member.ok(&["shell", "n2", "id"]), "n2: serveralivecountmax 45\nn2: serveraliveinterval 60\n");
+    assert_eq!(member.ok(&["shell", "n3", "id"]), "n3: serveralivecountmax 30\nn3: serveraliveinterval 10\n");
 }
