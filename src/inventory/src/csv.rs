@@ -199,6 +199,16 @@ mod tests {
     }
 
     #[test]
+    fn a_row_that_is_commented_out_is_skipped() {
+        let expected = ["node n1: location.rack=R1"];
+        for comment in ["#R1,n2", "# R1,n2", "#1,n2", "# to do"] {
+            assert_eq!(read(&format!("rack,node\nR1,n1\n{comment}\n")), expected, "{comment}");
+        }
+        assert_eq!(read("rack,node\n#1,n1\n#2,n2\n"), ["node n1: location.rack=#1", "node n2: location.rack=#2"]);
+        assert_eq!(read("rack,node\nR1,n1\n#N/A,n2\n").len(), 2);
+    }
+
+    #[test]
     fn all_csv_dialects_yield_the_same_table() {
         let table = "node,groups,location.rack\nyew1,\"web,prod\",R7\nyew2,web,\n";
         let expected = read(table);

@@ -104,6 +104,7 @@ pub(super) fn tables(
     let (mut tables, mut table, mut heading) = (Vec::new(), begin(&lines[at]), lines[at].1.clone());
     let naming = |cells: &[String]| cells.iter().position(|cell| fields::rank(cell).is_some());
     let (mut column, mut as_written) = (naming(&heading), Vec::new());
+    let is_numbered_with_hashes = is_numbered_with_hashes(&lines[at + usize::from(has_header)..]);
     let mut lines = lines.into_iter().skip(at + usize::from(has_header)).peekable();
     while let Some(line) = lines.next() {
         let is_header = |cells: &[String]| {
@@ -122,6 +123,8 @@ pub(super) fn tables(
         } else if is_header(cells) {
             tables.push(std::mem::replace(&mut table, begin(&line)));
             (column, as_written, heading) = (naming(cells), Vec::new(), line.1);
+        } else if is_comment(cells) && !is_numbered_with_hashes {
+            builder.report(Severity::Note, place, "skipped: this row is commented out with #".to_owned());
         } else if is_sum(cells) {
             builder.report(Severity::Note, place, "skipped: this row is a total, not a node".to_owned());
         } else {
@@ -152,6 +155,18 @@ fn cell(column: usize, text: &str, is_as_written: bool) -> Option<Cell<'static>>
         None => (if is_as_written { text.to_owned() } else { values::without_markup(text) }, true),
     };
     (!text.is_empty()).then_some(Cell { column, text, tree: None, is_typed })
+}
+
+/// Returns whether a line begins with `#`, other than in the error value of a spreadsheet formula.
+fn is_comment(cells: &[String]) -> bool {
+    const ERRORS: [&str; 7] = ["#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!"];
+    cells.first().map(|cell| cell.trim()).is_some_and(|cell| cell.starts_with('#') && !ERRORS.contains(&cell))
+}
+
+/// Returns whether the first column has numbers such as `#12` throughout.
+fn is_numbered_with_hashes(rows: &[Line]) -> bool {
+    let mut firsts = rows.iter().filter_map(|(_, cells)| filled(cells.get(..1)?).next());
+    firsts.all(|cell| cell.strip_prefix('#').is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit())))
 }
 
 /// Returns whether a line has the sums of the others, as the last row of a spreadsheet often does.

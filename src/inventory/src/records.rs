@@ -256,6 +256,8 @@ impl<'a, 'r> Records<'a, 'r> {
                 }
                 false
             }
+            // This flag says what an interface is, and is no address.
+            _ if path.ends_with(".bmc") && matches!(&*text(), "true" | "false") => false,
             (_, Wanted::IfBmcAddress) => values::address_in(&text()).is_some(),
             // This is the label of an interface, and no management method.
             (_, Wanted::Always) if path.ends_with(".management.type") && fields::is_bmc(&text()) => {
@@ -306,14 +308,15 @@ impl<'a, 'r> Records<'a, 'r> {
 /// Returns whether the label of a list item is uninformative, and the label. It comes from the item's own fields:
 /// `{"type": "bmc", ...}`, or a pair such as `{"Key": "Name", "Value": ...}`.
 fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
-    let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
+    let has = |key: &str, text: &str| item.get(key).and_then(|value| value.text()).is_some_and(|value| value == text);
+    let is_bmc = has("port", "623") || has("bmc", "true");
     let classify = |label: Cow<'a, str>| match fields::column(&label) {
         Some(CONTROLLER) => (false, label),
         _ if !is_pair && fields::names_bmc(&label) => (false, "bmc".into()),
         _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_bmc) => (false, "management".into()),
         _ => (!fields::is_bmc(&label) && !fields::is_known(&label), label),
     };
-    is_ipmi.then(|| "bmc".into()).into_iter().chain(labels(item)).map(classify).min_by_key(|label| label.0)
+    is_bmc.then(|| "bmc".into()).into_iter().chain(labels(item)).map(classify).min_by_key(|label| label.0)
 }
 
 /// Returns the texts by which a list's item may be called.
@@ -362,4 +365,26 @@ fn is_reference(tree: &Tree<'_>) -> bool {
 fn shown_value<'a>(tree: &Tree<'a>) -> Option<Cow<'a, str>> {
     let found = ["address", "name", "label", "display", "value"].iter().find_map(|key| tree.get(key)?.text());
     if secrets::beside_its_name(tree).is_none() { found } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::read;
+
+    #[test]
+    fn an_interface_that_is_flagged_as_the_bmc_is_not_the_address_of_the_node() {
+        let bmc = r#"{"ip": "192.0.2.101/24", "mac": "02:00:00:00:01:01", "ifname": "", "bmc": true}"#;
+        let own = r#"{"ip": "192.0.2.1/24", "mac": "02:00:00:00:00:01", "ifname": "eno1", "bmc": false}"#;
+        for interfaces in [[bmc, own], [own, bmc]] {
+            let node = read(&format!(r#"[{{"name": "n1", "interfaces": [{}]}}]"#, interfaces.join(","))).concat();
+            for value in [
+                "hardwaremanagement.manager=192.0.2.101/24",
+                "net.hwaddr=02:00:00:00:00:01",
+                "net.ipv4_address=192.0.2.1/24",
+            ] {
+                assert!(node.contains(value), "{value}: {node}");
+            }
+            assert!(!node.contains("custom.interfaces.bmc"), "{node}");
+        }
+    }
 }

@@ -20,11 +20,13 @@ pub const ADOPTED: &str = "!adopted";
 /// Patterns that select all attributes for which [`is_identifying`] holds.
 pub const PATTERNS: [&str; 5] = [SERIAL, UUID, "net.*hwaddr", "net.*switch", "net.*switchport"];
 
-/// The placeholders that firmware reports if the vendor set no serial number or UUID, in lowercase and without
-/// punctuation.
+/// The placeholders that firmware reports if the vendor set no serial number or UUID, and those that people enter
+/// until they know it, in lowercase and without punctuation.
 const PLACEHOLDERS: &str = "tobefilledbyoem defaultstring notspecified notavailable notapplicable notset unknown none \
     null empty invalid tbd todo oem serial serialnumber systemserialnumber chassisserialnumber 123456789 0123456789 \
-    1234567890 03000200040005000006000700080009";
+    1234567890 03000200040005000006000700080009 na nil tba tbc unk pending missing later ordered onorder planned \
+    placeholder dummy fixme changeme unassigned undefined unspecified unavailable unreadable notknown notyet notfound \
+    notassigned notdelivered notprovided noserial tobedetermined tobeconfirmed tobedefined tobeadded";
 
 /// One fact that identifies a machine, in a canonical form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
@@ -63,7 +65,7 @@ impl Key {
 
     /// Parses a serial number; none for a placeholder.
     pub fn serial(text: &str) -> Option<Self> {
-        (!is_placeholder(text) && !text.eq_ignore_ascii_case("n/a")).then(|| Self::Serial(text.trim().to_uppercase()))
+        (!is_placeholder(text)).then(|| Self::Serial(text.trim().to_uppercase()))
     }
 
     /// Creates the key of a switch port. The switch is a host name, an IP address or a MAC address.
@@ -362,5 +364,13 @@ mod tests {
         assert_eq!(matches(&["id.serial=ab12", &format!("id.uuid={UUID_1}")]), ["n2 contested"; 2]);
         assert_eq!(matches(&["net.hwaddr=52:54:00:00:00:01"; 2]), ["n1 contested"; 2]);
         assert_eq!(matches(&["net.hwaddr=52:54:00:00:00:01", "net.hwaddr=52:54:00:00:01:01"]), ["n1 by MAC"; 2]);
+    }
+
+    #[test]
+    fn a_serial_number_that_is_not_known_yet_identifies_no_machine() {
+        for text in ["pending", "Pending...", "N/A", "T.B.A.", "on order", "?"] {
+            assert_eq!(Key::serial(text), None, "{text}");
+        }
+        assert!(Key::serial("PENDING7").is_some());
     }
 }
