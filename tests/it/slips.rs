@@ -202,3 +202,19 @@ fn a_monitor_on_everything_names_the_groups_that_override_it() {
     member.ok(&words("monitor rack1 power --off"));
     succeeds_without_warning(&member, "monitor everything power --off");
 }
+
+#[test]
+fn a_word_in_the_wrong_place_is_explained() {
+    let member = start();
+    reports(&member, "monitor rack1 off", 105, "--off");
+    reports(&member, "monitor rack1 health 5m", 105, "--every 5m");
+    reports(&member, "monitor rack1 helth", 105, "available monitors");
+    let hint = reports(&member, "group remove rack1 n1", 64, "groups^=GROUP");
+    assert!(!hint.contains("rack1,n1"), "{hint}");
+    reports(&member, "attrib n3 rack=r3,u=7", 0, "separate them with spaces");
+
+    reports(&member, "attrib rack=r1 u=9", 0, "rack=r1 is the noderange, not an assignment, and selects 2 nodes");
+    for line in ["attrib rack==r1 u=8", "attrib rack1 u=7"] {
+        assert!(!reports(&member, line, 0, "").contains("not an assignment"), "{line}");
+    }
+}

@@ -48,3 +48,11 @@ fn a_fourth_member_gets_no_vote_while_one_of_three_is_down() {
     members[0].ok(&["wait", "--voters", "4"]);
     assert!(members[0].run(&["voters"]).stderr.contains("4 voters"));
 }
+
+#[test]
+fn a_single_voter_in_place_of_three_gets_a_warning() {
+    let members = three();
+    assert_eq!(members[0].run(&["voters", "--ideal", "3"]).stderr, "");
+    let single = members[0].run(&["voters", "--ideal", "1"]);
+    assert!(single.code == 0 && single.stderr.contains("all other members lose their votes"), "{single:?}");
+}

@@ -2,6 +2,7 @@
 
 use collective_api::{ErrorCode, ManagerStatus, Nodes, Response, call};
 use collective_nodes::noderange::{fold, with_dashes};
+use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -106,7 +107,27 @@ fn note_selection(cx: &mut Context<'_, '_>, name: &str, verb: &str, is_action: b
         skipped = format!("; skipped, because not a machine: {}", shortened(&names));
         found = only_machines(found);
     }
-    let which =
-        if found.folded.len() <= SHOWN_MAX { format!(": {}", with_dashes(&found.folded)) } else { String::new() };
-    cx.note(&format!("{name} {verb} {}{which}{skipped}", count(found.nodes.len(), "node")))
+    cx.note(&format!("{name} {verb} {}{skipped}", counted(&found)))
+}
+
+/// Prints which nodes a noderange selects if it looks like an assignment, as it does when the nodes were left out.
+pub(crate) fn note_condition(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
+    let Some((name, value)) = noderange.split_once('=') else { return Ok(()) };
+    let name = schema::resolve(name);
+    if !schema::is_known(name) || schema::is_sealed(name) || value.starts_with(['=', '~']) {
+        return Ok(());
+    }
+    let request = call::Expand { expression: noderange.to_owned(), stale: true };
+    let Some(found) = cx.call_in_advance(request)? else { return Ok(()) };
+    cx.note(&format!("{noderange} is the noderange, not an assignment, and selects {}", counted(&found)))
+}
+
+/// Returns the number of nodes, and their names if those are short.
+fn counted(found: &Nodes) -> String {
+    let number = count(found.nodes.len(), "node");
+    if (1..=SHOWN_MAX).contains(&found.folded.len()) {
+        format!("{number}: {}", with_dashes(&found.folded))
+    } else {
+        number
+    }
 }

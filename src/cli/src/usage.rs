@@ -195,6 +195,11 @@ fn extra_argument_hint(command: &TypedCommand, word: &str) -> Option<String> {
     if command.path == "members" && !is_numbered_name(before) {
         return unknown_command_hint(&TypedCommand::find(&["collective".into(), "member".into()]), before);
     }
+    // The word may well be a node, and a list with commas would remove the group that it should only leave.
+    if command.name == "group remove" {
+        let for_nodes = suggestions::for_extra_argument(&command.name, word)?;
+        return Some(format!("{for_nodes}; to remove several groups, separate them with commas"));
+    }
     commas_hint(command)
         .or_else(|| dashes_hint(command))
         .or_else(|| filler_hint(command))

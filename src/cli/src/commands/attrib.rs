@@ -22,7 +22,7 @@ use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
-use crate::noderanges::is_node;
+use crate::noderanges::{is_node, note_condition};
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -258,6 +258,12 @@ fn set(
     refuse_unused(&for_reading, "to change attributes")?;
     expand_short_names(cx, &mut assignments)?;
     expand_short_names(cx, &mut clear)?;
+    if let Target::Nodes(nodes) = &target
+        && !assignments.is_empty()
+        && !cx.is_confluent
+    {
+        note_condition(cx, nodes)?;
+    }
     let target = match target {
         Target::Nodes(nodes) if args.skip_unreachable => Target::Nodes(without_unreachable(cx, nodes)?),
         target => target,

@@ -113,7 +113,23 @@ fn check_actions(cx: &mut Context<'_, '_>, monitors: &[&str]) -> Result<(), Fail
     } else {
         (ErrorCode::NotFound, format!("action {wrong:?} not found"))
     };
-    Err(refuse(code, message, format!("available monitors: {}", able.join(", "))))
+    let hint = option_hint(wrong).unwrap_or_else(|| format!("available monitors: {}", able.join(", ")));
+    Err(refuse(code, message, hint))
+}
+
+/// Returns the hint for a word in the place of a monitor that was meant as an option.
+fn option_hint(word: &str) -> Option<String> {
+    match word {
+        "off" | "stop" | "disable" | "none" => {
+            Some("to disable monitoring: collective monitor NODES [MONITOR] --off".to_owned())
+        }
+        "on" | "start" | "enable" => Some("to enable monitoring: collective monitor NODES power health".to_owned()),
+        _ if word == "every" || word.starts_with(|first: char| first.is_ascii_digit()) => {
+            let time = if duration(word).is_ok() { word } else { "TIME" };
+            Some(format!("to set the interval: collective monitor NODES [MONITOR] --every {time}"))
+        }
+        _ => None,
+    }
 }
 
 /// Checks that each monitor to disable is a known action, or is enabled on these nodes.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
-use crate::context::{Context, Failure};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::membership::note_even_votes;
 use crate::options::duration;
 use crate::timeouts::EPOCH_TIMEOUT;
@@ -24,7 +24,18 @@ pub(crate) struct VotersArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Failure> {
     let VotersArgs { ideal, replace_after } = args;
     let replace_after_ms = replace_after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
+    // Two voters tolerate no failure either.
+    let loses_tolerance = ideal == Some(1)
+        && cx
+            .call_optional(call::Members { expression: None }, ANSWER_TIMEOUT)
+            .is_some_and(|found| found.members.iter().filter(|member| member.votes).count() > 2);
     let code = cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?;
+    if loses_tolerance {
+        cx.note(
+            "! all other members lose their votes, so the collective stops whenever its one voter is down. To tolerate \
+             a failure: collective voters --ideal 3",
+        )?;
+    }
     // The answer itself warns of an even number.
     if ideal.is_none_or(|ideal| ideal == 0 || !ideal.is_multiple_of(2)) {
         note_even_votes(cx)?;

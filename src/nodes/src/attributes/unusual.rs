@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Change;
-use crate::schema::nearest;
+use super::{Change, NODERANGE, NODES};
+use crate::schema::{self, nearest};
 
 /// Attributes with their usual values, and what another value means.
 const USUAL: [(&str, &[&str], &str); 2] = [
@@ -19,7 +19,8 @@ const QUOTED_MAX: usize = 40;
 pub fn unusual_values(changes: &[Change]) -> Vec<String> {
     let mut warnings = BTreeSet::new();
     for (_, attribute, value) in changes {
-        warnings.extend(warning(attribute, value.as_deref().unwrap_or_default()));
+        let value = value.as_deref().unwrap_or_default();
+        warnings.extend(warning(attribute, value).or_else(|| joined_assignment(attribute, value)));
         if warnings.len() == WARNINGS_MAX {
             break;
         }
@@ -41,6 +42,18 @@ fn warning(attribute: &str, value: &str) -> Option<String> {
     Some(format!("{attribute}: {quoted:?} {meaning}; {advice}"))
 }
 
+/// Returns the warning for assignments that were joined by a comma, as in `rack=r3,u=7`.
+fn joined_assignment(attribute: &str, value: &str) -> Option<String> {
+    let (first, rest) = value.split_once(',')?;
+    // A list of pairs, a noderange with conditions or a secret may contain anything.
+    if first.contains('=') || matches!(attribute, NODES | NODERANGE) || schema::is_sealed(attribute) {
+        return None;
+    }
+    let mut names = rest.split(',').filter_map(|item| Some(item.split_once('=')?.0));
+    let name = names.find(|name| schema::is_known(schema::resolve(name)))?;
+    Some(format!("{attribute}: the value includes \",{name}=\"; to set several attributes, separate them with spaces"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -54,5 +67,18 @@ mod tests {
             assert_eq!(method(value), None, "{value}");
         }
         assert_eq!(warning("custom.method", "redfsh"), None);
+    }
+
+    #[test]
+    fn assignments_that_are_joined_by_a_comma_get_a_warning() {
+        assert!(joined_assignment("location.rack", "r3,u=7").is_some_and(|text| text.contains(",u=")));
+        for (attribute, value) in [
+            ("custom.tags", "a,b,size=7"),
+            ("custom.place", "rack=3,u=7"),
+            ("noderange", "compute,rack=3"),
+            ("secret.hardwaremanagementpassword", "x,u=7"),
+        ] {
+            assert_eq!(joined_assignment(attribute, value), None, "{value}");
+        }
     }
 }
