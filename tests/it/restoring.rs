@@ -222,3 +222,25 @@ fn a_restore_and_past_values_follow_renames() {
     member.ok(&["restore", &file, "n1"]);
     assert_eq!(ok("attrib gpu,web id.serial"), "gpu: id.serial: A\nweb: id.serial: NEW\n");
 }
+
+#[test]
+fn the_history_shows_each_rename_with_the_other_name() {
+    let member = TestMember::on_loopback("mgt1");
+    let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());
+    for line in ["node define n1", "node rename n1 web", "node rename web db", "group define a", "group rename a b"] {
+        ok(line);
+    }
+    let events = |subject: &str| {
+        let table = ok(&format!("--no-header attrib history {subject}"));
+        table.lines().filter_map(|line| line.rsplit("  ").next()).collect::<Vec<_>>().join(", ")
+    };
+    assert_eq!(events("db"), "defined, renamed from n1, renamed from web");
+    assert_eq!(events("n1"), "defined, renamed to web");
+    assert_eq!(events("--group b"), "defined, renamed from a");
+
+    ok("undo db");
+    assert_eq!(events("web"), "defined, renamed from n1, renamed from web, renamed from db");
+    let written = &member.json(&["attrib", "history", "--group", "b"])["written"];
+    let attributes = [1, 2].map(|index| written[index]["attribute"].as_str());
+    assert_eq!(attributes, [Some("exists"), Some("renamed-from")], "scripts still find when the name began");
+}

@@ -128,7 +128,8 @@ pub struct History {
 /// One value that was written to an attribute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PastValue {
-    /// The attribute. `exists` means that the node or group was defined or, without a value, removed.
+    /// The attribute. `exists` means that the node or group was defined or, without a value, removed. If it got or
+    /// gave up its name by a rename, the same change also has `renamed-from` or `renamed-to`, with the other name.
     pub attribute: String,
     /// The value as it was typed; none if it was cleared.
     pub value: Option<String>,
@@ -165,6 +166,10 @@ pub enum ListEdit {
 impl History {
     /// The attribute name that stands for the node or group itself, when it was defined or removed.
     pub const EXISTS: &str = "exists";
+    /// The attribute name whose value is the name that the node or group had before a rename.
+    pub const RENAMED_FROM: &str = "renamed-from";
+    /// The attribute name whose value is the name for which the node or group gave up this one.
+    pub const RENAMED_TO: &str = "renamed-to";
 }
 
 /// How to undo a change of one node or group.

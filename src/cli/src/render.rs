@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) use collective_api::text::shortened;
 use collective_api::{
     ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
-    Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, QuorumReport, Response,
-    Show, Standing, Status, Tolerance, View, Votes,
+    Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, PastValue, QuorumReport,
+    Response, Show, Standing, Status, Tolerance, View, Votes,
 };
 use collective_nodes::noderange;
 use collective_types::count::count;
@@ -499,12 +499,29 @@ fn value_text(value: &AttributeValue, blame: bool) -> String {
     text
 }
 
+/// Omits the entries for the beginning and the end of a name, where another entry shows that as a rename.
+pub(crate) fn without_halves_of_renames(written: &[PastValue]) -> impl Iterator<Item = &PastValue> {
+    let is_rename = |entry: &&PastValue| [History::RENAMED_FROM, History::RENAMED_TO].contains(&&*entry.attribute);
+    let renames: BTreeSet<_> = written.iter().filter(is_rename).map(|entry| &entry.change).collect();
+    written.iter().filter(move |entry| entry.attribute != History::EXISTS || !renames.contains(&entry.change))
+}
+
+/// Describes an entry of a history that is about the node or group itself; `None` if it is about an attribute.
+pub(crate) fn lifecycle_event(written: &PastValue) -> Option<String> {
+    match (written.attribute.as_str(), &written.value) {
+        (History::EXISTS, Some(_)) => Some("defined".to_owned()),
+        (History::EXISTS, None) => Some("removed".to_owned()),
+        (History::RENAMED_FROM, Some(name)) => Some(format!("renamed from {name}")),
+        (History::RENAMED_TO, Some(name)) => Some(format!("renamed to {name}")),
+        _ => None,
+    }
+}
+
 fn history(history: &History, style: Style) -> String {
-    let rows = history.written.iter().map(|written| {
-        let what = match (&written.value, written.attribute == History::EXISTS) {
-            (Some(_), true) => "defined".to_owned(),
-            (None, true) => "removed".to_owned(),
-            (Some(value), _) => {
+    let rows = without_halves_of_renames(&history.written).map(|written| {
+        let what = match (lifecycle_event(written), &written.value) {
+            (Some(event), _) => event,
+            (None, Some(value)) => {
                 let sign = match written.edit {
                     Some(ListEdit::Added) => ",=",
                     Some(ListEdit::Removed) => "^=",
@@ -512,7 +529,7 @@ fn history(history: &History, style: Style) -> String {
                 };
                 format!("{}{sign}{value}", written.attribute)
             }
-            (None, _) => format!("{} cleared", written.attribute),
+            (None, None) => format!("{} cleared", written.attribute),
         };
         let by = match &written.user {
             Some(user) => format!("{user}@{}", written.written_by),

@@ -12,7 +12,9 @@ use collective_api::{
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
     RuledOut, SavedDocuments, Standing, Target, UndoPlan,
 };
-use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
+use collective_db::{
+    Actor, ChangeHistory, Entity, PRESENT, Precondition, RENAMED_FROM, RENAMED_TO, ReadHistory, Values,
+};
 use collective_import::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
 use collective_nodes::noderange::exclusions::cannot_exclude;
@@ -408,9 +410,15 @@ impl ReadSnapshot {
         let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
         let forgotten = history.entries.iter().map(|entry| &entry.writing).filter(|found| !found.change.is_kept());
         let incomplete_until = forgotten.map(|found| found.time).max().map(time_text);
-        let written = history.entries.into_iter().filter_map(|Entry { writing, edit }| {
+        let written = history.entries.into_iter().filter_map(|Entry { mut writing, edit }| {
+            let shows_rename = names.is_empty() && writing.value.is_some();
             let attribute = match writing.attribute.as_str() {
                 PRESENT if names.is_empty() => History::EXISTS.to_owned(),
+                RENAMED_FROM if shows_rename => History::RENAMED_FROM.to_owned(),
+                RENAMED_TO if shows_rename => {
+                    writing.value = history.next_name.clone().or(writing.value);
+                    History::RENAMED_TO.to_owned()
+                }
                 attribute if schema::is_internal(attribute) => return None,
                 attribute => chosen.choose(attribute)?.to_string(),
             };

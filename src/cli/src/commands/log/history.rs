@@ -1,12 +1,13 @@
 //! Fills gaps in the audit log of a few nodes from their change history. A change has no audit record if a release
 //! before 0.3 made it, or if the record has expired or was lost in a crash.
 
-use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Target, call};
+use collective_api::{LineKind, LogFilter, LogLine, PastValue, Target, call};
 use collective_types::name::{MemberName, NodeName};
 
 use super::LOG_TIMEOUT;
 use crate::context::clock::ms_of;
 use crate::context::{ANSWER_TIMEOUT, Context};
+use crate::render::{lifecycle_event, without_halves_of_renames};
 
 /// The maximum number of nodes whose history is read. Each needs a separate request.
 const NODES_MAX: usize = 20;
@@ -94,17 +95,16 @@ fn covers(known: &LogLine, change: &LogLine) -> bool {
 fn line_of(node: &NodeName, values: &[PastValue]) -> Option<LogLine> {
     let first = values.first()?;
     let at_ms = ms_of(&first.written_at)?;
-    let word = |written: &PastValue| match (&written.value, written.attribute == History::EXISTS) {
-        (Some(_), true) => "defined".to_owned(),
-        (None, true) => "removed".to_owned(),
-        (Some(value), _) => format!("{}={value}", written.attribute),
-        (None, _) => format!("--clear {}", written.attribute),
+    let word = |written: &PastValue| match (lifecycle_event(written), &written.value) {
+        (Some(event), _) => event,
+        (None, Some(value)) => format!("{}={value}", written.attribute),
+        (None, None) => format!("--clear {}", written.attribute),
     };
     Some(LogLine {
         user: first.user.clone(),
         member: MemberName::new(&first.written_by).ok(),
         command: first.command.clone().unwrap_or_else(|| "attrib".to_owned()),
-        arguments: values.iter().map(word).collect(),
+        arguments: without_halves_of_renames(values).map(word).collect(),
         nodes: node.to_string(),
         result: "written".to_owned(),
         change: Some(first.change.clone()),
