@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Renames, WARNING_PREFIX, call};
+use collective_api::{ErrorCode, Renames, Target, WARNING_PREFIX, call};
+use collective_nodes::attributes::NODERANGE;
+use collective_types::name::GroupName;
 
 use crate::commands::export::formats::Fleet;
 use crate::context::{Context, Failure, refuse};
@@ -19,13 +21,30 @@ pub(super) fn follow_renames(
 ) -> Result<Vec<String>, Failure> {
     let now = cx.call(call::Renames, MANY_TIMEOUT)?;
     let had_nodes = !fleet.nodes.is_empty();
-    let notes = apply(&Names::new(&then.nodes, &now.nodes), &Names::new(&then.groups, &now.groups), fleet);
+    let groups = Names::new(&then.groups, &now.groups);
+    for name in fleet.groups.keys().filter(|name| groups.present(name).is_none()) {
+        // The nodes join the group that has taken the name, unless it selects its nodes itself.
+        if !is_dynamic(cx, name)? {
+            fleet.existing_groups.insert(name.clone());
+        }
+    }
+
+    let notes = apply(&Names::new(&then.nodes, &now.nodes), &groups, fleet);
     match notes.last() {
         Some(note) if had_nodes && fleet.nodes.is_empty() => {
             Err(refuse(ErrorCode::Exists, note, "first rename the node or group that now has the name"))
         }
         _ => Ok(notes),
     }
+}
+
+fn is_dynamic(cx: &mut Context<'_, '_>, group: &str) -> Result<bool, Failure> {
+    let Ok(group) = GroupName::new(group) else { return Ok(false) };
+    let names = vec![NODERANGE.to_owned()];
+    let found =
+        cx.call(call::Attributes { target: Target::Group(group), names, blame: false, stale: false }, MANY_TIMEOUT)?;
+    let mut values = found.nodes.iter().flat_map(|group| group.attributes.values());
+    Ok(values.any(|one| one.value.as_ref().is_some_and(|value| !value.is_empty())))
 }
 
 /// Returns a warning for the nodes and groups of another collective's backup whose names this collective has renamed.
@@ -64,7 +83,7 @@ fn apply(nodes: &Names<'_>, groups: &Names<'_>, fleet: &mut Fleet) -> Vec<String
         present
     };
     fleet.nodes.retain_mut(|node| {
-        node.groups = node.groups.iter().filter_map(|group| groups.present(group)).map(str::to_owned).collect();
+        node.groups = groups.memberships(&node.groups);
         follow(nodes, &node.name).map(|present| node.name = present).is_some()
     });
     let saved = std::mem::take(&mut fleet.groups).into_iter();
@@ -90,6 +109,13 @@ impl<'a> Names<'a> {
     fn new(then: &'a BTreeMap<String, String>, now: &'a BTreeMap<String, String>) -> Self {
         let ids = then.iter().map(|(id, name)| (name.as_str(), id.as_str())).collect();
         Self { ids, present: now, taken: now.values().map(String::as_str).collect() }
+    }
+
+    /// Maps the groups of a node. In place of a removed group, it joins the one that has taken the name.
+    fn memberships(&self, saved: &[String]) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let present = saved.iter().map(|group| self.present(group).unwrap_or(group));
+        present.filter(|group| seen.insert(*group)).map(str::to_owned).collect()
     }
 
     /// Maps a name in the backup to the current one; `None` if its owner was removed and a rename reused the name.

@@ -90,7 +90,8 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     }
     let mut next_index = 1;
     for node in &fleet.nodes {
-        let listed = node.groups.iter().map(String::as_str).filter(|group| fleet.groups.contains_key(*group));
+        let is_known = |group: &&str| fleet.groups.contains_key(*group) || fleet.existing_groups.contains(*group);
+        let listed = node.groups.iter().map(String::as_str).filter(is_known);
         let listed: Vec<&str> = listed.chain([EVERYTHING]).collect();
         let mut theirs = BTreeMap::from([(GROUPS.to_owned(), json!(listed))]);
         let mut ours = BTreeMap::new();
