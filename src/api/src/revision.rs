@@ -5,35 +5,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use collective_types::name::AttributeName;
 use serde::{Deserialize, Serialize};
-
-use crate::{AttributeValue, EntityAttributes};
 
 /// The entry in the attributes of `boot-settings` that has the revision of this boot.
 pub const BOOT_REVISION: &str = "deployment.revision";
-/// The key, in the response to `revisions`, of the revision that the node gets at its next boot.
-pub const ASSIGNED: &str = "assigned";
-/// The key of the revision that it has booted, or has been synced to since.
-pub const RUNNING: &str = "running";
-/// The key of the last revision that came up without newly failed units.
-pub const LAST_GOOD: &str = "good";
-/// The key of the explanation why the revisions differ from each other or from the newest one.
-pub const REASON: &str = "reason";
-/// The key of the revision whose files a sync sends. It is absent if the node runs no image.
-pub const TO_SYNC: &str = "sync";
-/// The key of the overlays whose newest version a sync does not send, as lines of the form `NAME: REASON`.
-pub const UNSENT: &str = "unsent";
-/// The key of the revision of the node's last boot, if that has failed. For a version, the number of failed nodes.
-pub const FAILED: &str = "failed";
-/// The key, in the response to `profile-versions`, of the [`VersionState`].
-const STATE: &str = "state";
-/// The key, in the same response, of the time at which the version was stored.
-const STORED_MS: &str = "stored_ms";
 /// After the profile of a deployment, it selects the released versions.
 const RELEASED_SUFFIX: &str = "@released";
-/// The key of the images and overlays whose private files the node must not get, separated by commas.
-pub const WITHHELD: &str = "withheld";
 /// The beginning of the progress report with which the boot service names the nodes that it has left out of an overlay.
 pub const OMITTED_NODES: &str = "omitted nodes: ";
 /// The state of the monitor `boot` for a node that was left out.
@@ -129,38 +106,6 @@ pub struct VersionStatus {
     pub stored_ms: Option<u64>,
 }
 
-impl VersionStatus {
-    /// Parses an entry of the response.
-    pub fn from_entry(found: &EntityAttributes) -> Option<Self> {
-        let (name, version) = found.node.split_once('@')?;
-        Some(Self {
-            name: name.to_owned(),
-            version: version.to_owned(),
-            state: VersionState::ALL.into_iter().find(|state| entry(found, STATE) == Some(state.word()))?,
-            assigned: entry(found, ASSIGNED)?.parse().ok()?,
-            running: entry(found, RUNNING)?.parse().ok()?,
-            failed: entry(found, FAILED)?.parse().ok()?,
-            stored_ms: entry(found, STORED_MS).and_then(|text| text.parse().ok()),
-        })
-    }
-
-    /// Returns its entry in the response.
-    pub fn to_entry(&self) -> EntityAttributes {
-        let values = [
-            (STATE, self.state.word().to_owned()),
-            (ASSIGNED, self.assigned.to_string()),
-            (RUNNING, self.running.to_string()),
-            (FAILED, self.failed.to_string()),
-        ];
-        let mut attributes = BTreeMap::new();
-        for (key, value) in values.into_iter().chain(self.stored_ms.map(|ms| (STORED_MS, ms.to_string()))) {
-            let value = AttributeValue { value: Some(value), ..AttributeValue::default() };
-            attributes.insert(AttributeName::new(key).expect("a valid name"), value);
-        }
-        EntityAttributes { node: format!("{}@{}", self.name, self.version), attributes }
-    }
-}
-
 /// Returns whether two versions have the same overlay, or both have none.
 pub fn is_same_overlay(version: &str, other: &str) -> bool {
     version.split('.').nth(1) == other.split('.').nth(1)
@@ -216,11 +161,6 @@ impl fmt::Display for Revision {
         write!(f, "{}@{}", self.profile, self.version)?;
         self.overlays.iter().try_for_each(|(name, version)| write!(f, "+{name}@{version}"))
     }
-}
-
-/// Returns one value of a node in the response to `revisions`.
-pub fn entry<'a>(node: &'a EntityAttributes, key: &str) -> Option<&'a str> {
-    node.attributes.iter().find(|(name, _)| name.as_str() == key)?.1.value.as_deref()
 }
 
 #[cfg(test)]

@@ -1,12 +1,9 @@
 //! Answers the query for the assigned, running and last good revisions of nodes, and that for the states of versions.
 
-use std::collections::BTreeMap;
-
-use collective_api::revision::{
-    ASSIGNED, FAILED, LAST_GOOD, REASON, RUNNING, Revision, TO_SYNC, UNSENT, VersionState, VersionStatus, WITHHELD,
-};
-use collective_api::{AttributeValue, Attributes, EntityAttributes, JobState, Phase, Refusal, is_same_system};
-use collective_types::name::{AttributeName, NodeName};
+use collective_api::answers::{self, NodeRevisions, ProfileVersions};
+use collective_api::revision::{Revision, VersionState, VersionStatus};
+use collective_api::{JobState, Phase, Refusal, is_same_system};
+use collective_types::name::NodeName;
 
 use crate::deployment::releases::Releases;
 use crate::deployment::revisions::Revisions;
@@ -18,30 +15,30 @@ use crate::rights::private_files::withheld_from;
 
 impl ReadSnapshot {
     /// Answers [`Request::Revisions`](collective_api::Request::Revisions).
-    pub(crate) fn revisions(&self, nodes: Option<&str>) -> Result<Attributes, Refusal> {
+    pub(crate) fn revisions(&self, nodes: Option<&str>) -> Result<answers::Revisions, Refusal> {
         let selected = self.nodes_or_all(nodes)?;
         let revisions = self.boot_data().revisions();
         let nodes = selected.iter().filter_map(|node| describe(&revisions, node)).collect();
-        Ok(Attributes { schema: Default::default(), stale: self.is_stale_for(&selected), stale_for_ms: None, nodes })
+        Ok(answers::Revisions::new(nodes, self.is_stale_for(&selected)))
     }
 
     /// Answers [`Request::ProfileVersions`](collective_api::Request::ProfileVersions).
-    pub(crate) fn profile_versions(&self, job: Option<&str>) -> Result<Attributes, Refusal> {
+    pub(crate) fn profile_versions(&self, job: Option<&str>) -> Result<ProfileVersions, Refusal> {
         let data = self.boot_data();
         let job = job.map(|id| find_job(&self.values, id, data.generation, self.time)).transpose()?;
         let revisions = data.revisions();
         let survey = revisions.survey();
-        let mut nodes = Vec::new();
+        let mut listed = Vec::new();
         for releases in data.profiles().iter().filter_map(|profile| revisions.releases(&profile.name)) {
             let status = |version: &String| survey.status(&releases, version, data.stored_ms(&releases, version));
             let versions: Vec<_> = releases.versions().map(status).collect();
             match &job {
-                Some(job) if awaits_release(job, &releases, &versions) => nodes.push(versions[0].to_entry()),
+                Some(job) if awaits_release(job, &releases, &versions) => listed.push(versions[0].clone()),
                 Some(_) => {}
-                None => nodes.extend(versions.iter().map(VersionStatus::to_entry)),
+                None => listed.extend(versions),
             }
         }
-        Ok(Attributes { schema: Default::default(), stale: self.is_stale_for(&[]), stale_for_ms: None, nodes })
+        Ok(ProfileVersions::new(listed, self.is_stale_for(&[])))
     }
 }
 
@@ -61,7 +58,7 @@ fn awaits_release(job: &StoredJob, releases: &Releases, versions: &[VersionStatu
 }
 
 /// Returns the revisions of a node; none if it has neither a diskless profile nor an image.
-fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<EntityAttributes> {
+fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<NodeRevisions> {
     let data = revisions.data;
     let boot = running_boot(data, node);
     let assigned = revisions.assigned(node).filter(|assigned| {
@@ -76,25 +73,17 @@ fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<EntityAttribut
     if !omitted.is_empty() {
         reasons.push(format!("its files leave out {omitted}, whose attributes break a template"));
     }
-    let to_sync = revisions.to_sync(node);
-    let unsent = to_sync.as_ref().map(|sent| revisions.explain_unsent(node, sent).join("\n"));
-    let failed = boot.as_ref().filter(|boot| data.is_bad(node, boot)).map(BootRecord::booted_revision);
-    let entries = [
-        (ASSIGNED, assigned.map(|revision| revision.to_string())),
-        (RUNNING, boot.map(|boot| boot.running_revision().to_string())),
-        (LAST_GOOD, data.good_revision(node).map(|good| good.revision.to_string())),
-        (TO_SYNC, to_sync.map(|revision| revision.to_string())),
-        (UNSENT, unsent),
-        (FAILED, failed.map(|revision| revision.to_string())),
-        (REASON, Some(reasons.join("; "))),
-        (WITHHELD, Some(Vec::from_iter(withheld_from(data.values, node)).join(","))),
-    ];
-    let mut attributes = BTreeMap::new();
-    for (key, value) in entries.into_iter().filter(|(_, value)| value.as_ref().is_some_and(|it| !it.is_empty())) {
-        attributes
-            .insert(AttributeName::new(key).expect("a valid name"), AttributeValue { value, ..Default::default() });
-    }
-    Some(EntityAttributes { node: node.to_string(), attributes })
+
+    let mut found = NodeRevisions::new(node.clone());
+    found.assigned = assigned;
+    found.running = boot.as_ref().map(BootRecord::running_revision);
+    found.last_good = data.good_revision(node).map(|good| good.revision);
+    found.to_sync = revisions.to_sync(node);
+    found.failed = boot.as_ref().filter(|boot| data.is_bad(node, boot)).map(BootRecord::booted_revision);
+    found.reason = (!reasons.is_empty()).then(|| reasons.join("; "));
+    found.unsent = found.to_sync.as_ref().map(|sent| revisions.explain_unsent(node, sent)).unwrap_or_default();
+    found.withheld = Vec::from_iter(withheld_from(data.values, node));
+    Some(found)
 }
 
 /// Returns the last boot of a node, unless an installer has started on it since.

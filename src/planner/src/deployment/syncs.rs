@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::answers::UnsentOverlay;
 use collective_api::is_same_system;
 use collective_api::revision::{Channel, Revision, is_same_overlay};
 use collective_types::name::NodeName;
@@ -94,15 +95,15 @@ impl Revisions<'_> {
         positions
     }
 
-    /// Returns a line for each overlay whose newest version is not among those that a sync sends.
-    pub(super) fn explain_unsent(&self, node: &NodeName, sent: &Revision) -> Vec<String> {
-        let mut lines = Vec::new();
+    /// Returns the overlays whose newest version is not among those that a sync sends.
+    pub(super) fn explain_unsent(&self, node: &NodeName, sent: &Revision) -> Vec<UnsentOverlay> {
+        let mut unsent = Vec::new();
         for (name, version) in sent.parts() {
             if let Some(releases) = self.releases(name).filter(|it| !is_same_overlay(&it.newest, version)) {
-                lines.push(format!("{name}: {}", self.why_unsent(node, &releases, version)));
+                unsent.push(UnsentOverlay::new(name.clone(), self.why_unsent(node, &releases, version)));
             }
         }
-        lines
+        unsent
     }
 
     fn why_unsent(&self, node: &NodeName, releases: &Releases, sent: &str) -> String {

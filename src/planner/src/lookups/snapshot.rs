@@ -230,8 +230,8 @@ impl ReadSnapshot {
                 Request::ProfileSettings { profile, version, nodes } => Response::ProfileSettings(
                     self.profile_settings(profile.as_deref(), version.as_deref(), nodes.as_deref())?,
                 ),
-                Request::Revisions { nodes } => Response::Attributes(self.revisions(nodes.as_deref())?),
-                Request::ProfileVersions { job } => Response::Attributes(self.profile_versions(job.as_deref())?),
+                Request::Revisions { nodes } => self.revisions(nodes.as_deref())?.into(),
+                Request::ProfileVersions { job } => self.profile_versions(job.as_deref())?.into(),
                 Request::Deployments { nodes } => Response::Deployments(self.deployments(nodes.as_deref())?),
                 Request::BootNodes { member, known } => Response::BootNodes(self.boot_nodes(member, known)),
                 _ => return Err(unserved()),
