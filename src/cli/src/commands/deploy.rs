@@ -23,7 +23,6 @@ use collective_types::name::NodeName;
 use collective_types::time::millis;
 use serde_json::json;
 
-use super::os::progress::ProgressLine;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::aliases::formats::ConfluentFormat;
 use crate::capabilities::has_preflight;
@@ -34,6 +33,7 @@ use crate::noderanges::{machine_range, nodes_of};
 use crate::options::{Format, duration};
 use crate::permissions::check_permission;
 use crate::polling::{is_transient, pause};
+use crate::progress::ProgressLine;
 use crate::prompts::{confirm_node_limit, is_interactive};
 use crate::render::{Form, shortened};
 use crate::text::{Text, shown};

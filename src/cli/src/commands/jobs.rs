@@ -8,12 +8,12 @@ use collective_types::count::count;
 use collective_types::name::MemberName;
 use serde::Serialize;
 
-use super::os::progress::ProgressLine;
 use super::run::only_job;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
 use crate::polling::{is_transient, pause};
+use crate::progress::ProgressLine;
 use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
 use crate::versions::suggest_releases;

@@ -7,7 +7,6 @@ mod firmware;
 mod import;
 mod login;
 mod overlay;
-pub(crate) mod progress;
 mod publish;
 mod push;
 mod rehearse;

@@ -8,10 +8,10 @@ use collective_types::name::MemberName;
 use collective_types::subnet::Subnet;
 use futures_util::future::join_all;
 
-use crate::commands::os::progress::ProgressLine;
 use crate::context::{Context, Dialer, Failure, runtime};
 use crate::membership::live_members;
 use crate::permissions::check_permission;
+use crate::progress::ProgressLine;
 
 /// A network is scanned in parts with this prefix length, each of which is a step of the progress bar.
 const PART_BITS: u8 = 24;

@@ -13,9 +13,9 @@ use collective_image::{Architecture, Error, Options};
 use collective_provision::preflight::check_image;
 
 use super::overlay;
-use super::progress::ProgressLine;
 use super::publish::{Publisher, temporary_dir};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::progress::ProgressLine;
 use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]

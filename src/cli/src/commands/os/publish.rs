@@ -13,11 +13,11 @@ use collective_api::{ErrorCode, OsProfile, Request, call};
 
 use super::authority;
 use super::availability::{Availability, poll, poll_servers};
-use super::progress::ProgressLine;
 use super::services::BootServices;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::permissions::check_permission;
+use crate::progress::ProgressLine;
 use crate::timeouts::MANY_TIMEOUT;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
