@@ -190,6 +190,7 @@ fn answers_have_named_keys_beside_their_earlier_ones() {
     let voters = post_text(&member, "/voter-settings", "").body;
     assert_eq!((&voters["ideal"], &voters["replace_after_ms"]), (&json!(3), &json!(600_000)));
     assert_eq!(voters["nodes"][0]["attributes"]["replace_after"]["value"], "600");
+    assert_eq!(member.json(&words("member voters"))["replace_after_ms"], 600_000);
 
     // The warning about an unknown key must not pass for one about missing records.
     let relayed = json!({ "request": "at", "member": "mgt1", "question": { "request": "audit-files" }, "x_id": 1 });

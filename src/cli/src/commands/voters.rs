@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{Request, call};
+use collective_api::{Request, Response, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::membership::note_even_votes;
@@ -29,7 +29,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
         && cx
             .call_optional(call::Members { expression: None }, ANSWER_TIMEOUT)
             .is_some_and(|found| found.members.iter().filter(|member| member.votes).count() > 2);
-    let code = cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?;
+    let code = if ideal.is_none() && replace_after.is_none() && cx.prints_json() {
+        show_as_json(cx)?
+    } else {
+        cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?
+    };
     if loses_tolerance {
         cx.note(
             "! all other members lose their votes, so the collective stops whenever its one voter is down. To tolerate \
@@ -41,4 +45,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
         note_even_votes(cx)?;
     }
     Ok(code)
+}
+
+/// Prints the report on the voters with the named keys of `voter-settings`, if the member knows that request.
+fn show_as_json(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+    let report = cx.call(call::Voters { ideal: None, replace_after_ms: None }, EPOCH_TIMEOUT)?;
+    let Some(settings) = cx.call_optional(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT) else {
+        return cx.print_change(&Response::Done(report));
+    };
+    report.notes.iter().try_for_each(|note| cx.note(note))?;
+    cx.print_with_named_keys(report, settings)?;
+    Ok(0)
 }
