@@ -245,11 +245,15 @@ impl<'a> Change<'a> {
     /// Rejects the staged versions that are newer than the target. The released version stays the same.
     fn leave_staged_versions(&mut self, target: OsProfile) {
         let version = target.version();
-        let left: BTreeSet<_> = self.releases.versions().take_while(|other| **other != version).cloned().collect();
+        let mut left: BTreeSet<_> = self.releases.versions().take_while(|other| **other != version).cloned().collect();
         let is_good_release = version == self.releases.default && self.releases.has_verdict(&version, Verdict::Good);
         for (_, stored) in self.releases.former.iter_mut().filter(|(other, _)| left.contains(other)) {
             stored.verdict = Verdict::Rejected;
         }
+
+        // I28: the canary of an earlier attempt must not stay on a staged version that has never worked.
+        let staged = self.releases.former.iter().take_while(|(other, _)| *other != self.releases.default);
+        left.extend(staged.filter(|(_, stored)| stored.verdict != Verdict::Good).map(|(other, _)| other.clone()));
 
         self.replace_newest(target, Verdict::Rejected);
         if is_good_release {
