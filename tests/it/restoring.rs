@@ -224,6 +224,33 @@ fn a_restore_and_past_values_follow_renames() {
 }
 
 #[test]
+fn restored_nodes_join_the_group_that_has_taken_the_name_of_a_removed_one() {
+    let member = TestMember::on_loopback("mgt1");
+    let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());
+    ok("group define compute custom.image=old");
+    ok("group define next custom.image=new");
+    ok("node define n1 groups=compute");
+    ok("node define n2 groups=compute,next");
+    let file = member.home().join("all.tar").display().to_string();
+    member.ok(&["backup", &file]);
+    ok("group remove compute");
+    ok("group rename next compute");
+    ok("node remove n1");
+
+    for nodes in ["n1", "everything"] {
+        member.ok(&["restore", &file, nodes]);
+        assert_eq!(ok("attrib n1,n2 groups"), "n1: groups: compute\nn2: groups: compute\n", "{nodes}");
+        assert_eq!(member.attribute("n1", "custom.image").as_deref(), Some("new"));
+    }
+
+    ok("group remove compute");
+    ok("group define dynamic noderange=n2");
+    ok("group rename dynamic compute");
+    member.ok(&["restore", &file]);
+    assert_eq!(ok("node list compute"), "n2\n");
+}
+
+#[test]
 fn the_history_shows_each_rename_with_the_other_name() {
     let member = TestMember::on_loopback("mgt1");
     let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());

@@ -62,7 +62,10 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         // They are in order of precedence.
         let names: Vec<_> = tree.get(GROUPS).iter().flat_map(Tree::items).filter_map(|item| item.text()).collect();
         for group in &names {
-            if let Some(known) = GroupName::new(group).ok().filter(|known| builder.plan.groups.contains(known)) {
+            // A restore leaves out a group whose name another one has taken, and its nodes join that one.
+            let is_restore = builder.reading.replace != collective_import::Replace::Nothing;
+            let is_known = |name: &GroupName| builder.plan.groups.contains(name) || (is_restore && builder.is_export);
+            if let Some(known) = GroupName::new(group).ok().filter(is_known) {
                 builder.join(&node, &known);
             } else if group != EVERYTHING {
                 builder.report(Severity::Misfit, place, format!("not added to {group}: the dump has no such group"));
