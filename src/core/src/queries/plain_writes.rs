@@ -135,7 +135,8 @@ impl CoreView<'_> {
             && !cx.roster.ids().any(|id| self.is_silent(id) && self.is_live(id))
     }
 
-    /// Returns whether the changes of a member may not reach this one. It reports a write as unconfirmed no earlier.
+    /// Returns whether the changes of a member may not reach this one. That is known before the member can report one
+    /// of those writes as unconfirmed.
     pub(crate) fn is_silent(&self, id: MemberId) -> bool {
         let Self { cx, peers, .. } = self;
         // Lease messages pass several times in that period, unless neither of the two is a voter.

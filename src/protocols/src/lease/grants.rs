@@ -225,6 +225,7 @@ impl Grants<'_> {
         }
     }
 
+    /// R5: returns until when a quorum confirms the claim on a node, or none if no quorum does.
     fn confirmed_until(&self, node: &NodeName, number: u64) -> Option<Instant> {
         let refuses = |grant: &Usable| grant.refuses && self.holder.refuses(grant.voter, node, number);
         let covers = |grant: &Usable| grant.applied.is_some_and(|applied| applied >= number);

@@ -300,6 +300,8 @@ impl Core {
 
     /// Answers a plain write that has passed the read barrier after it began.
     fn conclude(&mut self, id: RequestId, done: Done, check: &Check) {
+        // R18: a command that holds the lock sets its logical time back, so a value that is older than half of that
+        // may be from such a command, which must come first.
         let locked_until = self.cx.clock.read(self.cx.now.boot).minus(self.cx.backdating() / 2);
         // What a voter had when the barrier reached it may have been acknowledged before this write began.
         let earlier_until = check.barrier.map(|_| self.data.barrier.latest()).unwrap_or_default();
