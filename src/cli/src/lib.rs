@@ -157,7 +157,13 @@ pub fn run(
 
 /// Reports the failure of a command, if it has failed, and returns its exit code.
 fn exit_code(done: Result<u8, Failure>, json: bool, quiet: bool, io: &mut Io<'_>) -> u8 {
-    match done.and_then(|code| io.stdout.flush().map(|()| code).map_err(Failure::Output)) {
+    let done = done.and_then(|code| match io.stdout.flush() {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Output(error)),
+        // A closed pipe must not hide that a finished command has failed.
+        _ => Ok(code),
+    });
+
+    match done {
         Ok(code) => code,
         Err(Failure::Refused(refusal)) if quiet => {
             report(&Refusal { hint: if json { refusal.hint } else { String::new() }, ..refusal }, json, io)
