@@ -338,3 +338,17 @@ fn a_second_run_finds_the_lock_also_on_cifs_and_a_target_without_locks_works() {
     site.replace_program("flock", "exit 65");
     site.night(&[]);
 }
+
+#[test]
+fn a_run_that_replaces_a_damaged_file_says_that_older_generations_stay_damaged() {
+    let mut site = Site::new();
+    site.night(&[]);
+    let warns = || {
+        let output = site.run_script(&[]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("had 1 damaged file; older generations")
+    };
+    assert!(!warns());
+    flip_bit(&largest_file(&site.own[0].0.join("files")));
+    assert!(warns() && !warns());
+}

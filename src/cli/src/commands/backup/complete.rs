@@ -28,6 +28,8 @@ struct Writer {
     /// The audit files of the previous backup of this collective.
     previous_audit: Vec<AuditFile>,
     copied_boot_files: usize,
+    /// The files that the directory had, but with a wrong content.
+    damaged_files: BTreeSet<String>,
 }
 
 /// The database, and the versions of profiles that it had.
@@ -64,13 +66,14 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
         revisions: assigned_revisions(cx)?,
         omissions: Vec::new(),
     };
-    let mut writer = Writer { directory, manifest, previous_audit, copied_boot_files: 0 };
+    let mut writer =
+        Writer { directory, manifest, previous_audit, copied_boot_files: 0, damaged_files: BTreeSet::new() };
     writer.add_boot_files(cx, &versions)?;
     for member in &status.members {
         writer.add_audit_log(cx, member, status.me.as_ref() == Some(&member.name))?;
     }
 
-    let Writer { directory, manifest, copied_boot_files, .. } = writer;
+    let Writer { directory, manifest, copied_boot_files, damaged_files, .. } = writer;
     previous.compare(&directory, &manifest, &status);
     if let Some(warning) = previous.set_aside(&directory).map_err(|error| directory.write_failure(&error))? {
         cx.warn(&warning)?;
@@ -85,6 +88,10 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
         path.display()
     ))?;
     warn_about_omissions(cx, &manifest)?;
+    if !damaged_files.is_empty() {
+        let files = count(damaged_files.len(), "damaged file");
+        cx.warn(&format!("! the previous backup had {files}; older generations that share such a file stay damaged"))?;
+    }
     if let Some(warning) = exposure_warning(&directory.path_of(Kind::Database, &manifest.database)) {
         cx.warn(&warning)?;
     }
@@ -151,10 +158,19 @@ impl Writer {
         Ok(())
     }
 
+    /// Returns whether the directory has an intact copy of a file, and remembers a damaged one.
+    fn has_intact(&mut self, kind: Kind, file: &ProfileFile) -> bool {
+        let verified = self.directory.verify(kind, file);
+        if verified.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+            self.damaged_files.insert(file.sha256.clone());
+        }
+        verified.is_ok()
+    }
+
     /// Copies a file from the first boot service that has it, unless the directory has an intact copy. The inner error
     /// says why no service has supplied it.
     fn fetch(&mut self, cx: &mut Context<'_, '_>, file: &ProfileFile) -> Result<io::Result<()>, Failure> {
-        if self.directory.verify(Kind::Boot, file).is_ok() {
+        if self.has_intact(Kind::Boot, file) {
             return Ok(Ok(()));
         }
         let services = BootServices::of(cx);
@@ -194,8 +210,8 @@ impl Writer {
             }
             let listed_as = listed.to_string();
             let previous = self.previous_audit.iter().find(|it| it.member == member.name && it.listed_as == listed_as);
-            let file = match previous {
-                Some(previous) if self.directory.verify(Kind::Audit, &previous.file).is_ok() => previous.file.clone(),
+            let file = match previous.map(|previous| previous.file.clone()) {
+                Some(file) if self.has_intact(Kind::Audit, &file) => file,
                 _ => {
                     let exported = query_member(cx, member, Decoded(call::AuditFile { file: listed.name }))?;
                     self.directory.add(Kind::Audit, &exported.to_gzip()?)?
