@@ -404,6 +404,7 @@ mod tests {
                 .into(),
             nodes: vec![node("n1", &[], &own)],
             members: ["mgt1", "mgt2", "mgt3"].map(|name| name.parse().expect("a name")).into(),
+            ..Fleet::default()
         };
         let (main, dump) = written(&fleet);
 
