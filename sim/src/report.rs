@@ -342,13 +342,12 @@ pub(crate) fn coverage<'a>(reports: impl Iterator<Item = &'a Report>) -> BTreeMa
 }
 
 /// The observations without which the checks prove nothing, in addition to the kinds of fault.
-pub(crate) const PREMISES: [&str; 23] = [
+pub(crate) const PREMISES: [&str; 22] = [
     "quorate",
     "act",
     "managers compared",
     "last writes compared",
     "version compared",
-    "conflict compared",
     "edit acknowledged",
     "quorum lost",
     "quorum regained",

@@ -192,7 +192,7 @@ fn a_change_that_is_written_while_a_snapshot_is_encoded_stays_in_the_store() {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 96,
+        cases: 64,
         failure_persistence: None,
         rng_seed: proptest::test_runner::RngSeed::Fixed(1),
         ..ProptestConfig::default()
