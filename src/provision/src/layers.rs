@@ -20,7 +20,7 @@ pub struct Layers {
     loaded: BTreeMap<String, Overlay>,
     /// Whether one of them is not stored yet. Its private files are not encrypted, so the others must be decrypted.
     has_replacement: bool,
-    /// Whether an overlay that no boot service has counts as empty.
+    /// Whether an overlay counts as empty if no boot service has it, or if its key is lost.
     skips_lost: bool,
     /// The names of the overlays whose private files are withheld, and of those among them that have private files.
     withheld: Vec<String>,
@@ -96,8 +96,14 @@ impl Layers {
             overlay.entries.retain(|_, entry| !entry.is_private());
             self.stripped.push(name.to_owned());
         }
-        if self.has_replacement {
-            unseal(session, &mut overlay)?;
+        if self.has_replacement
+            && let Err(refusal) = unseal(session, &mut overlay)
+        {
+            if !self.skips_lost || refusal.code != ErrorCode::BadData {
+                return Err(refusal);
+            }
+            session.note(&format!("! not checked together with the overlay of {name}: {}", refusal.message));
+            overlay = Overlay::default();
         }
         self.loaded.insert(name.to_owned(), overlay);
         Ok(())

@@ -214,13 +214,21 @@ fn one_image_is_restored_without_changing_a_node() {
 #[test]
 fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
     let Some(old) = Rack::start() else { return };
+    // Each of a node's two overlays must be restorable while the other one cannot be decrypted.
+    old.add_overlay("munge", &[("key", "hush-1"), (".permissions", "0400 root:root key")]);
+    ok(&old.member, "attrib n1 deployment.overlays=munge");
+    ok(&old.member, "deploy n1 compute");
+    assert!(old.boot(1));
     let dir = old.member.in_clear("backup").display().to_string();
     ok(&old.member, &format!("backup --complete --secrets {dir}"));
     let Some(new) = Rack::start() else { return };
     ok(&new.member, "os remove compute");
     assert!(new.member.run(&["-q", "restore", &dir]).stderr.contains("another key for overlays"));
     assert_ne!(new.member.run(&["os", "render", "compute", "n1"]).code, 0);
-    ok(&new.member, &format!("restore {dir} --profile compute"));
+    for name in ["compute", "munge"] {
+        ok(&new.member, &format!("restore {dir} --profile {name}"));
+        ok(&new.member, &format!("os release {name}"));
+    }
     ok(&new.member, "deploy n1 compute");
     assert!(new.boot(1));
 }
