@@ -114,6 +114,11 @@ fn source_templates(arguments: &[String]) -> Result<Vec<Template>, Refusal> {
     Ok(templates)
 }
 
+/// Returns whether `rsync` would run a word that follows these arguments as a command.
+pub(super) fn is_rsync_command(word: &str, arguments: &[String]) -> bool {
+    has_attached_command(word) || arguments.last().is_some_and(|last| expects_command(last))
+}
+
 /// Returns whether the argument after an option is a command.
 fn expects_command(option: &str) -> bool {
     COMMAND_OPTIONS.contains(&option)
@@ -141,8 +146,7 @@ impl Transfer<'_> {
         for source in &self.sources {
             let source = source.fill(node)?;
             let text = if source.resembles_option { format!("./{}", source.text) } else { source.text };
-            let is_command = has_attached_command(&text) || words.last().is_some_and(|last| expects_command(last));
-            if is_command && source.has_special_value {
+            if source.has_special_value && is_rsync_command(&text, &words) {
                 return Err(refuse_special_value(&text));
             }
             words.push(text);

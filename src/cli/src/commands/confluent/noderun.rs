@@ -6,6 +6,7 @@ use clap::Args;
 use collective_api::{EntityAttributes, ErrorCode, Refusal};
 
 use super::local::{self, AT_ONCE, Event, LocalCommand};
+use super::nodersync::is_rsync_command;
 use super::template::{Template, read_nodes};
 use crate::context::{Context, Failure};
 use crate::prompts::confirm_node_limit;
@@ -90,6 +91,7 @@ fn interpreter_of<'a>(word: &str, earlier: &'a [String]) -> Option<&'a str> {
         // The name may end with a version, as in `python3.11`.
         let is_code = match program.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.') {
             "collective" => arguments.iter().any(|argument| argument == "shell"),
+            "rsync" => is_rsync_command(word, arguments),
             name if SHELLS.contains(&name) => is_inline_code(word, arguments, &['c']),
             name if EVALUATORS.contains(&name) => is_inline_code(word, arguments, &['e', 'E']),
             name => REPARSING.contains(&name),
@@ -155,6 +157,8 @@ mod tests {
             ("python3.11 -c'print({info.note})'", "id()", false),
             ("perl -e 1 -E 'say {info.note}'", "id()", false),
             ("perl -ne print {info.note}", "a b", true),
+            ("rsync -e {info.note} a {node}:", "a; b", false),
+            ("rsync -e ssh ./{info.note} {node}:", "a; b", true),
             ("collective -q shell {node} echo {info.note}", "$(id)", false),
             ("collective attrib {node} custom.a={info.note}", "$(id)", true),
             ("ssh {node} echo {info.note}", "a; b", false),
