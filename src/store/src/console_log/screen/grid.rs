@@ -302,7 +302,7 @@ impl Grid {
             self.insert_blanks(cells.len());
         }
         cells.iter().for_each(|cell| self.put(*cell));
-        self.wrapping.on_printed(letter);
+        self.wrapping.on_printed();
     }
 
     /// Writes the cell at the cursor, and advances the cursor.

@@ -85,6 +85,12 @@ fn a_long_line_wraps_only_where_a_line_editor_shows_the_edge() {
         assert_eq!(lines(output.as_bytes(), 1), [row.replacen('x', "y", 1) + "tail", "done".to_owned()]);
     }
 
+    // Without UTF-8, the character after the edge is printed twice. Here, the command is then deleted.
+    for mode in ["^?2004h", ""] {
+        let output = format!("kept\r\n{mode}# {}t\rtail^A\r# ^K\r\n\r^K^A^2Cok\r\n", "x".repeat(78));
+        assert_eq!(lines(output.as_bytes(), 1), ["kept", "# ok"]);
+    }
+
     // A command from the history is printed without any sign of the edge.
     let row = format!("# {}", "x".repeat(78));
     for (editing, expected) in [
@@ -101,6 +107,8 @@ fn a_long_line_wraps_only_where_a_line_editor_shows_the_edge() {
     for width in [80, 81, 82, 161] {
         let bar = |percent: usize| format!("{:width$}\r", format!("[{percent} %]"));
         assert_eq!(lines([bar(1), bar(50), bar(100)].concat().as_bytes(), 1), ["[100 %]"]);
+        let framed = |percent: usize| format!("|{percent:0$}|\r", width - 2);
+        assert_eq!(lines([framed(1), framed(100)].concat().as_bytes(), 1), [framed(100).trim_end()]);
     }
 }
 

@@ -3,7 +3,8 @@
 //! The width of the screen is unknown, and a wrong guess would break wide progress bars apart. So a line is one row,
 //! however long it is, until the editor shows that it has wrapped:
 //!
-//! - At the right edge, it prints a space to force the wrap, and then a carriage return.
+//! - At the right edge, it prints a space to force the wrap, and then a carriage return. In a locale without UTF-8, it
+//!   prints the next character in place of the space, and repeats it after the carriage return.
 //! - It moves up from a column beyond the edge, with or without a carriage return.
 //! - It returns from such a column, and inserts or deletes a character where the prompt would be.
 //!
@@ -22,8 +23,8 @@ pub(super) struct Wrapping {
     last_width: Option<usize>,
     /// Whether a shell has announced that it reads a command.
     is_editing: bool,
-    follows_space: bool,
-    /// The column of a space that was followed by a carriage return, if the next character must show what they meant.
+    follows_printing: bool,
+    /// The column of a character that was followed by a carriage return, if the next character must show what they meant.
     possible_edge: Option<usize>,
     /// The column before a carriage return that nothing has followed yet.
     returned_from: Option<usize>,
@@ -43,13 +44,13 @@ impl Wrapping {
         self.is_editing || self.last_width.is_some()
     }
 
-    pub(super) const fn on_printed(&mut self, letter: char) {
-        self.follows_space = letter == ' ';
+    pub(super) const fn on_printed(&mut self) {
+        self.follows_printing = true;
         self.returned_from = None;
     }
 
     pub(super) const fn on_cursor_moved(&mut self) {
-        self.follows_space = false;
+        self.follows_printing = false;
         self.possible_edge = None;
         self.returned_from = None;
     }
@@ -73,28 +74,35 @@ impl Grid {
     }
 
     pub(crate) fn carriage_return(&mut self) {
-        let space = self.cursor.column.saturating_sub(1);
-        let may_force_wrap = self.wrapping.follows_space
+        let edge = self.cursor.column.saturating_sub(1);
+        let may_force_wrap = self.wrapping.follows_printing
             && self.wrapping.width.is_none()
             && self.cursor.column == self.row_width()
-            && space >= USUAL_WIDTH;
+            && edge >= USUAL_WIDTH;
         let likely_width = self.wrapping.likely_width();
-        let is_at_likely_edge = space.is_multiple_of(likely_width);
+        let is_space_at_likely_edge = edge.is_multiple_of(likely_width) && self.cell_at(edge) == Some(' ');
         let column = self.cursor.column;
         self.move_to_column(0);
         self.wrapping.returned_from = Some(column);
 
-        if may_force_wrap && self.wrapping.expects_wraps() && is_at_likely_edge {
-            self.wrap_row(likely_width, space);
-        } else if may_force_wrap && (self.wrapping.is_editing || space == likely_width) && space < COLUMNS_MAX {
-            self.wrapping.possible_edge = Some(space);
+        if may_force_wrap && self.wrapping.expects_wraps() && is_space_at_likely_edge {
+            self.wrap_row(likely_width, edge);
+        } else if may_force_wrap && (self.wrapping.is_editing || edge == likely_width) && edge < COLUMNS_MAX {
+            self.wrapping.possible_edge = Some(edge);
         }
+    }
+
+    /// Returns a character in the row of the cursor, or none beyond the end of that row.
+    fn cell_at(&self, column: usize) -> Option<char> {
+        let row = self.rows.get(self.cursor.row)?;
+        (column < row.width()).then(|| row.cell(column))
     }
 
     pub(super) fn detect_wrap_before_printing(&mut self, letter: char) {
         // A prompt or a progress bar that is redrawn begins as it did before.
         if let Some(edge) = self.wrapping.possible_edge.take()
-            && self.rows.get(self.cursor.row).is_some_and(|row| row.width() > edge && row.cell(0) != letter)
+            && self.cell_at(edge).is_some_and(|cell| cell == ' ' || cell == letter)
+            && self.cell_at(0) != Some(letter)
         {
             self.wrap_row(edge, edge);
         }
@@ -109,7 +117,7 @@ impl Grid {
     pub(super) fn detect_wrap_after_return(&mut self) {
         let returned_from = self.wrapping.returned_from.take();
         if let Some(edge) = self.wrapping.possible_edge.take()
-            && self.row_width() > edge
+            && self.cell_at(edge) == Some(' ')
         {
             self.wrap_row(edge, edge);
         } else if let Some(column) = returned_from {
