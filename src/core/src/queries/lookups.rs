@@ -82,10 +82,13 @@ impl CoreView<'_> {
     }
 
     fn snapshot(&self, request: &Request, now: Now) -> ReadSnapshot {
+        // After a pause of the process, a read can arrive before the update that notices the expired leases.
+        let has_lapsed = self.leases.changing_over.is_none() && !self.is_quorate(now.boot);
+        let is_isolated = self.leases.standing == Standing::Isolated || has_lapsed;
         let managers = match request {
             _ if !request.reads_managers() => Default::default(),
             // Others may have taken over all nodes.
-            _ if self.leases.standing == Standing::Isolated && !self.cx.is_autonomous => Default::default(),
+            _ if is_isolated && !self.cx.is_autonomous => Default::default(),
             Request::Managers { nodes, .. } => {
                 // Most requests are about one node.
                 let one = nodes.as_deref().and_then(|name| NodeName::new(name).ok());
