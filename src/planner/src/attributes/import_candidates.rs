@@ -67,7 +67,11 @@ impl ForeignCandidates {
         for (value, nodes) in &self.nodes_by_value {
             let mut note = format!("! {CANDIDATES}={value} is skipped, because it selects no member");
             for (candidates, nodes) in group_by_candidates(&after, nodes) {
-                let who = if candidates.is_empty() { "any member" } else { candidates };
+                let who = match candidates {
+                    EVERYTHING => "any member",
+                    "" => "no member",
+                    named => named,
+                };
                 note.push_str(&format!("; {who} may manage {}", some_of(&nodes)));
             }
             notes.push(note);
@@ -76,7 +80,7 @@ impl ForeignCandidates {
     }
 }
 
-/// An empty value lifts the restriction of a group, and one that cannot be parsed has a note of its own.
+/// An empty value says that a node should not be managed, and one that cannot be parsed has a note of its own.
 fn selects_no_member(value: &str, members: &BTreeSet<MemberName>) -> bool {
     let selected = noderange::parse(value).and_then(|parsed| noderange::expand_lenient(&parsed, members));
     !value.is_empty() && selected.is_ok_and(|selected| selected.names.is_empty())
