@@ -91,7 +91,7 @@ mod tests {
             ("shell root hostname", 0, "n1"),
             ("shell root reboot", 127, "a simulated node knows only echo, hostname, true, uname and uptime"),
             ("power off", 0, "off"),
-            ("alive", 1, "no_ping"),
+            ("alive", 1, "no_ping\nno reply to a ping from mgt1"),
             ("sensors fan_3,input_power", 0, "Fan 3: 1200 RPM (warning)\nInput Power: 12 W"),
             ("health", 1, "warning: Fan 3: 1200 RPM"),
             ("inventory model", 0, "model: Simulated node"),
