@@ -63,6 +63,10 @@ fn candidates(bench: &Bench) -> [Option<&str>; 3] {
 #[test]
 fn candidates_of_a_dump_that_select_no_member_are_skipped_and_the_stored_ones_stay() {
     let mut bench = Bench::new();
+    assert!(import_dump(&mut bench, "cf1", "cf1", |_| {}).contains("no member may manage n"));
+
+    // A real collective begins with this value.
+    bench.prepare(&["set-group everything collective.managercandidates=everything"]);
     let notes = import_dump(&mut bench, "cf1,cf2", "cf[1-3]", |_| {});
     assert_eq!(candidates(&bench), [None; 3]);
     assert!(notes.contains("cf1,cf2 is skipped, because it selects no member; any member may manage n1"), "{notes}");

@@ -158,7 +158,7 @@ mod tests {
             ("perl -e 1 -E 'say {info.note}'", "id()", false),
             ("perl -ne print {info.note}", "a b", true),
             ("rsync -e {info.note} a {node}:", "a; b", false),
-            ("rsync -e ssh ./{info.note} {node}:", "a; b", true),
+            ("rsync -a ./{info.note} {node}:", "a; b", true),
             ("collective -q shell {node} echo {info.note}", "$(id)", false),
             ("collective attrib {node} custom.a={info.note}", "$(id)", true),
             ("ssh {node} echo {info.note}", "a; b", false),
