@@ -78,9 +78,11 @@ fn clean_up(service: &Service, catalog: &Catalog, cleaned_for: &mut Option<Profi
     if unused.is_empty() && cleaned_for.as_ref() == Some(&catalog.profiles) {
         return Ok(());
     }
+
+    let all = service.store.names()?;
     // The next check asks again, and `follow.rs` reports a daemon that does not answer.
     let Ok(Some(needs)) = read_needs(service) else { return Ok(()) };
-    service.store.clean_up(&unused, &needs, SystemTime::now())?;
+    service.store.clean_up(&unused, &all, &needs, SystemTime::now())?;
     *cleaned_for = Some(catalog.profiles.clone());
     Ok(())
 }

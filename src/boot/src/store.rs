@@ -236,14 +236,21 @@ impl Store {
         lock(&self.errors).retain(|hash, _| is_used(hash));
         lock(&self.verified).retain(|hash, _| is_used(hash));
         lock(&self.damaged).retain(|hash| is_used(hash));
-        let mut unused = Vec::new();
+        let mut names = self.names()?;
+        names.retain(|name| !is_used(hash_in(name)));
+        Ok(names)
+    }
+
+    /// Returns the names of all files, complete or not.
+    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
-            if is_sha256(hash_in(&name)) && !is_used(hash_in(&name)) {
-                unused.push(name);
+            if is_sha256(hash_in(&name)) {
+                names.push(name);
             }
         }
-        Ok(unused)
+        Ok(names)
     }
 }
 

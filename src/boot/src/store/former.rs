@@ -27,11 +27,13 @@ pub(crate) struct Needs {
 
 impl Store {
     /// Deletes or sets aside those of the `unused` files that are not needed, and takes needed ones back.
-    pub(crate) fn clean_up(&self, unused: &[String], needs: &Needs, now: SystemTime) -> io::Result<()> {
+    ///
+    /// `unused` and `all` must be listed before `needs` is read, so that they lack any upload that has begun since.
+    pub(crate) fn clean_up(&self, unused: &[String], all: &[String], needs: &Needs, now: SystemTime) -> io::Result<()> {
         let owner = self.state_dir.join(OWNER);
         let is_owner = fs::read_to_string(&owner).is_ok_and(|found| found == needs.collective);
         // The list may have been made for the former collective, and then lacks its files.
-        let unused = if is_owner { unused.to_vec() } else { self.unused(|hash| needs.hashes.contains(hash))? };
+        let unused = if is_owner { unused } else { all };
         for name in unused.iter().filter(|name| !needs.hashes.contains(hash_in(name))) {
             // A partial file is of no use to anybody.
             if is_owner || !is_sha256(name) {
@@ -117,7 +119,8 @@ mod tests {
         let unused = store.unused(|hash| hashes.contains(hash)).expect("readable");
         let now = SystemTime::UNIX_EPOCH + DAY * day;
         store.expire_former_files(now).expect("writable");
-        store.clean_up(&unused, &Needs { collective: collective.to_owned(), hashes }, now).expect("writable");
+        let all = store.names().expect("readable");
+        store.clean_up(&unused, &all, &Needs { collective: collective.to_owned(), hashes }, now).expect("writable");
     }
 
     fn store_with_image() -> (tempfile::TempDir, Store, ProfileFile) {
@@ -157,9 +160,20 @@ mod tests {
         let (_dir, store, image) = store_with_image();
         clean_up(&store, "old", &[&image], 1);
         let needs = Needs { collective: "new".to_owned(), hashes: BTreeSet::new() };
-        store.clean_up(&[], &needs, SystemTime::UNIX_EPOCH).expect("writable");
+        store.clean_up(&[], &store.names().expect("readable"), &needs, SystemTime::UNIX_EPOCH).expect("writable");
         clean_up(&store, "new", &[], 1);
         assert!(store.describe_former_files().is_some());
+    }
+
+    #[test]
+    fn the_first_clean_up_spares_a_file_that_has_arrived_since_the_listing() {
+        let (_dir, store, former) = store_with_image();
+        let all = store.names().expect("readable");
+        let needs = Needs { collective: "new".to_owned(), hashes: BTreeSet::new() };
+        let upload = hash(&b"upload"[..]).expect("in memory");
+        store.receive(&upload, 0, &b"upload"[..]).expect("writable");
+        store.clean_up(&all, &all, &needs, SystemTime::UNIX_EPOCH).expect("writable");
+        assert!(store.has(&upload) && !store.has(&former));
     }
 
     #[test]
@@ -168,7 +182,7 @@ mod tests {
         clean_up(&store, "one", &[&image], 1);
         let unused = store.unused(|_| false).expect("readable");
         let needs = Needs { collective: "one".to_owned(), hashes: [image.sha256.clone()].into() };
-        store.clean_up(&unused, &needs, SystemTime::UNIX_EPOCH).expect("writable");
+        store.clean_up(&unused, &unused, &needs, SystemTime::UNIX_EPOCH).expect("writable");
         assert!(store.has(&image));
     }
 }
