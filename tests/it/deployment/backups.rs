@@ -215,7 +215,7 @@ fn one_image_is_restored_without_changing_a_node() {
 fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
     let Some(old) = Rack::start() else { return };
     // Each of a node's two overlays must be restorable while the other one cannot be decrypted.
-    old.add_overlay("munge", &[("key", "hush-1"), (".permissions", "0400 root:root key")]);
+    old.add_overlay("munge", &[("other", "hush-1"), (".permissions", "0400 root:root other")]);
     ok(&old.member, "attrib n1 deployment.overlays=munge");
     ok(&old.member, "deploy n1 compute");
     assert!(old.boot(1));

@@ -65,7 +65,7 @@ impl ReadSnapshot {
             let verdict = election.elect(&self.values, node, || Some(manager.id), &mut expressions);
             match verdict.desired {
                 Some(to) if !lost.contains(&to) => {
-                    moves.entry((manager.name.clone(), to)).or_default().push(node.clone())
+                    moves.entry((manager.name.clone(), to)).or_default().push(node.clone());
                 }
                 _ => {
                     let (allowed, draining) = obstacles(&verdict, lost);
