@@ -67,6 +67,14 @@ type Tenure = (f64, f64, usize, f64);
 /// in which they had no manager.
 type NodeLane<'a> = (String, &'a [Tenure], &'a [[usize; 2]], &'a [[usize; 2]]);
 
+/// The nodes that share a lane.
+struct NodeGroup<'a> {
+    names: Vec<&'a str>,
+    tenures: &'a [Tenure],
+    /// The periods in which the first of them had no manager.
+    unmanaged: &'a [[usize; 2]],
+}
+
 /// The data of the page. Times are in seconds after load and faults began.
 #[derive(Debug, Default)]
 struct Picture {
@@ -190,23 +198,21 @@ impl Picture {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter_map(|(node, tenures)| Some((NodeName::new(node).ok()?, node, tenures))).collect();
         nodes.sort_by(|a, b| a.0.cmp(&b.0));
-        let mut groups: IndexMap<_, (Vec<&str>, &[Tenure], &[[usize; 2]])> = IndexMap::new();
+        let mut groups: IndexMap<_, NodeGroup<'_>> = IndexMap::new();
         for (node, name, tenures) in nodes {
             let history = tenures.iter().map(|(from, to, member, _)| ((from * 2.0) as u64, (to * 2.0) as u64, *member));
             let stalls = availability.and_then(|availability| availability.uncontrollable.get(&node));
             let stalls = stalls.map_or(&[][..], Vec::as_slice);
             let unmanaged = availability.and_then(|availability| availability.unmanaged.get(&node));
-            let lane = (Vec::new(), tenures.as_slice(), unmanaged.map_or(&[][..], Vec::as_slice));
-            let (names, ..) = groups.entry((history.collect::<Vec<_>>(), stalls)).or_insert(lane);
+            let group = NodeGroup { names: Vec::new(), tenures, unmanaged: unmanaged.map_or(&[], Vec::as_slice) };
+            let names = &mut groups.entry((history.collect::<Vec<_>>(), stalls)).or_insert(group).names;
             let represented = availability.and_then(|availability| availability.represented.get(&node));
             names.push(name);
             names.extend(represented.into_iter().flatten().map(NodeName::as_str));
         }
         groups
             .into_iter()
-            .map(|((_, stalls), (names, tenures, unmanaged))| {
-                (report::list(&names, "node"), tenures, stalls, unmanaged)
-            })
+            .map(|((_, stalls), group)| (report::list(&group.names, "node"), group.tenures, stalls, group.unmanaged))
             .collect()
     }
 
