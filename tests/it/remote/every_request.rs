@@ -1,7 +1,7 @@
 //! Takes every kind of request through the rules that apply to all of them.
 //!
-//! The examples come from the request reference, which a test of the API crate keeps complete. A new kind of request is
-//! therefore covered here without a new test.
+//! The examples are those of the API crate, whose tests keep them complete. A new kind of request is therefore covered
+//! here without a new test.
 
 use std::collections::BTreeSet;
 
@@ -31,11 +31,11 @@ impl Example {
 }
 
 fn examples() -> Vec<Example> {
-    let reference = include_str!("../../../docs/reference/requests.md");
+    let lines = include_str!("../../../src/api/src/testdata/requests.jsonl").lines();
     let description = collective_api::openapi();
     let mut examples = Vec::new();
-    for section in reference.split("\n## ").skip(1) {
-        let line = section.lines().find(|line| line.starts_with('{')).expect("an example");
+    // The effects of one example on the next must not depend on where a new one is added.
+    for line in BTreeSet::from_iter(lines) {
         let request: Request = serde_json::from_str(line).expect("a request");
         let content =
             &description["paths"][format!("/v1/requests/{}", request.kind())]["post"]["requestBody"]["content"];
