@@ -12,6 +12,7 @@ use super::entropy;
 
 /// Returns ring's provider with seeded random bytes and a seeded key exchange. The key exchange of ring does not let
 /// the caller choose its random source.
+#[expect(deprecated, reason = "ring is our one TLS provider")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         kx_groups: vec![&SeededX25519],

@@ -99,6 +99,7 @@ impl Trust {
     }
 
     fn verifier(&self) -> io::Result<Verifier> {
+        #[expect(deprecated, reason = "ring is our one TLS provider")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let authorities = match &self.ca_file {
             Some(path) => CertificateDer::pem_file_iter(path)

@@ -319,7 +319,7 @@ impl NetConfig {
         Ok(Self {
             socket: runtime.wrap_udp_socket(socket)?,
             runtime,
-            provider: Arc::new(rustls::crypto::ring::default_provider()),
+            provider: Arc::new(tls::ring_provider()),
             time_source: Arc::new(quinn::StdSystemTime),
             resolver: system_resolver(),
             seeds: EndpointSeeds::from_os(&identity)?,

@@ -39,6 +39,11 @@ pub(crate) const SERVER_NAME: &str = "collective";
 const PKCS8_ED25519_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
+#[expect(deprecated, reason = "ring is our one TLS provider")]
+pub(crate) fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// A key or certificate that cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -88,7 +93,7 @@ impl Identity {
         let key = Zeroizing::new(key);
         let fingerprint = fingerprint_of(&certificate)?;
         let identity = Self { certificate: CertificateDer::from(certificate), key, fingerprint };
-        let certified = identity.certified(&rustls::crypto::ring::default_provider())?;
+        let certified = identity.certified(&ring_provider())?;
         if certified.key.algorithm() != rustls::SignatureAlgorithm::ED25519 {
             return Err(IdentityError::Key("it is not an Ed25519 key".into()));
         }
@@ -461,7 +466,7 @@ mod tests {
         let [member, other_member, removed, stranger] = servers.each_ref().map(Identity::fingerprint);
         let pins = Pins::default();
         pins.set([member, other_member].into(), [(removed, Bytes::new())].into());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(ring_provider());
         let verifier = ServerPin { expected: Some(vec![member, removed, stranger]), pins: Some(pins), provider };
         let name = ServerName::try_from(SERVER_NAME).expect("a name");
         let accepted =

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use data_encoding::{BASE64_NOPAD, HEXLOWER};
 use ring::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use rustls::client::Resumption;
-use rustls::crypto::ring as provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError, PeerIncompatible, StreamOwned};
 
@@ -178,8 +178,13 @@ fn try_handshake(access: &Access, offer: Offer, timeout: Duration) -> Result<Res
     Err(failed)
 }
 
+#[expect(deprecated, reason = "ring is our one TLS provider")]
+pub(super) fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 fn config(offer: Offer) -> Result<ClientConfig, TlsError> {
-    let provider = Arc::new(provider::default_provider());
+    let provider = Arc::new(ring_provider());
     let algorithms = provider.signature_verification_algorithms;
     let (versions, schemes) = match offer {
         Offer::Usual => (rustls::DEFAULT_VERSIONS, algorithms.supported_schemes()),

@@ -154,7 +154,7 @@ mod tests {
     fn signatures_of_a_short_key_in_an_old_certificate_are_verified() {
         let [certificate, signature] =
             [CERTIFICATE, SIGNATURE].map(|text| BASE64.decode(text.as_bytes()).expect("Base64"));
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::redfish::connection::ring_provider().signature_verification_algorithms;
         let verifier = OwnerOnly { algorithms, schemes: FOR_SHORT_KEYS.to_vec() };
         let proves = |message: &[u8], certificate: &[u8]| {
             verifier.verify(message, certificate, SignatureScheme::RSA_PKCS1_SHA256, &signature).is_ok()

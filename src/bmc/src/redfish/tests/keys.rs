@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::crypto::ring::{default_provider, sign::any_supported_type};
+use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 
 use super::fake::Fake;
 use super::{ask, success, trouble};
-use crate::redfish::connection::fingerprint;
+use crate::redfish::connection::{fingerprint, ring_provider};
 
 #[test]
 fn a_server_without_the_private_key_of_the_pinned_certificate_gets_no_request() {
@@ -19,7 +19,7 @@ fn a_server_without_the_private_key_of_the_pinned_certificate_gets_no_request() 
         let signed_by = |key: &rcgen::KeyPair| {
             let key = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into())).expect("a usual key");
             let identity = SingleCertAndKey::from(CertifiedKey::new(vec![own.cert.der().clone()], key));
-            let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+            let config = ServerConfig::builder_with_provider(Arc::new(ring_provider()));
             let config = config.with_protocol_versions(&[version]).expect("a known version").with_no_client_auth();
             Fake::listen(
                 config.with_cert_resolver(Arc::new(identity)),
