@@ -109,9 +109,7 @@ fn a_recovery_ends_all_deployments_because_their_end_may_be_lost() {
     let mut bench = installing();
     bench.restart_with_m2(Role::Nonvoting);
     bench.prepare(&["boot-settings n1 t1"]);
-    bench.restart_with_m2(Role::Voter);
-    let me = MemberId([1; 16]);
-    bench.restart_in(bench.core.view().roster().recovered(me, &[me].into(), bench.now.wall).expect("no quorum"));
+    bench.recover();
     bench.assert_disarmed();
     bench.expect(ADMIN, &[("report n1 t1 done", BAD_TICKET), ("deploy n1 os", OK), ("start n1 t3", OK)]);
 }

@@ -107,6 +107,14 @@ impl Bench {
         self.restart_in(roster);
     }
 
+    /// Restarts after a recovery from the loss of the only other voter.
+    fn recover(&mut self) {
+        self.restart_with_m2(Role::Voter);
+        let me = MemberId([1; 16]);
+        let recovered = self.core.view().roster().recovered(me, &[me].into(), self.now.wall).expect("no quorum");
+        self.restart_in(recovered);
+    }
+
     /// Sends a request as the daemon does: it authorizes those that the core does not plan, and filters responses.
     fn send(&mut self, user: &str, request: Request) -> Result<Response, Refusal> {
         let limited = (!user.starts_with(ADMIN)).then(|| Arc::new(person(user)));

@@ -72,6 +72,31 @@ fn a_restore_that_reverts_values_prompts_only_on_a_terminal() {
 }
 
 #[test]
+fn a_restore_of_some_nodes_brings_back_their_removed_groups_and_nothing_else() {
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-4]", "id.serial=OLD"]);
+    for (group, nodes) in [("kept", "n1,n3"), ("first", "n1"), ("second", "n2"), ("foreign", "n3,n4")] {
+        member.ok(&["group", "define", group, &format!("nodes={nodes}"), &format!("custom.{group}=old")]);
+    }
+    let file = member.home().join("all.tar").display().to_string();
+    member.ok(&["backup", &file]);
+    member.ok(&["attrib", "n[1-3]", "id.serial=NEW"]);
+    member.ok(&["attrib", "--group", "kept", "custom.kept=new"]);
+    member.ok(&["group", "remove", "first,second,foreign"]);
+    member.ok(&["node", "remove", "n4"]);
+
+    member.ok(&["restore", &file, "n[1-2]"]);
+
+    let values_of =
+        |attribute| ["n1", "n2", "n3", "n4"].map(|node| member.attribute(node, attribute).unwrap_or_default());
+    assert_eq!(values_of("id.serial"), ["OLD", "OLD", "NEW", ""]);
+    assert_eq!(values_of("custom.kept"), ["new", "", "new", ""]);
+    assert_eq!(values_of("custom.first"), ["old", "", "", ""]);
+    assert_eq!(values_of("custom.second"), ["", "old", "", ""]);
+    assert_eq!(member.ok(&["group", "list", "-o", "names"]), "everything\nfirst\nkept\nsecond\n");
+}
+
+#[test]
 fn removing_a_group_with_values_prompts_on_a_terminal() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-2]"]);

@@ -116,6 +116,18 @@ fn an_update_with_an_unknown_outcome_protects_its_nodes_until_the_job_is_cancell
 }
 
 #[test]
+fn a_recovery_frees_the_nodes_of_an_update_because_nobody_could_cancel_it() {
+    let mut bench = deployable();
+    let job = bench.submit_update("n[1-2]");
+    bench.work_on_update(&[("n1 firmware-install", Ok(109)), ("n2 firmware-install", Ok(109))]);
+    assert_eq!(bench.node_states(&job), "unknown unknown");
+    assert_eq!(bench.nodes_reached(FORCED_RESET, &[]), "n3,n4");
+
+    bench.recover();
+    assert_eq!(bench.nodes_reached(RESET, &[]), "n1,n2,n3,n4");
+}
+
+#[test]
 fn any_other_unknown_outcome_holds_no_node() {
     let mut bench = deployable();
     let job = bench.submit(json!({"nodes": "n[1-2]", "run": call("repair")}));

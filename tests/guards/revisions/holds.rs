@@ -293,6 +293,15 @@ fn a_waiting_node_that_is_booting_keeps_that_system_only_if_it_has_no_good_one()
 }
 
 #[test]
+fn a_waiting_node_that_is_booting_does_not_keep_a_system_that_has_failed_its_check() {
+    play(&[
+        "set n4 deployment.profile=compute deployment.overlays=slurm; import system2",
+        "roll-out n[3-4] compute without-canary; boot n3,n4; fail-check n4; cancel-job; begin-boot n4",
+        "import system3; roll-out n[1-4] compute; served n3 => system2; served n4 => system3",
+    ]);
+}
+
+#[test]
 fn a_waiting_node_does_not_keep_a_system_that_it_has_only_failed_to_boot() {
     play(&[
         "set n4 deployment.profile=compute deployment.overlays=slurm; import system2; fail-boot n4",
