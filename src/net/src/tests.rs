@@ -281,7 +281,7 @@ impl rustls::client::danger::ServerCertVerifier for BelieveAll {
 
 impl Stranger {
     fn new(certificate: &Identity, key: &Identity, alpn: &[u8]) -> Self {
-        let provider = Arc::new(crate::tls::ring_provider());
+        let provider = Arc::new(tls::ring_provider());
         let signer = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.key().to_vec()));
         let signer = provider.key_provider.load_private_key(signer).expect("a key");
         let certificate = CertificateDer::from(certificate.certificate().to_vec());
