@@ -22,6 +22,7 @@ impl Lab {
     ///
     /// If that is impossible, prints the reason and returns `None`, and the test ends at once.
     pub(crate) fn build(members: usize) -> Option<Self> {
+        test_support::admit_test();
         match namespaces::Lab::build(members) {
             Ok(network) => Some(Self { network, members, cuts: Mutex::default() }),
             Err(reason) => {

@@ -218,6 +218,8 @@ impl Plan {
 
     /// Creates the directories without starting the daemon.
     pub(crate) fn prepare(self) -> TestMember {
+        test_support::admit_test();
+
         let home = TempDir::with_prefix(format!("collective-{}-", self.name)).expect("a temporary directory");
         for name in ["hooks.d", "actions.d", "run"] {
             std::fs::create_dir(home.path().join(name)).expect("a directory in a fresh one");

@@ -24,6 +24,7 @@ pub fn runs_apart(test: &str, flags: &[&str]) -> bool {
         crate::skip(&format!("`unshare {}` cannot create namespaces here", flags.join(" ")));
         return false;
     }
+    crate::admit_test();
     let program = std::env::current_exe().expect("a running program has a path");
     let output = unshare().arg(program).args(["--exact", test]).env(APART, "1").output().expect("it just ran");
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

@@ -10,7 +10,7 @@ use super::testbed::Testbed;
 use super::{is_updating, pages, read, root};
 use crate::test_member::{COLLECTIVE, PATIENCE, collective};
 
-/// How many guides run at a time. They mostly wait for leases.
+/// How many guides run at a time, at most. They mostly wait for leases.
 const PARALLEL: usize = 6;
 
 /// Commands that change nothing and whose output takes a moment to settle. They are repeated until it matches.
@@ -114,6 +114,8 @@ fn run_guide(page: &str) -> Result<(), String> {
         test_support::skip("the simulator is not built; cargo test --workspace builds it");
         return Ok(());
     }
+
+    let _admission = test_support::Admission::wait();
     let lines: Vec<_> = text.lines().collect();
     let mut testbed = Testbed::start(&blocks.iter().map(|block| block.lines.join("\n")).collect::<String>());
     let mut updates = Vec::new();
