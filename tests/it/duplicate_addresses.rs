@@ -16,9 +16,8 @@ fn rack() -> TestMember {
 }
 
 fn alerts(member: &TestMember) -> Vec<String> {
-    let health = member.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
-    let duplicates = health.iter().filter(|check| check["code"] == "duplicate-address");
-    duplicates.filter_map(|check| check["message"].as_str().map(str::to_owned)).collect()
+    let checks = member.health_checks("duplicate-address");
+    checks.iter().filter_map(|check| check["message"].as_str().map(str::to_owned)).collect()
 }
 
 #[test]

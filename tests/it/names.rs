@@ -1,5 +1,7 @@
 //! Tests of concurrent renames and removals on several members.
 
+use serde_json::json;
+
 use crate::test_member::{PATIENCE, TestMember, three_on_lan, wait_until};
 
 /// Runs one command on each member at once, and returns their exit codes.
@@ -14,7 +16,8 @@ pub(crate) fn at_once(members: &[TestMember; 3], commands: [String; 3]) -> [i32;
 }
 
 fn names(member: &TestMember, noderange: &str) -> Vec<String> {
-    member.run(&["node", "list", noderange]).stdout.lines().map(str::to_owned).collect()
+    let listed = member.request(&json!({"request": "list-nodes", "nodes": noderange}));
+    serde_json::from_value(listed["nodes"].clone()).unwrap_or_default()
 }
 
 #[test]
@@ -24,6 +27,7 @@ fn of_two_groups_that_get_one_name_the_second_is_refused_and_keeps_its_nodes() {
     members[0].ok(&["node", "define", "a[1-20]", "groups=x1,x2,x3,x4,x5,x6,x7,x8"]);
     members[0].ok(&["node", "define", "b[1-20]", "groups=z1,z2,z3,z4,z5,z6,z7,z8"]);
     let (a, b) = (names(&members[0], "x1"), names(&members[0], "z1"));
+    assert_eq!([a.len(), b.len()], [20, 20]);
     for round in 1..=8 {
         let [x, z, y, extra] = ["x", "z", "y", "extra"].map(|name| format!("{name}{round}"));
         let commands = [

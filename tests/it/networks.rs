@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::lab::Lab;
 use crate::test_member::{PATIENCE, TestMember, assemble, clean, run, wait_for, wait_until};
@@ -12,7 +12,7 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Returns the addresses of the other members, as one member sees them.
 fn addresses(server: &TestMember) -> Vec<Value> {
-    let members = server.json(&["members"])["members"].as_array().cloned().unwrap_or_default();
+    let members = server.request(&json!({"request": "members"}))["members"].as_array().cloned().expect("a list");
     let others = members.into_iter().filter(|member| member["name"] != server.name());
     others.flat_map(|member| member["addresses"].as_array().cloned().unwrap_or_default()).collect()
 }
@@ -23,13 +23,12 @@ fn in_use(member: &TestMember) -> Vec<String> {
 }
 
 fn findings(member: &TestMember, code: &str) -> Vec<String> {
-    let health = member.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
-    let wanted = health.into_iter().filter(|finding| finding["code"] == code);
-    wanted.map(|finding| format!("{} {}", finding["message"], finding["hint"])).collect()
+    let checks = member.health_checks(code);
+    checks.iter().map(|check| format!("{} {}", check["message"], check["hint"])).collect()
 }
 
 fn events(member: &TestMember, kind: &str) -> usize {
-    member.json(&["events", "--kind", kind])["events"].as_array().map_or(0, Vec::len)
+    member.request(&json!({"request": "events", "kinds": [kind]}))["events"].as_array().expect("a list").len()
 }
 
 /// Starts three members with leases that outlast a busy machine, and waits until they reach each other on both

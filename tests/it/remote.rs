@@ -377,7 +377,7 @@ fn a_thousand_silent_clients_are_closed_and_do_not_break_quorum() {
         client.read(&mut [0; 512]).map_or_else(|error| error.kind() == ErrorKind::WouldBlock, |length| length > 0)
     };
     wait_until("the member closes all connections", PATIENCE, || {
-        assert_eq!(cluster.members[0].json(&["status"])["quorum"]["quorate"], true);
+        assert_eq!(cluster.members[0].status().expect("it answers")["quorum"]["quorate"], true);
         !clients.iter().any(is_open)
     });
     cluster.run(0, &cluster.token("ci edit"), "node define n1").good();

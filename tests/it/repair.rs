@@ -22,8 +22,7 @@ pub(crate) fn flip_bit(path: &Path) {
 }
 
 pub(crate) fn has_finding(member: &TestMember, code: &str) -> bool {
-    let status = member.status().expect("it runs");
-    status["health"].as_array().is_some_and(|health| health.iter().any(|finding| finding["code"] == code))
+    !member.health_checks(code).is_empty()
 }
 
 /// Gives n1 a history, and writes until a member has moved it to a file.

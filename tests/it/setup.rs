@@ -3,9 +3,8 @@
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
 
 fn differences(member: &TestMember) -> Vec<String> {
-    let status = member.json(&["status"]);
-    let checks = status["health"].as_array().into_iter().flatten().filter(|check| check["code"] == "setup-differs");
-    checks.map(|check| check["message"].as_str().unwrap_or_default().to_owned()).collect()
+    let checks = member.health_checks("setup-differs");
+    checks.iter().map(|check| check["message"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub(crate) const COLLECTIVED: &str = env!("CARGO_BIN_EXE_collectived");
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// How often a condition is checked.
 const POLL: Duration = Duration::from_millis(20);
-/// The interval that a long wait backs off to, because most checks start a client.
+/// The interval that a long wait backs off to, because a check that reads a command's output starts a client.
 const POLL_MAX: Duration = Duration::from_millis(150);
 
 /// The output of a command.
@@ -492,6 +492,16 @@ impl TestMember {
         let response = socket_http::send(&self.socket(), "POST /v1/requests", &request.to_string());
         // A daemon that is killed meanwhile sends only a part.
         response.and_then(|response| serde_json::from_str(&response.body).ok()).unwrap_or_default()
+    }
+
+    /// Returns the health checks with this code that the member reports, without starting a client.
+    ///
+    /// The checks of services and of drift are not among them, because the client derives those.
+    #[track_caller]
+    pub(crate) fn health_checks(&self, code: &str) -> Vec<Value> {
+        let status = self.status().expect("the daemon answers");
+        let checks = status["health"].as_array().expect("status lists health checks");
+        checks.iter().filter(|check| check["code"] == code).cloned().collect()
     }
 
     /// Returns the member's QUIC address.

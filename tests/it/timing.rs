@@ -10,8 +10,7 @@ fn await_profile(member: &TestMember, profile: &str) {
 }
 
 fn reports_differing_profile(member: &TestMember) -> bool {
-    let status = member.json(&["status"]);
-    status["health"].as_array().expect("health checks").iter().any(|check| check["code"] == "profile-differs")
+    !member.health_checks("profile-differs").is_empty()
 }
 
 #[test]
