@@ -114,6 +114,28 @@ fn the_ssh_authority_survives_restores_imports_and_undo() {
 }
 
 #[test]
+fn the_preview_of_a_restore_lists_only_the_secrets_that_a_new_collective_can_open() {
+    let (old, without_keys) = start();
+    run(&old, "attrib n1 secret.snmpcommunity=hush-old");
+    let with_keys = old.in_clear("keys.tar").display().to_string();
+    old.ok(&["backup", &without_keys]);
+    old.ok(&["backup", "--secrets", &with_keys]);
+
+    for (backup, is_restored) in [(without_keys, false), (with_keys, true)] {
+        let new = TestMember::on_loopback("mgt1");
+        let preview = new.run(&["restore", &backup, "--dry-run", "-v"]);
+        assert_eq!(preview.stdout.contains("secret.snmpcommunity"), is_restored, "{preview:?}");
+        assert_eq!(preview.stderr.contains("skipped: encrypted by another collective"), !is_restored, "{preview:?}");
+
+        new.ok(&["restore", &backup]);
+        assert_eq!(
+            new.run(&["attrib", "n1", "secret.snmpcommunity", "--reveal"]).stdout.contains("hush-old"),
+            is_restored
+        );
+    }
+}
+
+#[test]
 fn a_new_collective_says_how_to_take_the_ssh_authority_of_a_backup() {
     let (old, without_keys) = start();
     run(&old, "attrib --group everything secret.sshauthority=hush-old");

@@ -165,10 +165,7 @@ impl Planner {
 
     /// Seals the secrets of a plan. A dry run keeps only those that would change.
     fn with_secrets(&self, mut plan: PlannedWrite) -> Result<PlannedWrite, Refusal> {
-        if plan.dry_run && !self.sealer().has_key() {
-            return Ok(plan);
-        }
-        if self.sealer().seal(&mut plan.puts)? > 0 {
+        if self.sealer().seal_plan(&mut plan.puts, plan.dry_run)? > 0 {
             let message = "a secret was encrypted by another collective, whose key is not available";
             return Err(Refusal::new(
                 ErrorCode::BadData,

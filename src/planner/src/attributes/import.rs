@@ -266,12 +266,10 @@ impl Planner {
                 plan.notes.push(note);
             }
         }
-        if !plan.dry_run || sealer.has_key() {
-            skipped.foreign_secrets += sealer.seal(&mut puts)?;
-            // A secret can only be compared once it is sealed.
-            let is_new = |put: &Put| stored.get(&put.entity, &put.attribute) != put.value.as_deref();
-            puts.retain(|put| !schema::is_sealed(&put.attribute) || is_new(put));
-        }
+        skipped.foreign_secrets += sealer.seal_plan(&mut puts, plan.dry_run)?;
+        // A secret can only be compared once it is sealed.
+        let is_new = |put: &Put| stored.get(&put.entity, &put.attribute) != put.value.as_deref();
+        puts.retain(|put| !schema::is_sealed(&put.attribute) || is_new(put));
         Ok(puts)
     }
 

@@ -72,6 +72,18 @@ impl Sealer<'_> {
         });
         Ok(before - puts.len())
     }
+
+    /// Like [`Self::seal`], but a dry run also works before the collective has a key.
+    pub(crate) fn seal_plan(&self, puts: &mut Vec<Put>, is_dry_run: bool) -> Result<usize, Refusal> {
+        if !is_dry_run || self.has_key() {
+            return self.seal(puts);
+        }
+
+        // Without a key of its own, the collective can open no sealed value.
+        let before = puts.len();
+        puts.retain(|put| !schema::is_sealed(&put.attribute) || put.value.as_deref().and_then(sealed_with).is_none());
+        Ok(before - puts.len())
+    }
 }
 
 pub fn name_of(key: &KeyId, member: MemberId) -> String {
