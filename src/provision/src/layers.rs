@@ -153,7 +153,9 @@ pub(crate) fn try_unseal(session: &mut dyn Session, overlay: &mut Overlay) -> Re
 /// Returns the error for private files without a key.
 pub fn no_key() -> Refusal {
     let message = format!("the key of overlays is missing: {OVERLAY_KEY} of the group everything is blank");
-    Refusal::new(ErrorCode::NotFound, message, "clear that attribute, then: collective os overlay PROFILE DIR")
+    let hint = "restore a backup that was made with --secrets; or clear that attribute, and store the files again: \
+                collective os overlay PROFILE DIR";
+    Refusal::new(ErrorCode::NotFound, message, hint)
 }
 
 /// Returns a secret of the group `everything` in clear text; none if it is missing or blank.

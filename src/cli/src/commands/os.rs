@@ -38,7 +38,7 @@ use crate::versions::{self, Versions};
 pub(crate) enum OsAction {
     /// Serve network boots from this member
     Enable {
-        /// The IPv4 networks of the nodes, such as 10.0.0.0/24
+        /// All IPv4 networks of the nodes, such as 10.0.0.0/24; they replace those of an earlier call
         #[arg(required = true, value_name = "NETWORK")]
         networks: Vec<String>,
         /// Give unknown BMCs and NICs a temporary address from this range, such as 10.0.0.200-10.0.0.250

@@ -64,7 +64,9 @@ pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failur
         let damaged = directory.damaged_files(manifest);
         if !damaged.is_empty() {
             let message = format!("the backup is damaged:\n{}", damaged.join("\n"));
-            return Err(refuse(ErrorCode::BadData, message, "a new backup into this directory replaces these files"));
+            let hint =
+                "use another generation or the backup of another member; the next backup copies these files again";
+            return Err(refuse(ErrorCode::BadData, message, hint));
         }
         check_private_files(&backup, complete)?;
         parts.extend([count(manifest.boot_files.len(), "boot file"), "the audit log".to_owned()]);
