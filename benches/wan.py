@@ -3,8 +3,8 @@
 
 usage: BIN=target/release benches/wan.py
 
-Needs root and ping. The exit code is 0 if busy sites slow a conditional write at the head office by at most a fifth, and
-a site's own edit takes two round trips, apart from the work at both ends.
+Needs root. The exit code is 0 if busy sites slow a conditional write at the head office by at most a fifth, and a site's
+own edit takes two round trips, apart from the work at both ends.
 """
 
 import fcntl
@@ -12,12 +12,10 @@ import http.client
 import json
 import multiprocessing
 import os
-import re
 import select
 import socket
 import statistics
 import struct
-import subprocess
 import sys
 import time
 from collections import deque
@@ -59,13 +57,6 @@ def forward(near: int, far: int):
             os.write(tap, frame)
 
 
-def ping_seconds(member: int) -> float:
-    """Returns the median round trip to a member, which includes the time that the relay takes to wake up."""
-    command = ["ping", "-n", "-c", "15", "-i", "0.2", f"10.77.0.{member}"]
-    output = subprocess.check_output(command, env={**os.environ, "LC_ALL": "C"}, text=True)
-    return statistics.median(float(ms) for ms in re.findall(r"time=([0-9.]+) ms", output)) / 1e3
-
-
 def swap_seconds(lab: str, member: int, node: str, count: int, pause: float = 0.0) -> float:
     """Returns the median time of conditional writes on a node."""
     connection = http.client.HTTPConnection("collective")
@@ -101,15 +92,15 @@ def main() -> int:
             edits = [(site.lab, member, f"{name}1", SITE_EDITS) for name, member in SITES.items()]
             editing = pool.starmap_async(swap_seconds, edits)
             busy = swap_seconds(site.lab, 1, "office", OFFICE_WRITES, 0.005)
+            assert not editing.ready(), "the sites finished before the head office; raise SITE_EDITS"
             own = max(editing.get())
-        round_trip = max(ping_seconds(member) for member in SITES.values())
         for relay in relays:
             relay.kill()
     print(f"head office: {alone * 1e3:.2f} ms without sites, {busy * 1e3:.2f} ms with two busy ones")
     print(f"  ratio {busy / alone:.2f} (target: 1.2)")
-    print(f"a site's own edit: {own * 1e3:.0f} ms, or {own / round_trip:.2f} round trips (target: 2)")
+    print(f"a site's own edit: {own * 1e3:.0f} ms, or {own / ROUND_TRIP:.2f} round trips (target: 2)")
     # Each end also spends a few milliseconds on its disk.
-    return int(busy > 1.2 * alone or own > 2 * round_trip + 3 * alone)
+    return int(busy > 1.2 * alone or own > 2 * ROUND_TRIP + 3 * alone)
 
 
 if __name__ == "__main__":
