@@ -32,7 +32,6 @@ mod jobs;
 mod joining;
 mod lab;
 mod layers;
-mod library;
 mod life_cycle;
 mod limits;
 mod literal_values;
