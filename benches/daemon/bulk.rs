@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use collective::proto::request::{Import, ImportFormat, Request};
+use collective_api::{Import, ImportFormat, Request};
 
 use crate::fleet::{Daemon, Fleet, client_program};
 use crate::support::{Samples, Table, bytes, time};

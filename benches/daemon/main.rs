@@ -19,8 +19,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use collective::nodes::name::GroupName;
-use collective::proto::request::{Import, ImportFormat, Request, Target, Wait};
+use collective_api::{Import, ImportFormat, Request, Target, Wait};
+use collective_types::name::GroupName;
 
 use fleet::{Daemon, Fleet, client_program, pause_after, sent_on_loopback};
 use support::{Samples, Table, bytes, time};

@@ -17,8 +17,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use collective::admin::Client;
-use collective::proto::request::{Request, Response, Target, Wait};
+use collective_api::{Request, Response, Target, Wait};
+use collective_client::Client;
 use futures_util::future::try_join_all;
 
 use fleet::Fleet;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use collective::admin::Client;
-use collective::proto::request::{Request, Target, Wait};
+use collective_api::{Request, Target, Wait};
+use collective_client::Client;
 use collective_client::remote::Remote;
 use futures_util::future::try_join_all;
 

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use collective::admin::Client;
-use collective::proto::request::{Request, Response, Target, Wait};
 use collective_api::call::{self, Call};
 use collective_api::{Endpoint, Right};
+use collective_api::{Request, Response, Target, Wait};
+use collective_client::Client;
 use collective_client::remote::Remote;
 use collective_client::tls::Trust;
 use futures_util::future::try_join_all;

@@ -6,10 +6,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use collective::admin::{ADMIN_SOCKET, Client};
-use collective::nodes::name::MemberName;
-use collective::proto::request::{Request, Response, Standing, Status, Target};
-use collective::proto::roster::Role;
+use collective_api::{Request, Response, Standing, Status, Target};
+use collective_client::Client;
+use collective_client::transport::ADMIN_SOCKET;
+use collective_types::name::MemberName;
+use collective_types::roster::Role;
 use nix::time::ClockId;
 use nix::unistd::Pid;
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
-    match collective::bmc::run_as_program(&arguments) {
+    match collective_bmc::run_as_program(&arguments) {
         Ok((text, code)) => {
             let _ = std::io::stdout().write_all(text.as_bytes());
             code.into()

@@ -6,18 +6,18 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use collective::cli::{InitArgs, Io, Offline, RecoverArgs, run};
-use collective::config::{ConfigError, Environment};
-use collective::daemon;
-use collective::proto::request::{Done, ErrorCode, Refusal, Response};
+use collective_api::{Done, ErrorCode, Refusal, Response};
+use collective_cli::{InitArgs, Io, Offline, RecoverArgs, run};
+use collective_config::{ConfigError, Environment};
 use rustix::process::getpgrp;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetpgrp, tcsetattr};
 
 fn main() -> ExitCode {
     // A hook knows only the path of the daemon's executable, which is this one if `collectived` is a symbolic link.
-    if is_called_as_daemon() || std::env::args_os().nth(1).is_some_and(|flag| flag == daemon::ANNOUNCE_FLAG) {
+    if is_called_as_daemon() || std::env::args_os().nth(1).is_some_and(|flag| flag == collective_daemon::ANNOUNCE_FLAG)
+    {
         allocator::enable_mimalloc();
-        return daemon::program::main();
+        return collective_daemon::program::main();
     }
     let environment: Environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
         stderr: &mut std::io::stderr(),
         read_secret,
     };
-    let offline = Offline { demo: |arguments| daemon::demo(arguments.stay, arguments.http), init, recover };
+    let offline = Offline { demo: |arguments| collective_daemon::demo(arguments.stay, arguments.http), init, recover };
     ExitCode::from(run(std::env::args_os(), &environment, &mut io, &offline))
 }
 
@@ -69,7 +69,7 @@ fn is_called_as_daemon() -> bool {
 /// Creates an identity and a collective with one member on disk, before the daemon's first start.
 fn init(arguments: InitArgs, environment: &Environment) -> Response {
     match arguments.config(environment) {
-        Ok(config) => daemon::initialise(&config).map_or_else(
+        Ok(config) => collective_daemon::initialise(&config).map_or_else(
             |error| {
                 Refusal::new(ErrorCode::Failure, format!("{error:#}"), "for the daemon's options: collectived --help")
                     .into()
@@ -90,7 +90,7 @@ fn init(arguments: InitArgs, environment: &Environment) -> Response {
 /// Lets some members continue without the others, using the state directory of a stopped daemon.
 fn recover(arguments: RecoverArgs, environment: &Environment) -> Response {
     match arguments.config(environment) {
-        Ok(config) => daemon::recover::recover(&config, &arguments.keep, arguments.others_are_gone)
+        Ok(config) => collective_daemon::recover::recover(&config, &arguments.keep, arguments.others_are_gone)
             .map_or_else(Response::from, Response::Done),
         Err(error) => misconfigured(&error),
     }

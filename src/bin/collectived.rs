@@ -4,5 +4,5 @@ mod allocator;
 
 fn main() -> std::process::ExitCode {
     allocator::enable_mimalloc();
-    collective::daemon::program::main()
+    collective_daemon::program::main()
 }

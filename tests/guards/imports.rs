@@ -15,12 +15,10 @@ fn a_suspected_secret_stays_visible_only_where_it_is_already_stored_in_clear() {
     bench.prepare(&["set n1 custom.api_token=public"]);
     for (rows, expected) in [("n1,public", ""), ("n1,public\nn2,hush", "custom.nodesecret.api_token=hush")] {
         let mut found = read(&format!("name,api_token\n{rows}"));
-        found.warnings.push("unrelated".to_owned());
-        found.leave_visible(bench.core.view().documents().values());
+        let visible = found.remove_visible_secrets(bench.core.view().documents().values());
         let values = found.assignments.values().flatten().map(|(name, value)| format!("{name}={value}"));
         assert_eq!(Vec::from_iter(values).join(" "), expected);
-        assert_eq!(found.warnings.concat().contains("kept as the secret"), !expected.is_empty(), "{found:?}");
-        assert!(found.warnings.concat().contains("unrelated"));
+        assert_eq!(visible.is_empty(), !expected.is_empty(), "{found:?}");
     }
 }
 

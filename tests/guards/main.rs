@@ -34,6 +34,7 @@ use collective_api::{ErrorCode, ImportFormat, Needs, Person, Refusal, Request, R
 use collective_core::core::Core;
 use collective_core::core::testing::{Driver, initial_state, roster_of_one};
 use collective_core::event::{Effect, Event, RequestId, Work};
+use collective_core::life_cycle::LifeCycle;
 use collective_db::{Documents, Entity, Put, Requester};
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
@@ -90,7 +91,8 @@ impl Bench {
     fn restart_in(&mut self, roster: Roster) {
         let documents = self.core.view().documents().clone();
         self.runs += 1;
-        let (core, effects) = Core::start(initial_state(roster, documents, self.runs), self.now);
+        let (core, effects) =
+            Core::start_with(initial_state(roster, documents, self.runs), LifeCycle::default(), self.now);
         self.core = core;
         self.perform(effects);
         for _ in 0..50 {

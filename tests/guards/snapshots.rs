@@ -3,9 +3,9 @@
 use collective_api::Done;
 use collective_db::LogicalTime;
 use collective_planner::placement::candidates::ElectionSnapshot;
-use collective_planner::placement::election::Candidate;
 use collective_planner::planner::Planner;
 use collective_planner::planning::{Plan, Subject};
+use collective_protocols::election::Candidate;
 
 use super::*;
 

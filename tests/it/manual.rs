@@ -12,9 +12,9 @@ mod testbed;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use collective::config::{Config, FullConfig, Layer};
-use collective::nodes::schema::{DEFINITIONS, Effect, Values};
-use collective::proto::request::{Check, ErrorCode, EventKind};
+use collective_api::{Check, ErrorCode, EventKind};
+use collective_config::{Config, FullConfig, Layer};
+use collective_nodes::schema::{DEFINITIONS, Effect, Values};
 
 use super::test_member::collective;
 

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response};
-use collective_net::{Delivery, Identity, Net, NetEvent, Peer};
-use collective_protocols::message::Channel;
+use collective_net::{Identity, Net, NetEvent, Peer};
+use collective_protocols::message::{Channel, Delivery};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::MemberName;
 use tokio::sync::mpsc;

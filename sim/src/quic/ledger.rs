@@ -72,7 +72,8 @@ impl Durable {
 
 #[cfg(test)]
 mod tests {
-    use collective_db::{Actor, Generation, ShardId};
+    use collective_db::{Generation, ShardId};
+    use collective_types::identity::Actor;
 
     use super::*;
 

@@ -8,8 +8,9 @@ use collective_config::{Config, QUIC_PORT};
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event};
 use collective_daemon::machine::{Interface, Invoker, Machine, MakeHello, Storage};
-use collective_net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
+use collective_net::{EndpointSeeds, Identity, NetConfig, Resolver, Stall};
 use collective_protocols::fitness::Faults;
+use collective_protocols::message::Channel;
 use collective_types::time::{Instant, Now};
 use quinn::TimeSource;
 

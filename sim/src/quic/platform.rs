@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use collective_api::{ErrorCode, Response};
 use collective_config::{Config, Layer, Profile};
-use collective_core::core::Answer;
 use collective_daemon::admin::RequestOrigin;
 use collective_daemon::{PendingRequest, recover};
+use collective_planner::lookups::streaming::Answer;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::time::Instant;

@@ -4,8 +4,9 @@
 //! hash tables would otherwise shift the random numbers of level `quic`.
 
 use collective_db::oracle::Oracle;
-use collective_db::{Actor, ChangeId, Documents, Generation, ShardId};
+use collective_db::{ChangeId, Documents, Generation, ShardId};
 use collective_store::StoredRecord;
+use collective_types::identity::Actor;
 
 use super::run::Run;
 use crate::check::Rule;

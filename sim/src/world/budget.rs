@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_core::core::Core;
+use collective_core::core::{Core, Input};
 use collective_core::event::Event;
 use collective_protocols::message::Message;
 use collective_protocols::sync::SyncMessage;
@@ -43,7 +43,7 @@ pub(super) fn take_in(core: &mut Core, event: Event, now: Now) -> u64 {
         Event::Request { request, .. } => core.view().snapshot_for(request, now).is_some(),
         _ => false,
     });
-    let ((), work) = measure(|| core.take_in(event, now));
+    let (_, work) = measure(|| core.apply(Input::Event(event), now));
     if is_read { snapshot } else { work }
 }
 

@@ -236,7 +236,7 @@ impl World {
         host.is_batch_open = false;
         let now = host.now(self.time);
         let Some(core) = &mut host.core else { return };
-        core.others_wait(!host.inbox.is_empty());
+        core.apply(Input::Backlog(!host.inbox.is_empty()), now);
         let before = core.view().elections();
         let (decided, derived) = measure(|| catch_unwind(AssertUnwindSafe(|| core.end_batch(now))));
         let elections = core.view().elections() - before;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use collective_core::life_cycle::Milestone;
 use collective_daemon::persist;
 use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER, STANDBY_PREFIX};
-use collective_db::{Actor, Documents, Put};
+use collective_db::{Documents, Put};
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::record::Record;
-use collective_types::identity::{ClusterId, InviteId, MemberId};
+use collective_types::identity::{Actor, ClusterId, InviteId, MemberId};
 use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::WallTime;
 

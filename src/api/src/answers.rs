@@ -25,26 +25,25 @@ use crate::{AttributeName, AttributeValue, EntityAttributes, Refusal, Request, R
 use crate::{Attributes, Done};
 
 /// The keys of the response that carries an answer, and the fields of that answer under their own names.
-#[doc(hidden)]
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(
     rename = "{A}Response",
     description = "The answer has named keys. The other keys have the same data as text."
 )]
 pub struct WithNamedKeys<R, A> {
+    /// The response.
     #[serde(flatten)]
     pub response: R,
+    /// The answer that it carries.
     #[serde(flatten)]
     pub answer: A,
 }
 
 /// A function that returns the keys which the HTTP API adds to a response. A refusal gets none.
-#[doc(hidden)]
 pub type NamedKeys = fn(&Response) -> Map<String, Value>;
 
 impl Request {
     /// Returns the function for the named keys of the response; none if it has no such keys.
-    #[doc(hidden)]
     pub fn named_keys(&self) -> Option<NamedKeys> {
         match self {
             Self::At { question, .. } => question.named_keys(),

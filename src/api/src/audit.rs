@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 
 use super::responses::LogSchema;
 pub use changes::{ChangeLine, Outcome};
-#[doc(hidden)]
 pub use coverage::RecordedRequests;
 pub use merge::Gathered;
 pub use search::{AuditQuery, AuditSearch, LogFilter};

@@ -23,7 +23,6 @@ pub const SECURE_BOOT: &str = "deployment.secureboot";
 /// The action that sends a node its overlay, its secrets and its host certificate over SSH.
 pub const SYNC_ACTION: &str = "os-sync";
 /// The action that compares the files of a running node with its overlay.
-#[doc(hidden)]
 pub const DIFF_ACTION: &str = "os-diff";
 /// The families of the secrets that a node may receive in its overlay.
 pub const NODE_SECRETS: [&str; 2] = ["crypted.", "custom.nodesecret."];

@@ -273,19 +273,16 @@ impl Check {
     }
 
     /// Returns whether it reports the partition of a site, there or elsewhere.
-    #[doc(hidden)]
     pub fn is_partition(self) -> bool {
         self.row().role == Role::Partition
     }
 
     /// Returns whether it results from the loss of members.
-    #[doc(hidden)]
     pub fn is_effect(self) -> bool {
         self.row().role == Role::Effect
     }
 
     /// Returns a finding of this check, with the default severity.
-    #[doc(hidden)]
     pub fn finding(self, message: impl Into<String>, hint: impl Into<String>) -> Health {
         Health {
             code: self.code().to_owned(),
@@ -314,7 +311,6 @@ impl Health {
     }
 
     /// Returns this finding with another severity than the default of its check.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_severity(self, severity: Severity) -> Self {
         Self { severity: severity.word().to_owned(), ..self }
@@ -326,7 +322,6 @@ impl Health {
     }
 
     /// Returns whether this says that the member is out of service because of its stage in the life cycle.
-    #[doc(hidden)]
     pub fn is_out_of_service(&self) -> bool {
         self.level() == Severity::Critical && self.readiness() == Readiness::OutOfService
     }
@@ -343,13 +338,11 @@ impl Status {
     }
 
     /// Returns the health check that says why the member is out of service, if it is.
-    #[doc(hidden)]
     pub fn out_of_service(&self) -> Option<&Health> {
         self.health.iter().find(|finding| finding.is_out_of_service())
     }
 
     /// Returns whether both this member and a majority can store writes.
-    #[doc(hidden)]
     pub fn stores_writes(&self) -> bool {
         self.health.iter().all(|finding| finding.readiness() != Readiness::NoWrites)
     }

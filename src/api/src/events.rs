@@ -105,16 +105,6 @@ impl EventKind {
         Self::MachineDiscovered,
     ];
 
-    /// The kinds about networks.
-    pub const OF_NETWORKS: [Self; 2] = [Self::NetworkDown, Self::NetworkUp];
-
-    #[doc(hidden)]
-    #[deprecated(since = "0.5.0", note = "every supported release reads all kinds")]
-    pub const EARLIER: usize = 17;
-    #[doc(hidden)]
-    #[deprecated(since = "0.5.0", note = "every supported release reads all kinds")]
-    pub const IN_0_3: usize = 20;
-
     /// Returns whether the event concerns another member. All members see such an event, but only one runs its hooks.
     pub const fn is_about_member(self) -> bool {
         use EventKind::{MemberAlive, MemberDeleted, MemberDown, MemberJoin, MemberLeave, MemberSuspect};

@@ -15,37 +15,26 @@ use crate::{ActionResult, ErrorCode, Refusal};
 pub const JOB_CLIENT_GRACE_MS: u64 = 10_000;
 
 /// The argument of `power` that only a job carries out: shut down, power on, and wait for the new boot.
-#[doc(hidden)]
 pub const REBOOT: &str = "reboot";
 /// The built-in action that prints the boot ID of a node's running OS.
-#[doc(hidden)]
 pub const BOOT_ID_ACTION: &str = "boot-id";
 /// The built-in action that prints the boot progress which a node's BMC reports.
-#[doc(hidden)]
 pub const BOOT_PROGRESS_ACTION: &str = "boot-progress";
 /// The built-in action that stages the desired BIOS settings. In a job, its first argument may be [`REBOOT`].
-#[doc(hidden)]
 pub const BIOS_APPLY_ACTION: &str = "bios-apply";
 /// The built-in action that compares the BIOS settings with the desired ones.
-#[doc(hidden)]
 pub const BIOS_DRIFT_ACTION: &str = "bios-drift";
 /// The built-in action that compares the firmware versions with their baseline.
-#[doc(hidden)]
 pub const FIRMWARE_DRIFT_ACTION: &str = "firmware-drift";
 /// The built-in action that updates firmware.
-#[doc(hidden)]
 pub const FIRMWARE_INSTALL_ACTION: &str = "firmware-install";
 /// The built-in action that tells a job whether a node needs its BIOS settings, and that verifies them.
-#[doc(hidden)]
 pub const BIOS_COMPARE_ACTION: &str = "bios-compare";
 /// The built-in action that tells a job whether a node needs its firmware.
-#[doc(hidden)]
 pub const FIRMWARE_COMPARE_ACTION: &str = "firmware-compare";
 /// The built-in action that follows a firmware update after a failover, and verifies it after a reboot.
-#[doc(hidden)]
 pub const FIRMWARE_WATCH_ACTION: &str = "firmware-watch";
 /// The beginning of the name under which a job's failures appear among the states of a node. The job's ID follows.
-#[doc(hidden)]
 pub const JOB_STATE: &str = "job.";
 
 schema!(StoredJobsSchema, "collective.stored-jobs/1");
@@ -120,31 +109,26 @@ impl JobSpec {
     }
 
     /// Returns whether it limits the number of nodes at a time.
-    #[doc(hidden)]
     pub const fn is_paced(&self) -> bool {
         self.at_once.is_some() || self.at_once_percent.is_some() || self.every_ms.is_some()
     }
 
     /// Returns whether something depends on the effect of its operation: further steps, or the turn of other nodes.
-    #[doc(hidden)]
     pub fn is_rollout(&self) -> bool {
         self.canary.is_some() || self.failure_limit().is_some()
     }
 
     /// Returns whether its operation is a firmware update.
-    #[doc(hidden)]
     pub fn is_firmware_update(&self) -> bool {
         Operation::from_job(self).is_firmware_update()
     }
 
     /// Returns whether its operation includes a clean reboot.
-    #[doc(hidden)]
     pub fn is_reboot(&self) -> bool {
         Operation::from_job(self).reboot().is_some()
     }
 
     /// Returns the number of failed nodes at which it pauses.
-    #[doc(hidden)]
     pub fn failure_limit(&self) -> Option<usize> {
         let has_steps = self.before.is_some() || self.check.is_some() || self.after.is_some();
         let awaits_reports = self.deploy.as_ref().is_some_and(|it| it.install_timeout_ms.is_some());
@@ -186,7 +170,6 @@ impl JobAction {
 }
 
 /// What the daemon of a member knows about an action that a submitted job names.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ActionDescription {
     /// The action with its arguments.
@@ -425,7 +408,6 @@ pub struct JobNode {
 
 impl JobNode {
     /// Returns the result of a node for which the driver has sent none. `job` is the state of its job.
-    #[doc(hidden)]
     pub fn into_result(self, job: JobState) -> ActionResult {
         let step = self.step.as_deref().unwrap_or("a step");
         let (status, code, message) = match self.state {

@@ -25,7 +25,6 @@ mod audit;
 mod balance;
 mod boot;
 pub mod call;
-#[doc(hidden)]
 pub mod change_line;
 mod checks;
 mod consoles;
@@ -37,7 +36,6 @@ mod json;
 mod keys;
 mod node_states;
 mod openapi;
-#[doc(hidden)]
 pub mod operation;
 mod overview;
 mod profiles;
@@ -47,13 +45,11 @@ mod request;
 mod resources;
 mod response;
 mod responses;
-#[doc(hidden)]
 pub mod revision;
 mod rights;
 mod sites;
 mod sources;
 mod table;
-#[doc(hidden)]
 pub mod text;
 mod tokens;
 

@@ -6,7 +6,6 @@ use std::num::NonZeroUsize;
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
-pub use collective_types::person::owner_of;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +22,6 @@ pub const STATE_UNKNOWN: &str = "unknown";
 /// The placeholder for the state of a node that has not been polled yet.
 pub const STATE_AWAITED: &str = "not looked at yet";
 /// The action that pings a node.
-#[doc(hidden)]
 pub const ALIVE_ACTION: &str = "alive";
 /// The state of `alive` for a node that does not answer.
 pub const STATE_NO_PING: &str = "no_ping";
@@ -174,7 +172,6 @@ pub struct NodesInState {
 }
 
 /// Returns whether the exit status of an action is its verdict: 0 OK, 1 warning, 2 critical, 3 unknown.
-#[doc(hidden)]
 pub fn gives_verdict(action: &str) -> bool {
     ["health", crate::BIOS_DRIFT_ACTION, crate::FIRMWARE_DRIFT_ACTION].contains(&action)
 }
@@ -182,7 +179,6 @@ pub fn gives_verdict(action: &str) -> bool {
 impl crate::Status {
     /// Adds the states of nodes, and the health checks that follow from them. The core omits both, because they need a
     /// scan.
-    #[doc(hidden)]
     pub fn add_machines(&mut self, machines: MachineSummary) {
         self.health.extend(machines.service_checks());
         self.machines = machines;
@@ -210,7 +206,6 @@ impl NodesInState {
     }
 
     /// Returns whether it is among the [`MachineSummary::service_checks`].
-    #[doc(hidden)]
     pub fn has_health_check(&self) -> bool {
         self.health_check().is_some()
     }

@@ -219,7 +219,6 @@ impl Operation {
 
 impl JobSpec {
     /// Fills in the default pace and limits of its operation, where it states none.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_defaults(mut self) -> Self {
         if Operation::from_job(&self).is_firmware_update() {
@@ -280,13 +279,11 @@ impl DeployMode {
 
 impl OsProfile {
     /// Returns the mode in which it was looked up.
-    #[doc(hidden)]
     pub fn mode(&self) -> DeployMode {
         DeployMode::from_name(&self.name)
     }
 
     /// Returns what it holds. Unlike `kind`, this distinguishes overlays and firmware from what nodes can boot.
-    #[doc(hidden)]
     pub fn artifact(&self) -> Artifact {
         match self.kind {
             _ if self.is_overlay() => Artifact::Overlay,

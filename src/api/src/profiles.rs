@@ -20,18 +20,14 @@ pub const IMAGE_FILE: &str = "collective-rootfs";
 /// The file of an image with its overlay.
 pub const OVERLAY_FILE: &str = "collective-overlay";
 /// The only file of a profile that holds firmware.
-#[doc(hidden)]
 pub const FIRMWARE_FILE: &str = "collective-firmware";
 /// After the name of an image, it selects the installer that writes the image to a disk.
 pub const DISK_SUFFIX: &str = "/disk";
 /// After the name of an image, it selects the installer that erases all local disks.
-#[doc(hidden)]
 pub const WIPE_SUFFIX: &str = "/wipe";
 /// The attribute with the named overlays of a node.
-#[doc(hidden)]
 pub const OVERLAYS: &str = "deployment.overlays";
 /// The empty template that marks a named overlay with private files.
-#[doc(hidden)]
 pub const PRIVATE_MARK: &str = "has-private-files";
 /// The length of each hash in the name of a version.
 const VERSION_CHARS: usize = 10;
@@ -95,19 +91,16 @@ impl OsProfile {
 
     /// Returns whether it is a named overlay. That is stored, replicated and versioned like a profile, but nothing
     /// boots it.
-    #[doc(hidden)]
     pub fn is_overlay(&self) -> bool {
         self.files.keys().eq([OVERLAY_FILE])
     }
 
     /// Returns whether it holds a firmware file, which is stored like a named overlay.
-    #[doc(hidden)]
     pub fn is_firmware(&self) -> bool {
         self.files.keys().eq([FIRMWARE_FILE])
     }
 
     /// Returns its kind for users, which tells overlays and firmware from what nodes can boot.
-    #[doc(hidden)]
     pub fn kind_word(&self) -> &'static str {
         match self.kind {
             _ if self.is_overlay() => "overlay",
@@ -117,7 +110,6 @@ impl OsProfile {
     }
 
     /// Returns whether it is an image whose first stage can erase disks. One that release 0.5 has imported cannot.
-    #[doc(hidden)]
     pub fn can_wipe(&self) -> bool {
         self.is_image() && self.templates.get(BOOT_SCRIPT).is_some_and(|script| script.contains("wipe"))
     }
@@ -145,7 +137,6 @@ impl OsProfile {
 }
 
 /// Returns the warning of a command that brings back an older overlay of an image, or an older named overlay.
-#[doc(hidden)]
 pub fn older_overlay_warning(older: &OsProfile) -> String {
     let what = if older.is_overlay() {
         format!("the earlier files of the overlay {} return", older.name)
@@ -156,7 +147,6 @@ pub fn older_overlay_warning(older: &OsProfile) -> String {
 }
 
 /// Returns the names in a value of [`OVERLAYS`], each once.
-#[doc(hidden)]
 pub fn overlay_names(value: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for name in value.split([',', ' ', ';']).filter(|name| !name.is_empty()) {
@@ -168,7 +158,6 @@ pub fn overlay_names(value: &str) -> Vec<&str> {
 }
 
 /// Returns the name under which a profile is stored, which is that of the image for its installers.
-#[doc(hidden)]
 pub fn stored_name(name: &str) -> &str {
     name.strip_suffix(DISK_SUFFIX).or_else(|| name.strip_suffix(WIPE_SUFFIX)).unwrap_or(name)
 }

@@ -31,7 +31,6 @@ impl Request {
     }
 
     /// Returns whether the snapshot that serves the request must have the managers of nodes.
-    #[doc(hidden)]
     pub const fn reads_managers(&self) -> bool {
         matches!(row(self).served_by, Server::Managers)
     }
@@ -68,7 +67,6 @@ impl Request {
     }
 
     /// Returns whether the request withdraws a right or a token.
-    #[doc(hidden)]
     pub const fn is_revocation(&self) -> bool {
         matches!(row(self).effect, Effect::Revokes)
     }
@@ -137,7 +135,6 @@ impl Request {
     }
 
     /// Returns the noderange by which a request or its preview selects existing nodes.
-    #[doc(hidden)]
     pub fn noderange(&self) -> Option<&str> {
         match self.previewed() {
             Self::Attributes { target: Target::Nodes(nodes), .. }

@@ -83,7 +83,6 @@ impl Refusal {
     }
 
     /// Returns whether a limit on open consoles is reached.
-    #[doc(hidden)]
     pub fn is_console_limit(&self) -> bool {
         // Release 0.6 neither sends nor relays this cause, so its message is part of the protocol.
         self.code == ErrorCode::ConsoleLimit || self.message.contains(crate::TOO_MANY_CONSOLES)
@@ -143,30 +142,24 @@ pub enum ErrorCode {
     Unauthenticated,
     // The causes by which members decide what follows the step of a job. Clients get only their general codes.
     /// The step has not started, and never will.
-    #[doc(hidden)]
     #[schemars(skip)]
     Withdrawn,
     /// The node's manager knows nothing about the step.
-    #[doc(hidden)]
     #[schemars(skip)]
     NoRecord,
     /// The step must wait for another action or job that changes its node.
-    #[doc(hidden)]
     #[schemars(skip)]
     NodeBusy,
     /// The BMC did not answer the login, so nothing was done.
-    #[doc(hidden)]
     #[schemars(skip)]
     BmcUnreached,
     /// A limit on open consoles is reached.
-    #[doc(hidden)]
     #[schemars(skip)]
     ConsoleLimit,
 }
 
 impl ErrorCode {
     /// Returns the documented code that stands for a cause, and any other code itself.
-    #[doc(hidden)]
     pub const fn general(self) -> Self {
         match self {
             Self::Withdrawn => Self::ConditionFailed,

@@ -699,7 +699,6 @@ pub enum Request {
         idempotency_key: Option<String>,
     },
     /// A [`Request::SubmitJob`] whose actions the daemon has looked up. Needs quorum. Clients cannot send it.
-    #[doc(hidden)]
     #[serde(skip)]
     SubmitDescribedJob {
         /// What to do.
@@ -1103,7 +1102,6 @@ pub enum Request {
         groups: Vec<GroupName>,
     },
     /// Arms or disarms the deployment of the next nodes of a job. Needs quorum. Clients cannot send it.
-    #[doc(hidden)]
     #[serde(skip)]
     ArmForJob {
         /// The nodes.

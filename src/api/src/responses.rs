@@ -15,10 +15,7 @@ pub use self::members::*;
 pub use self::nodes::*;
 pub use self::status::*;
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
-use super::*;
 
-/// The code of the health check that warns that the number of votes is even.
-pub const EVEN_VOTES: &str = Check::EvenVotes.code();
 /// The fencing token of a read-only action on a member without quorum. It is lower than any manager's token.
 pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
 

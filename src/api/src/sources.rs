@@ -45,7 +45,6 @@ pub const BATCH_DIR: &str = "batch.d";
 pub const SERVICE_DIR: &str = "service.d";
 
 /// Returns the error for a shared hook that does not exist. `is_shared` returns whether a hook of another name exists.
-#[doc(hidden)]
 pub fn unknown_hook(hook: &str, is_shared: impl Fn(&str) -> bool) -> Refusal {
     // `hooks add` puts the directory of its type before the name of the file.
     let file = hook.rsplit('/').next().unwrap_or(hook);

@@ -252,7 +252,6 @@ impl Overlay {
     }
 
     /// Like [`Self::public_files`], and adds the nodes that the templates had to leave out to `omitted`.
-    #[doc(hidden)]
     pub fn public_files_noting(
         &self,
         target: &Target<'_>,
@@ -274,7 +273,6 @@ impl Overlay {
     }
 
     /// Like [`Self::public_files_noting`], for the private files.
-    #[doc(hidden)]
     pub fn private_files_noting(
         &self,
         target: &Target<'_>,

@@ -15,7 +15,6 @@ use crate::overlay::Inventory;
 pub type Texts = BTreeMap<String, String>;
 
 /// The entry among rendered texts that lists the other nodes which were left out, separated by commas.
-#[doc(hidden)]
 pub const OMITTED: &str = "!omitted";
 
 /// Renders templates for a node, or returns the first error with the name of its template.

@@ -328,7 +328,6 @@ impl Client {
     }
 
     /// Enables packing of long action output, for a caller that reads it only with `ActionResult::lines`.
-    #[doc(hidden)]
     pub const fn pack_output(&mut self) {
         self.packs_output = true;
     }

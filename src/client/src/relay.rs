@@ -31,7 +31,6 @@ impl Client {
     }
 
     /// Sends a GET to a boot service, and writes the body of the response to `output` as it arrives.
-    #[doc(hidden)]
     pub async fn download_from_boot_service(
         &mut self,
         service: SocketAddr,

@@ -80,7 +80,6 @@ impl DaemonArgs {
     ///
     /// # Errors
     /// As [`Config::load`].
-    #[doc(hidden)]
     pub fn load_full(self, environment: Environment) -> Result<(FullConfig, Origins), ConfigError> {
         let file = self.config.or_else(|| environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
         let flags = Layer {

@@ -9,8 +9,6 @@ use super::{Config, ConfigError, FullLayer, Layer, Origin, Origins, Overrides, f
 
 /// The configuration in force, including the keys that [`Config`] cannot get without breaking the programs that use it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[doc(hidden)]
-#[non_exhaustive]
 pub struct FullConfig {
     /// The other keys.
     #[serde(flatten)]

@@ -25,14 +25,13 @@ use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
 use address::ConfluentAddress;
-pub use allocator::{restart_with_allocator_settings, tune_system_allocator};
+pub use allocator::tune_system_allocator;
 pub use flags::DaemonArgs;
 pub use full::FullConfig;
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 
 /// The example configuration, which explains every key. The packages install it.
-#[doc(hidden)]
 pub const EXAMPLE: &str = include_str!("example.toml");
 
 /// The default configuration file. It may be missing.
@@ -77,7 +76,6 @@ impl Profile {
 /// A part of the local setup that members compare with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum SetupItem {
     /// A running boot service.
     #[display("boot")]
@@ -95,7 +93,6 @@ pub enum SetupItem {
 
 /// An error in the configuration. The exit code is 78.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConfigError {
     /// A file cannot be read.
     #[error("cannot read {path}: {reason}")]

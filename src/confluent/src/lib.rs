@@ -16,7 +16,6 @@
 mod backend;
 mod error;
 #[cfg(any(fuzzing, test))]
-#[doc(hidden)]
 pub mod fuzz;
 pub mod http;
 mod operation;

@@ -38,7 +38,6 @@ mod input;
 mod jobs;
 mod planted_bugs;
 mod receive;
-mod shorthands;
 mod site_standing;
 mod standing;
 #[cfg(any(test, feature = "testing"))]
@@ -54,14 +53,7 @@ use std::time::Duration;
 
 use collective_api::{Ran, Response};
 use collective_db::Requester;
-pub use collective_planner::action_results::ActionResults;
-pub use collective_planner::actions::read_only::OwnCopy;
 use collective_planner::jobs::record::JobName;
-pub use collective_planner::lookups::members_of;
-pub use collective_planner::lookups::streaming::{Answer, AnswerStream};
-pub use collective_planner::placement::eligibility::RosterPlacement;
-pub use collective_planner::rights::read_filter::ReadFilter;
-pub use collective_planner::stored_values::Stored;
 use collective_protocols::epoch::{Acceptor, Proposer};
 use collective_protocols::invite::Invites;
 use collective_protocols::record::Record;
@@ -82,7 +74,7 @@ use crate::core::jobs::Jobs;
 use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
-use crate::event::{EVERY_HOOK, Effect, Event, InitialState, InvocationId, MachineTrouble};
+use crate::event::{Effect, Event, InitialState, MachineTrouble};
 use crate::leases::Leases;
 use crate::leases::clocks::Clocks;
 use crate::life_cycle::LifeCycle;
@@ -97,10 +89,8 @@ pub use crate::queries::status::duplicate_addresses::AddressScan;
 use crate::view::CoreView;
 
 pub use crate::core::input::{Input, Output};
-#[doc(hidden)]
-pub use crate::membership::restore_proof::RestoreProbe;
-#[doc(hidden)]
 pub use crate::queries::stage::JoinPermit;
+pub use collective_protocols::restore_proof::RestoreProbe;
 
 /// One member as a state machine. See the module's documentation.
 #[derive(Debug)]
@@ -135,15 +125,6 @@ pub struct Core {
 }
 
 impl Core {
-    /// The job id with which [`Effect::Extend`] addresses all hooks that act for nodes.
-    pub const EVERY_HOOK: InvocationId = EVERY_HOOK;
-
-    /// Like [`Self::start_with`], but without the safety rule R21: the member makes no restore proofs, so others cannot
-    /// stop a copy of it that was restored from before they joined.
-    pub fn start(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
-        Self::start_with(initial, LifeCycle::default(), now)
-    }
-
     /// Starts a member from the contents of its store, with all safety rules if `life` comes from [`LifeCycle::new`].
     ///
     /// Returns the member and its first effects: links to keep, facts to publish and the first wake-up.
@@ -232,12 +213,6 @@ impl Core {
         core.peers.update_links(&mut core.cx);
         let effects = core.finish(Dirty::All);
         (core, effects)
-    }
-
-    /// The name of [`Self::view`] in earlier releases.
-    #[doc(hidden)]
-    pub fn parts(&self) -> CoreView<'_> {
-        self.view()
     }
 
     /// Returns a read-only view of the state. Every other method changes the member.

@@ -22,15 +22,17 @@ pub(crate) mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::EventKind;
-use collective_db::{Actor, ChangeId, Documents, Entity, JOB_PREFIX, NewChange, PRESENT, REQUESTER, Touched};
+use collective_db::internal_keys::REQUESTER;
+use collective_db::{ChangeId, Documents, Entity, JOB_PREFIX, NewChange, Touched};
 use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::CONTROLLER;
 use collective_planner::attributes::address_cache::AddressCache;
 use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::{self, Acks, SyncMessage};
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::manager_record::ManagerRecord;
 use collective_types::time::Instant;
 

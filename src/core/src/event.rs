@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use collective_api::operation::ActionClass;
 use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
-use collective_db::{Actor, Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
+use collective_db::{Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
 use collective_planner::action_results::ActionResults;
 use collective_planner::jobs::rollout::reboots::Rebooted;
@@ -18,8 +18,8 @@ use collective_protocols::invite::{Invite, JoinAnswer, JoinHello, JoinProof};
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::{Delivery, Hello, Message};
 use collective_protocols::record::Record;
-pub use collective_protocols::routes::{HeardAt, RouteReport, Routes};
-use collective_types::identity::{Fingerprint, MemberId, SessionId};
+use collective_protocols::routes::Routes;
+use collective_types::identity::{Actor, Fingerprint, MemberId, SessionId};
 use collective_types::invite_token::Seed;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Roster, Timing};
@@ -50,15 +50,12 @@ ids! {
     InvocationId;
 }
 
-#[doc(hidden)]
-pub use {Invocation as Job, InvocationId as JobId};
-
 /// Identifies one save; chosen by the core. The store uses the same tickets.
 pub type Ticket = u64;
 
 /// The ID with which [`Effect::Extend`] addresses all hooks that act for nodes. Each continues as long as
 /// [`CoreView::acts_until`](super::view::CoreView::acts_until) says for its node.
-pub(crate) const EVERY_HOOK: InvocationId = InvocationId(0);
+pub const EVERY_HOOK: InvocationId = InvocationId(0);
 
 /// The voter settings of a member's own configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -506,7 +503,6 @@ impl Invocation {
     }
 
     /// Returns whether its `power off` may interrupt a firmware update.
-    #[doc(hidden)]
     pub fn may_fence(&self) -> bool {
         self.attributes.contains_key(Self::MAY_FENCE)
     }
@@ -516,7 +512,6 @@ impl Invocation {
     }
 
     /// Returns the environment variables that tell a check or an `after` action whether its job has rebooted the node.
-    #[doc(hidden)]
     pub fn reboot_variables(&self) -> BTreeMap<String, String> {
         let mut variables = BTreeMap::new();
         if let Some(rebooted) = self.attributes.get(Self::REBOOTED).and_then(|text| Rebooted::parse(text)) {

@@ -14,7 +14,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use collective_api::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 use collective_api::{EventKind, LoggedEvent};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;

@@ -108,8 +108,6 @@ mod calls;
 mod context;
 pub mod core;
 mod data;
-pub mod elastic;
-pub mod election;
 pub mod event;
 mod event_log;
 pub mod hooks;
@@ -120,7 +118,6 @@ mod new_member;
 mod operations;
 mod ownership;
 mod peers;
-pub mod planning;
 mod queries;
 #[cfg(test)]
 mod restart_tests;

@@ -16,7 +16,6 @@ use collective_protocols::key_mismatch::KeyMismatch;
 use ring::hmac;
 
 /// The stage of a member's life cycle.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// An empty server that is configured to join the collective of its seeds.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use collective_db::{Actor, Documents};
+use collective_db::Documents;
 use collective_nodes::secrets::MemberKey;
 use collective_protocols::lease::{OldDisk, Stamp};
-use collective_types::identity::{MemberId, SessionId};
+use collective_types::identity::{Actor, MemberId, SessionId};
 use collective_types::invite_token::Seed;
 use collective_types::roster::Roster;
 use rand_chacha::ChaCha20Rng;

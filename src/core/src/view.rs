@@ -203,12 +203,6 @@ impl<'a> CoreView<'a> {
         self.leases.has_any_seat() && self.cx.stopping.is_none() && !self.membership.is_leaving(self.cx)
     }
 
-    #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "renamed to `may_share_batch`")]
-    pub fn may_share_turn(&self, event: &Event) -> bool {
-        self.may_share_batch(event)
-    }
-
     /// Returns which members may manage which nodes under the present roster.
     pub fn placement(&self) -> RosterPlacement {
         RosterPlacement::new(&self.cx.roster)

@@ -61,9 +61,6 @@ pub const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// The default timeout of an invocation.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-#[doc(hidden)]
-pub use Invocation as Job;
-
 /// One command to run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Invocation {

@@ -28,7 +28,6 @@ mod scrape_targets;
 pub mod server;
 mod sockets;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod testing;
 mod thread;
 mod tokens;
@@ -39,8 +38,7 @@ mod tests;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use collective_api::Response;
-pub use collective_api::http_status;
+use collective_api::{Response, http_status};
 
 pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};

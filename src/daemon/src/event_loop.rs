@@ -33,21 +33,23 @@ use anyhow::Context;
 use bytes::Bytes;
 use collective_api::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal, Response};
 use collective_config::Config;
-use collective_core::core::{Answer, Core};
+use collective_core::core::{Core, Input, Output};
 use collective_core::event::{
-    Effect, Event, InitialState, Intent, Invocation, InvocationId, JoinId, MachineTrouble, RequestId, Ticket, Work,
+    EVERY_HOOK, Effect, Event, InitialState, Intent, Invocation, InvocationId, JoinId, MachineTrouble, RequestId,
+    Ticket, Work,
 };
 use collective_core::life_cycle::{LifeCycle, Milestone, SeedIntent};
-use collective_db::{Actor, ReadHistory};
+use collective_db::ReadHistory;
 use collective_net::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
 use collective_net::{CloseCode, Identity, Net, NetEvent};
 use collective_nodes::secrets::MemberKey;
+use collective_planner::lookups::streaming::Answer;
 use collective_protocols::facts::Facts;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::{Channel, Delivery, Hello};
 use collective_store::{Report, Saver, Store, StoreError, StoredRecord};
-use collective_types::identity::{Fingerprint, InviteId, SessionId};
+use collective_types::identity::{Actor, Fingerprint, InviteId, SessionId};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Timing;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -299,7 +301,7 @@ impl EventLoop {
         let records = machine.records(config);
         let maintenance_tasks = records.as_ref().map(|records| records.start_tasks(LoopHandle(to_loop.clone())));
         if let Some(at) = machine.restored_at(config) {
-            core.note_restored(at);
+            core.apply(Input::Restored(at), machine.now());
         }
         let mut event_loop = Self {
             core,
@@ -427,7 +429,7 @@ impl EventLoop {
                 self.worked = Duration::ZERO;
                 tokio::task::yield_now().await;
             }
-            if stop_at.is_some() && !self.core.wind_down_jobs() {
+            if stop_at.is_some() && !self.wind_down_jobs() {
                 stop_at = stop_at.min(Some(tokio::time::Instant::now() + LAST_RESULTS_WITHIN));
             }
             self.begin_queued_join();
@@ -449,10 +451,15 @@ impl EventLoop {
         }
     }
 
+    /// Lets no further step of a job start. Returns whether steps are still running.
+    fn wind_down_jobs(&mut self) -> bool {
+        matches!(self.core.apply(Input::WindDownJobs, self.machine.now()), Output::StepsUnfinished)
+    }
+
     /// Stops the core, or returns a deadline if job steps must finish first. Killing a step would leave its outcome
     /// unknown.
     fn begin_stop(&mut self) -> Option<tokio::time::Instant> {
-        if !self.core.wind_down_jobs() {
+        if !self.wind_down_jobs() {
             self.stop_core();
             return None;
         }
@@ -517,7 +524,7 @@ impl EventLoop {
                     let on_change = move |news| drop(to_loop.send(LoopEvent::Happened(Event::Service { id, news })));
                     self.invoker.serve(id, service, me, until, Box::new(on_change));
                 }
-                Effect::Extend { id: Core::EVERY_HOOK, .. } => {
+                Effect::Extend { id: EVERY_HOOK, .. } => {
                     self.invoker.extend_hooks(&|node| self.core.view().acts_until(node));
                 }
                 Effect::Extend { id, until } => self.invoker.extend(id, until),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use collective_api::{ErrorCode, Refusal, Request, Response};
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::admin::{Handler, RequestOrigin};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, Import, Refusal, Request, WARNING_PREFIX};
-use collective_core::core::Stored;
 use collective_inventory::{Inventory, InventoryError, InventoryProblem, Rename, Replace};
 use collective_nodes::attributes::Owner;
 use collective_nodes::secrets::passwords::{self, Salt};
+use collective_planner::stored_values::Stored;
 
 use super::machine::{Machine, random};
 use super::memory;

@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal};
-use collective_core::core::{JoinPermit, RestoreProbe};
+use collective_core::core::JoinPermit;
 use collective_core::event::{Event, JoinId};
 use collective_net::{CloseCode, Identity, JoinClient, JoinError, JoinStream, Net};
 use collective_protocols::facts::{PORT, PeerRecord, host_port};
 use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
+use collective_protocols::restore_proof::RestoreProbe;
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::MemberName;

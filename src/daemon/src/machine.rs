@@ -96,25 +96,21 @@ pub trait Machine: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// When the file cannot be read.
-    #[doc(hidden)]
     fn read_token(&self, file: &Path) -> io::Result<String> {
         fs_err::read_to_string(file)
     }
 
     /// Returns when the daemon first started from this copy of its state directory; none if it is the original.
-    #[doc(hidden)]
     fn restored_at(&self, _config: &Config) -> Option<WallTime> {
         None
     }
 
     /// Returns the certificate of the HTTPS API, if this machine serves that.
-    #[doc(hidden)]
     fn certificate(&self) -> Option<Arc<ServerCertificate>> {
         None
     }
 
     /// Adds the keys that [`Config`] lacks, as this machine applies them.
-    #[doc(hidden)]
     fn full_config(&self, base: Config) -> FullConfig {
         base.into()
     }
@@ -125,13 +121,11 @@ pub trait Machine: fmt::Debug + Send + Sync {
     }
 
     /// Returns the faults that this machine has now. It is called several times a second, and must not block.
-    #[doc(hidden)]
     fn faults(&self) -> Faults {
         Faults::new()
     }
 
     /// Returns the longest duration of the disk operations that are running, or have ended since the last call.
-    #[doc(hidden)]
     fn disk_latency(&self) -> Duration {
         Duration::ZERO
     }
@@ -148,7 +142,6 @@ pub trait Machine: fmt::Debug + Send + Sync {
     }
 
     /// Returns the files of the history and the audit log; none if the machine has no such files.
-    #[doc(hidden)]
     fn records(&self, _config: &Config) -> Option<Arc<Records>> {
         None
     }
@@ -227,9 +220,6 @@ pub trait Storage: fmt::Debug + Send {
     fn saver(&self, store: Box<dyn Store>, report: Reporter) -> anyhow::Result<Box<dyn Saver>>;
 }
 
-#[doc(hidden)]
-pub use Invoker as Jobs;
-
 /// Runs actions and hooks for a member, beside its daemon.
 pub trait Invoker: fmt::Debug + Send + Sync {
     /// Starts an action of that member. It is killed when the right to act ends at `until`, unless that is extended.
@@ -268,7 +258,6 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     }
 
     /// Returns what this member knows about a call of an action; none if it has no definitions.
-    #[doc(hidden)]
     fn describe(
         &self,
         _member: &MemberName,

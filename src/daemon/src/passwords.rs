@@ -1,9 +1,9 @@
 //! Hashes the write-only passwords (`crypted.*`) in a request before it reaches the core.
 
 use collective_api::Request;
-use collective_core::core::Stored;
 use collective_nodes::schema;
 use collective_nodes::secrets::passwords;
+use collective_planner::stored_values::Stored;
 
 use super::machine::{Machine, random};
 

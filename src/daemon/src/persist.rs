@@ -9,7 +9,7 @@ use std::thread;
 use anyhow::{Context, anyhow};
 use collective_core::life_cycle::Milestone;
 use collective_db::{
-    Actor, ChangeId, Damage, DecodedSnapshot, Documents, Generation, LogicalTime, NewSnapshot, PastChange, ShardId,
+    ChangeId, Damage, DecodedSnapshot, Documents, Generation, LogicalTime, NewSnapshot, PastChange, ShardId,
     StoredSnapshot,
 };
 use collective_protocols::epoch::AcceptorState;
@@ -18,7 +18,7 @@ use collective_protocols::invite::Invite;
 use collective_protocols::record::Record;
 use collective_store::StoredRecord;
 use collective_store::{DOCUMENT_FORMAT, ME, REFILLING};
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::roster::Roster;
 
 /// The setting that holds the notice of this member's removal from the roster.
@@ -253,7 +253,6 @@ pub(super) fn refilling(is_refilling: bool) -> StoredRecord {
 }
 
 /// Encodes the last step of this member's life cycle.
-#[doc(hidden)]
 pub fn milestone(milestone: Milestone) -> StoredRecord {
     let word = match milestone {
         Milestone::Created => "",
@@ -265,7 +264,6 @@ pub fn milestone(milestone: Milestone) -> StoredRecord {
 }
 
 /// Decodes the last step of this member's life cycle.
-#[doc(hidden)]
 pub fn milestone_in(loaded: &collective_store::Loaded) -> Milestone {
     match loaded.settings.get(MILESTONE).map(Vec::as_slice) {
         Some(b"founded") => Milestone::Founded,

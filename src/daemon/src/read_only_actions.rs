@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, Refusal, TOKEN_WITHOUT_QUORUM};
-use collective_core::core::{ActionResults, Answer, OwnCopy};
+use collective_planner::action_results::ActionResults;
+use collective_planner::actions::read_only::OwnCopy;
+use collective_planner::lookups::streaming::Answer;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 use futures_util::{StreamExt, stream};

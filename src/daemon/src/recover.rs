@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 
 use collective_api::{Done, ErrorCode, Refusal};
 use collective_config::Config;
-use collective_core::core::members_of;
+use collective_planner::lookups::members_of;
 use collective_protocols::record::Record;
 use collective_store::{DirError, OnDamage, StateDir, StoreError};
 use collective_types::identity::MemberId;

@@ -1,11 +1,11 @@
 //! Implements the `Source` trait of `collective-nodes` for the database: the values of existing nodes and groups,
 //! including the internal keys.
 
-use collective_nodes::attributes::{self, Rows, Source};
+use collective_nodes::attributes::{self, PRESENT, Rows, Source};
 use collective_types::name::{GroupName, NodeName};
 
 use super::read_map::Near;
-use super::{Documents, Entity, PRESENT, Row, Values};
+use super::{Documents, Entity, Row, Values};
 
 impl<'a> attributes::Row<'a> for Row<'a> {
     type Near = Near<'a>;

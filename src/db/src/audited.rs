@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
-use collective_types::identity::SessionId;
+use collective_types::identity::{Actor, SessionId};
 use collective_types::time::WallTime;
 
 use super::decode::{self, Op};
 use super::record::TOMBSTONE;
 use super::shard_history::wall_time_from_seconds;
-use super::{Actor, ChangeHistory, ChangeId, Documents, PastChange, REQUESTER, Requester, ShardId, Vector, Writing};
+use super::{ChangeHistory, ChangeId, Documents, PastChange, Requester, ShardId, Vector, Writing};
+use crate::internal_keys::REQUESTER;
 
 /// How many requests are remembered. A reader that falls further behind must search the history.
 const RECENT_MAX: usize = 1 << 16;
@@ -16,7 +17,9 @@ const RECENT_MAX: usize = 1 << 16;
 /// A request that has written changes, and has an audit record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuditedRequest {
+    /// The author of its changes.
     pub actor: Actor,
+    /// Its number within the session of its author.
     pub number: u64,
 }
 
@@ -51,13 +54,11 @@ impl RecentRequests {
 
 impl Documents {
     /// Returns how many audited changes have become durable in this session.
-    #[doc(hidden)]
     pub const fn audited_count(&self) -> u64 {
         self.audited.total
     }
 
     /// Returns the requests of the changes since an earlier [count](Self::audited_count); none if some are forgotten.
-    #[doc(hidden)]
     pub fn audited_since(&self, count: u64) -> Option<Vec<AuditedRequest>> {
         let RecentRequests { requests, total } = &self.audited;
         let first = requests.len().checked_sub(usize::try_from(total.checked_sub(count)?).ok()?)?;
@@ -68,6 +69,7 @@ impl Documents {
 /// A change of an audited request.
 #[derive(Debug)]
 pub struct AuditedChange {
+    /// The request that wrote it.
     pub request: AuditedRequest,
     /// When it was written, by the author's wall clock, in whole seconds.
     pub time: WallTime,
@@ -75,7 +77,6 @@ pub struct AuditedChange {
     change: PastChange,
 }
 
-#[doc(hidden)]
 impl ChangeHistory {
     /// Returns the audited changes of a document that `until` covers, and `after` does not. One may occur twice.
     pub fn audited_changes(&self, shard: ShardId, after: &Vector, until: &Vector) -> Vec<AuditedChange> {

@@ -13,15 +13,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use collective_nodes::attributes::GROUPS;
+use collective_nodes::attributes::{GROUPS, PRESENT};
 use collective_nodes::schema;
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::decode::{Op, Preds};
-use super::internal_keys::{LAST_HOLDER, NAME, PRESENT, REQUESTER, belongs_to_name};
-use super::key::{self, Actor, Entity, ShardId, VALUE_BYTES_MAX};
+use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER, belongs_to_name};
+use super::key::{self, Entity, ShardId, VALUE_BYTES_MAX};
 use super::logical_time::LogicalTime;
 use super::read_map::{Stored, Values};
 use super::record::TOMBSTONE;
@@ -65,7 +66,6 @@ pub struct Batch {
 
 impl Batch {
     /// Makes its change say that the request has an audit record, so that any member can rebuild a lost one.
-    #[doc(hidden)]
     pub const fn mark_as_audited(&mut self) {
         self.is_audited = true;
     }

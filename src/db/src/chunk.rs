@@ -8,12 +8,13 @@ use std::iter::repeat_n;
 use std::mem::replace;
 
 use automerge::ChangeHash;
+use collective_types::identity::Actor;
 use ring::digest;
 use smallvec::SmallVec;
 
 use super::columns::{Cell, Columns, put_bytes, put_signed, put_unsigned};
 use super::decode::{GENESIS, Op, OpId, Parsed, bucket_counter};
-use super::key::{Actor, Entity};
+use super::key::Entity;
 
 /// The first bytes of every chunk.
 pub(super) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];

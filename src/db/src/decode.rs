@@ -13,12 +13,13 @@ use std::ops::Range;
 
 use automerge::legacy::{self, ObjectId, OpType};
 use automerge::{ActorId, Change, ChangeHash, ExpandedChange, ScalarValue};
+use collective_types::identity::Actor;
 use ring::digest;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::chunk::{CHANGE, DELETE, MAGIC, PUT, STRING};
-use super::key::{Actor, Entity, ShardId, VALUE_BYTES_MAX};
+use super::key::{Entity, ShardId, VALUE_BYTES_MAX};
 use super::logical_time::{LogicalTime, Timestamp};
 
 /// Maximum size of an uncompressed change in bytes. One change always fits into a frame.

@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use automerge::ChangeHash;
 use collective_nodes::attributes::GROUPS;
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
+use super::Documents;
 use super::decode::{GENESIS, Op, Parsed};
 use super::internal_keys::NAME;
 use super::key::{ChangeId, Entity, ShardId};
@@ -20,7 +22,6 @@ use super::requester::Requester;
 use super::retention::HistoryExpiry;
 use super::shard::Shard;
 use super::shard_history::{ShardHistory, wall_time_from_seconds};
-use super::{Actor, Documents};
 
 /// Some changes of a document that are kept on disk, and the number of the part if another one follows.
 pub type HistoryPart = (Vec<PastChange>, Option<u64>);
@@ -41,7 +42,6 @@ impl ReadHistory {
 
     /// Adds a function that returns whether the disk has lost changes of a document. A read may find that out before
     /// the core knows it.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_loss_check(self, has_loss: impl Fn(ShardId) -> bool + Send + Sync + 'static) -> Self {
         Self { has_loss: Arc::new(has_loss), ..self }
@@ -151,13 +151,11 @@ impl ChangeHistory {
     }
 
     /// Hides the expired changes from queries.
-    #[doc(hidden)]
     pub const fn hide_expired(&mut self, expiry: HistoryExpiry) {
         self.expiry = Some(expiry);
     }
 
     /// Returns the changes that are in memory, with their documents.
-    #[doc(hidden)]
     pub fn in_memory(&self) -> impl Iterator<Item = (ShardId, &PastChange)> {
         self.documents.iter().flat_map(|shard| shard.recent().map(|change| (shard.id(), change)))
     }
@@ -168,7 +166,6 @@ impl ChangeHistory {
     }
 
     /// Returns the history of the documents that hold these IDs.
-    #[doc(hidden)]
     #[must_use]
     pub fn only_for<'a>(&self, ids: impl IntoIterator<Item = &'a Entity>) -> Self {
         let shards: BTreeSet<_> = ids.into_iter().map(Entity::shard).collect();

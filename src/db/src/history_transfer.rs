@@ -65,8 +65,9 @@ mod tests {
 
     use collective_types::time::WallTime;
 
-    use super::super::{Actor, ChangeHistory, Entity, Put, ReadHistory, Writing};
+    use super::super::{ChangeHistory, Entity, Put, ReadHistory, Writing};
     use super::*;
+    use collective_types::identity::Actor;
 
     const SHARD: ShardId = ShardId::SETTINGS;
 

@@ -45,8 +45,6 @@
 //! | [`DRAIN_PREFIX`], [`STANDBY_PREFIX`] | settings | a flag for the member whose ID follows |
 //! | [`NONVOLUNTEER_PREFIX`], [`ORDERED_VOTER_PREFIX`] | settings | a flag for the member whose ID follows |
 
-pub use collective_nodes::attributes::PRESENT;
-
 /// The name of a node or group. A put of this key renames it.
 pub const NAME: &str = "!name";
 /// The ID of the node or group that had a name last, unless that is the name itself.
@@ -88,19 +86,14 @@ pub const BOOT_ENDED: &str = "!boot-ended";
 /// The last SSH host key that a trusted boot has reported.
 pub const TRUSTED_HOST_KEY: &str = "!trusted-host-key";
 /// The last order about the revision of a node.
-#[doc(hidden)]
 pub const ASSIGNED_REVISION: &str = "!revision-assigned";
 /// The last revision that was good on a node before its present boot.
-#[doc(hidden)]
 pub const GOOD_REVISION: &str = "!revision-good";
 /// The revisions that have failed a check on a node.
-#[doc(hidden)]
 pub const REJECTED_REVISIONS: &str = "!revision-rejected";
 /// The machine and the disks that a job may erase.
-#[doc(hidden)]
 pub const ERASE_CONSENT: &str = "!erase-consent";
 /// The images and overlays whose private files a node is denied, or may get again.
-#[doc(hidden)]
 pub const PRIVATE_FILES: &str = "!private-files";
 /// Who requested a change.
 pub const REQUESTER: &str = "!requester";
@@ -115,10 +108,8 @@ pub const PROFILE_PREFIX: &str = "!profile/";
 /// follow.
 pub const PROFILE_VERSION_PREFIX: &str = "!profile-version/";
 /// The prefix of the version that nodes boot until a staged one is deployed to them. The name of the profile follows.
-#[doc(hidden)]
 pub const PROFILE_BEFORE_STAGING_PREFIX: &str = "!profile-before-staging/";
 /// The prefix of the numbers of the changes of a profile. Its name follows.
-#[doc(hidden)]
 pub const PROFILE_CHANGES_PREFIX: &str = "!profile-changes/";
 /// The prefix of the reservations of temporary addresses. The address follows.
 pub const LEASE_PREFIX: &str = "!lease/";
@@ -134,10 +125,8 @@ pub const IMPORT_PREFIX: &str = "!import/";
 /// The prefix of invitations. The ID of the invitation follows.
 pub const INVITE_PREFIX: &str = "!invite/";
 /// The prefix of the member that an invitation replaces. The ID of the invitation follows.
-#[doc(hidden)]
 pub const REPLACES_PREFIX: &str = "!replaces/";
 /// The prefix of the proofs that stop a restored member. The ID of the member follows.
-#[doc(hidden)]
 pub const RESTORE_PROOF_PREFIX: &str = "!restore-proof/";
 /// The ID of the current data key. The settings of all data keys begin with this name.
 pub const DATA_KEY: &str = "!secrets";
@@ -146,19 +135,14 @@ pub const DATA_KEY_RENEWAL: &str = "!secrets-renewal";
 /// The last `id.index` that was assigned automatically.
 pub const LAST_INDEX: &str = "!last-index";
 /// The prefix of the retention settings.
-#[doc(hidden)]
 pub const RETENTION_PREFIX: &str = "!retention/";
 /// The number of days for which the history is kept.
-#[doc(hidden)]
 pub const HISTORY_DAYS: &str = "!retention/history-days";
 /// The number of days for which the audit log is kept.
-#[doc(hidden)]
 pub const AUDIT_LOG_DAYS: &str = "!retention/audit-log-days";
 /// The size limit of each series of the audit log.
-#[doc(hidden)]
 pub const AUDIT_LOG_MIB: &str = "!retention/audit-log-mib";
 /// Changes when a member has restored audit records, so that the others copy them.
-#[doc(hidden)]
 pub const AUDIT_RESTORED: &str = "!audit-restored";
 /// The desired number of voters.
 pub const IDEAL_VOTERS: &str = "!voters/ideal";

@@ -1,7 +1,7 @@
 //! Database addressing: shard and change IDs, and the mapping from a node or group name to its document and bucket.
 
 use automerge::ChangeHash;
-pub use collective_types::identity::{Actor, actor_prefix};
+use collective_types::identity::Actor;
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName, NodeName};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};

@@ -17,10 +17,8 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod aliases;
 mod archive;
 mod attributes;
-#[doc(hidden)]
 pub mod audited;
 mod batch;
 mod chunk;
@@ -36,7 +34,6 @@ mod log;
 mod logical_time;
 mod migration;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod oracle;
 mod precondition;
 mod read_map;
@@ -45,7 +42,6 @@ mod removal;
 mod requester;
 mod reservation;
 pub mod restore;
-#[doc(hidden)]
 pub mod retention;
 mod shard;
 mod shard_history;
@@ -62,6 +58,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use automerge::ChangeHash;
+use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 use ring::digest::{SHA256, digest};
@@ -71,10 +68,7 @@ pub use batch::{Batch, WriteOptions};
 pub use decode::CHANGE_BYTES_MAX;
 pub use history::{ChangeHistory, HistoryPart, ReadHistory, Saved, Writing};
 pub use history_transfer::{pack, unpack};
-pub use internal_keys::{EDITS, FORMERLY, MOVED, NAME, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, REQUESTER};
-pub use key::{
-    Actor, ChangeId, Entity, Generation, JOB_PREFIX, LOCK_PREFIX, SHARDS, ShardId, VALUE_BYTES_MAX, actor_prefix,
-};
+pub use key::{ChangeId, Entity, Generation, JOB_PREFIX, LOCK_PREFIX, SHARDS, ShardId, VALUE_BYTES_MAX};
 pub use load::DecodedSnapshot;
 pub use log::PastChange;
 pub use logical_time::{LogicalClock, LogicalTime};
@@ -163,7 +157,6 @@ pub enum Received {
 
 /// The reason why a change from a peer was not applied. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Rejected {
     /// A change that it depends on is missing here; a pull of the document fixes that.
     #[error("the change depends on a missing change")]
@@ -195,7 +188,6 @@ pub enum Rejected {
 
 /// The reason why a write failed. Nothing of it is in any document, except after [`DocumentError::Invalid`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DocumentError {
     /// The attribute's name is not allowed in a document.
     #[error("{entity}: {attribute:?} is not a valid attribute name")]

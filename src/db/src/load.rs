@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use automerge::{ActorId, Automerge, ChangeHash, ChangeMetadata, ObjId, ReadDoc, ScalarValueRef, ValueRef};
+use collective_types::identity::Actor;
 
 use super::StoredSnapshot;
 use super::decode::{Op, OpId};
 use super::genesis::GENESIS_DOCUMENT;
-use super::key::{Actor, Entity, Generation, ShardId};
+use super::key::{Entity, Generation, ShardId};
 use super::logical_time::Timestamp;
 use super::read_map::Values;
 use super::snapshot::Snapshot;

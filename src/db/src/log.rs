@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 
 use automerge::ChangeHash;
+use collective_types::identity::Actor;
 use minicbor::{Decode, Encode};
 
 use super::Vector;
 use super::decode::Parsed;
-use super::key::Actor;
 use super::logical_time::{LogicalTime, Timestamp};
 
 /// A value that a later change replaced.

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
+use collective_nodes::attributes::{GROUPS, PRESENT, Source, list_text, listed};
 use collective_nodes::schema;
 use collective_types::name::GroupName;
 
-use super::internal_keys::{EDITS, FORMAT, FORMERLY, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO};
+use super::internal_keys::{EDITS, FORMAT, FORMERLY, NAME_FLAG, RENAMED_FROM, RENAMED_TO};
 use super::{Entity, Put, Values};
 
 /// The last edit of each group in a list: its number, and whether the node joined the group.
@@ -46,18 +46,6 @@ impl Values {
             puts.extend([Put::new(node.clone(), GROUPS, list_text(&groups)), Put::new(node.clone(), EDITS, None)]);
         }
         puts
-    }
-
-    #[doc(hidden)]
-    #[deprecated(since = "0.5.0", note = "no supported release reads such notes")]
-    pub fn notes_of_edits(&self, _puts: &[Put]) -> Vec<Put> {
-        Vec::new()
-    }
-
-    /// Returns whether a member of release 0.3 has renamed this node or group, or was doing so.
-    pub fn is_renamed_by_copy(&self, entity: &Entity) -> bool {
-        self.rename_flags().any(|(_, names)| names.first() == Some(&entity.name()))
-            || (self.get(entity, PRESENT).is_none() && !self.all(entity, RENAMED_TO).is_empty())
     }
 
     /// Returns the settings with which members of release 0.3 announce renames, each with the old and the new name.

@@ -8,11 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use automerge::{Automerge, Change, ObjId, ReadDoc};
+use collective_nodes::attributes::PRESENT;
+use collective_types::identity::Actor;
 use collective_types::manager_record::ManagerRecord;
 
 use super::genesis::GENESIS_DOCUMENT;
-use super::internal_keys::{GONE, LAST_HOLDER, PRESENT};
-use super::{Actor, ChangeId, Documents, ShardId, Vector};
+use super::internal_keys::{GONE, LAST_HOLDER};
+use super::{ChangeId, Documents, ShardId, Vector};
 
 /// The original changes of any number of members.
 #[derive(Default, derive_more::Debug)]

@@ -3,10 +3,11 @@
 //! An undo is planned from the history before it has the write lock, and a user may take long to confirm it. Its
 //! precondition is checked under the lock.
 
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema;
 use ring::digest::{Context, SHA256};
 
-use super::internal_keys::{MOVED, PRESENT};
+use super::internal_keys::MOVED;
 use super::key::{Entity, first_eight};
 use super::read_map::Values;
 
@@ -112,7 +113,8 @@ mod tests {
     use collective_types::time::WallTime;
 
     use super::*;
-    use crate::{Actor, Documents, Put};
+    use crate::{Documents, Put};
+    use collective_types::identity::Actor;
 
     #[test]
     fn only_writes_within_its_scope_break_a_precondition() {

@@ -8,7 +8,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use collective_nodes::attributes::GROUPS;
+use collective_nodes::attributes::{GROUPS, PRESENT};
+use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 use elsa::sync::FrozenBTreeMap;
@@ -16,8 +17,8 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::decode::{Op, OpId};
-use super::internal_keys::{NAME, PRESENT};
-use super::key::{Actor, Entity, SHARDS, ShardId};
+use super::internal_keys::NAME;
+use super::key::{Entity, SHARDS, ShardId};
 use super::log::Replaced;
 use super::logical_time::{LogicalTime, Timestamp};
 use super::record::{Cell, Record, Versions};
@@ -354,7 +355,6 @@ impl Values {
     }
 
     /// Returns the logical time of the visible value of an attribute.
-    #[doc(hidden)]
     pub fn written_at(&self, entity: &Entity, attribute: &str) -> Option<LogicalTime> {
         self.record(entity)?.cell(attribute).map(|cell| cell.time)
     }
@@ -455,7 +455,6 @@ impl Values {
     }
 
     /// Returns the reserved names of the stored jobs, in a time that does not depend on the number of deleted ones.
-    #[doc(hidden)]
     pub fn job_ids(&self) -> impl Iterator<Item = &NodeName> {
         self.nodes.job_ids()
     }
@@ -560,7 +559,6 @@ impl Values {
     }
 
     /// Returns the names of all attributes without reading any node. They include some that are no longer set.
-    #[doc(hidden)]
     pub fn attribute_names(&self) -> impl Iterator<Item = &str> {
         self.attributes.iter().map(|name| &**name)
     }

@@ -18,14 +18,16 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use collective_nodes::attributes::PRESENT;
+use collective_types::identity::Actor;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::safeguards::{ALL_PREDECESSORS_GO, CONCURRENT_VERSIONS_STAY, LATEST_TIME_WINS};
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::decode::OpId;
-use super::internal_keys::{PRESENT, belongs_to_name};
-use super::key::{Actor, ShardId};
+use super::internal_keys::belongs_to_name;
+use super::key::ShardId;
 use super::logical_time::LogicalTime;
 
 /// The stored form of a value that a request has cleared.

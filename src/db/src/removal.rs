@@ -7,9 +7,10 @@
 
 use std::collections::BTreeSet;
 
+use collective_nodes::attributes::PRESENT;
 use collective_types::manager_record::ManagerRecord;
 
-use super::internal_keys::{NAME, PRESENT, REMOVING, belongs_to_name};
+use super::internal_keys::{NAME, REMOVING, belongs_to_name};
 use super::{Entity, Put, Values};
 
 fn is_removal(put: &Put) -> bool {

@@ -42,13 +42,11 @@ pub fn kind_of(name: &str) -> Option<(&'static Kind, &str)> {
 }
 
 /// Returns the profile that a setting belongs to: its newest version, another version, or their order.
-#[doc(hidden)]
 pub fn profile_of(setting: &str) -> Option<&str> {
     setting.strip_prefix("!profile")?.split('/').nth(1)
 }
 
 /// Returns whether an internal attribute of a node records what it boots and runs, or which secrets it may get.
-#[doc(hidden)]
 pub fn is_revision_record(key: &str) -> bool {
     key.starts_with("!revision-") || [PRIVATE_FILES, TRUSTED_HOST_KEY, LAST_BOOT].contains(&key)
 }

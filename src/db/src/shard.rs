@@ -20,19 +20,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
 
 use automerge::ChangeHash;
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 use smallvec::SmallVec;
 
 use super::decode::{self, GENESIS, Malformed, Op, OpId, Parsed, Preds};
 use super::genesis::GENESIS_DOCUMENT;
-use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId};
+use super::key::{BUCKETS, ChangeId, Entity, ShardId};
 use super::log::{Log, Logged, PastChange, Replaced};
 use super::logical_time::{LogicalTime, Timestamp};
 use super::read_map::{Stored, Values};
 use super::requester::Requester;
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of, deletion_of};
 use super::snapshot_draft::{Basis, EncodedSnapshot, SnapshotDraft};
-use super::{Batch, DocumentError, Lacking, MOVED, Missing, NewChange, REQUESTER, Received, Rejected, Vector};
+use super::{Batch, DocumentError, Lacking, Missing, NewChange, Received, Rejected, Vector};
+use crate::internal_keys::{MOVED, REQUESTER};
 
 /// One document of the database.
 #[derive(Clone, Debug)]

@@ -11,13 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use collective_nodes::attributes::GROUPS;
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
 use super::archive::{self, Archive, Collector};
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
-use super::key::{Actor, BUCKETS, ChangeId, Entity, SYNTHETIC_SEQ_BASE, ShardId};
+use super::key::{BUCKETS, ChangeId, Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::log::{PastChange, Replaced};
 use super::logical_time::LogicalTime;
 use super::read_map::Values;
@@ -205,7 +206,6 @@ impl ShardHistory {
     }
 
     /// Returns all writes to the wanted attributes with their logical times, which order them across documents.
-    #[doc(hidden)]
     pub fn timed_writings(&self, is_wanted: impl Fn(&Entity, &str) -> bool) -> Vec<(LogicalTime, Writing)> {
         let changes = self.parsed();
         let times: BTreeMap<_, _> = changes

@@ -1,9 +1,11 @@
 //! Estimates the size of documents before and after a write. The estimate is never below that of an unpacked snapshot.
 
+use collective_nodes::attributes::PRESENT;
+
+use super::Put;
 use super::key::{Entity, SHARDS};
 use super::read_map::Values;
 use super::snapshot::UNPACKED_BYTES_MAX;
-use super::{PRESENT, Put};
 
 /// The size in bytes beyond which the snapshot of a document cannot be read.
 pub const DOCUMENT_BYTES_MAX: usize = UNPACKED_BYTES_MAX as usize;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 
 use automerge::ChangeHash;
+use collective_types::identity::Actor;
 use collective_types::safeguards::SNAPSHOT_HAS_TOMBSTONES;
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
@@ -19,7 +20,7 @@ use minicbor::{Decode, Encode};
 use super::PUT_BYTES_MAX;
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::genesis::GENESIS_DOCUMENT;
-use super::key::{Actor, Entity, SYNTHETIC_SEQ_BASE, ShardId};
+use super::key::{Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::logical_time::Timestamp;
 use super::read_map::Values;
 use super::record::TOMBSTONE;

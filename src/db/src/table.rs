@@ -10,11 +10,12 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use collective_nodes::attributes::PRESENT;
 use collective_types::name::NAME_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 
-use super::internal_keys::{LAST_HOLDER, NAME, PRESENT, REQUESTER};
+use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
 use super::key::JOB_PREFIX;
 use super::logical_time::LogicalTime;
 use super::record::Record;

@@ -3,6 +3,10 @@
 use automerge::legacy::{self, ObjectId, OpType};
 use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Automerge, Change, ExpandedChange, ObjType, ROOT, ReadDoc, ScalarValue};
+use collective_nodes::attributes::PRESENT;
+use collective_types::identity::Actor;
+
+use crate::internal_keys::{MOVED, NAME, REQUESTER};
 use proptest::prelude::*;
 
 use super::*;

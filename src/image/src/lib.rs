@@ -27,12 +27,10 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 pub use self::architecture::Architecture;
-#[doc(hidden)]
 pub use self::first_stage::CLASSIFY_DISKS;
 use self::inspect::{Selinux, System};
 pub use self::record::{FullRecord, Record, account_names, denies_root_login, is_private_key};
 use self::source::Unpacked;
-#[doc(hidden)]
 pub use self::sshd::lockout_setting;
 pub use self::work_dir::WorkDir;
 
@@ -65,7 +63,6 @@ pub struct Image {
     /// The properties of the image.
     pub record: Record,
     /// The same, with the facts that only the checks of deployments need.
-    #[doc(hidden)]
     pub full_record: FullRecord,
     /// The same, as JSON.
     pub record_file: PathBuf,

@@ -57,7 +57,6 @@ pub struct Record {
 }
 
 /// A [`Record`] with the facts that release 0.6 has not recorded. Both are stored as one JSON object.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FullRecord {

@@ -12,7 +12,6 @@ const KEY_FILES: [&str; 5] = [
 ];
 
 /// Returns the keyword of a setting that locks the members out. `Match` blocks are not evaluated.
-#[doc(hidden)]
 pub fn lockout_setting(config: &str) -> Option<&'static str> {
     if denies_root_login(config) {
         return Some("PermitRootLogin");

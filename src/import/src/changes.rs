@@ -71,7 +71,6 @@ pub fn changes(
 }
 
 /// Returns the notes in the response to an import that name the format and the guesses.
-#[doc(hidden)]
 pub fn reading_notes(inventory: &Inventory) -> Vec<String> {
     let mut notes = Vec::new();
     // A restore and an undo have no file whose format was detected.

@@ -133,18 +133,8 @@ impl Inventory {
         }
     }
 
-    /// Removes a suspected secret if the node or group already has that value under the attribute name in the file. The
-    /// user chose to store it in clear text.
-    pub fn leave_visible(&mut self, source: &impl Source) {
-        // The callers of this released method do not know the kinds of the warnings, as the daemon does.
-        for secret in self.remove_visible_secrets(source) {
-            let note = kept_as(&secret);
-            self.warnings.retain(|warning| !warning.split(" (also ").next().is_some_and(|head| head.ends_with(&note)));
-        }
-    }
-
-    /// Like [`Self::leave_visible`], but leaves the warnings alone. Returns the secrets of which no value is left.
-    #[doc(hidden)]
+    /// Removes a suspected secret if the node or group already has that value under the attribute name in the file,
+    /// because the user chose to store it in clear text. Returns the secrets of which no value is left.
     pub fn remove_visible_secrets(&mut self, source: &impl Source) -> BTreeSet<AttributeName> {
         let mut kept = BTreeSet::new();
         for (owner, attributes) in &mut self.assignments {

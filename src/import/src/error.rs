@@ -17,7 +17,6 @@ pub struct InventoryError {
 
 /// The reason why an inventory is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InventoryProblem {
     /// The text is not in the format.
     #[error("{0}")]

@@ -10,7 +10,6 @@ use crate::{Replace, Scope, UserRole};
 /// The beginning of [`Inventory::skipped_note`].
 pub const SKIPPED_PREFIX: &str = "skipped columns and keys: ";
 /// The value of [`Inventory::read_as`] for a Confluent dump.
-#[doc(hidden)]
 pub const READ_AS_CONFLUENT: &str = "a Confluent dump";
 /// The size of values from which a part of an inventory gets no further nodes.
 const PART_BYTES: usize = 512 << 10;

@@ -24,7 +24,6 @@ pub(super) enum Severity {
 }
 
 /// What kinds of warnings an inventory has.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct WarningKinds {
     /// Whether an entry is invalid, so that a strict import would be refused.

@@ -54,7 +54,6 @@ mod xcat;
 use std::borrow::Cow;
 use std::fmt::Display;
 
-#[doc(hidden)]
 pub use collective_import::reading_notes;
 pub use collective_import::{
     ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, ImportFormat, Inventory, InventoryError,
@@ -74,10 +73,8 @@ pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
 /// The value of [`Inventory::read_as`] for an Ansible inventory.
-#[doc(hidden)]
 pub const READ_AS_ANSIBLE: &str = "an Ansible inventory";
 /// The value of [`Inventory::read_as`] for a file with one name per line.
-#[doc(hidden)]
 pub const READ_AS_NAMES: &str = "a list of names";
 
 /// The name of the section for Collective in exports for Ansible and Confluent, which ignore it.
@@ -119,7 +116,6 @@ pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, Inv
 }
 
 /// Like [`read_within`], with the kinds of the inventory's warnings.
-#[doc(hidden)]
 pub fn read_classified(import: &Import, memory: &Allowance) -> Result<(Inventory, WarningKinds), InventoryError> {
     // Decoding base64 and the text's encoding may copy it.
     memory.spend(import.document.len() * 3)?;

@@ -29,8 +29,6 @@ mod transport;
 mod updates;
 mod wire;
 
-pub use collective_protocols::facts::keys::{ADDRESSES_MAX, VALUE_BYTES_MAX};
-
 pub use admission::{Admission, RECORDS_MAX, address_of};
 pub use transport::{Outgoing, PeerTransport};
 pub use wire::MESSAGE_BYTES_MAX;

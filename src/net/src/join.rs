@@ -27,7 +27,6 @@ use super::{CloseCode, NetEvent};
 
 /// Why a join failed. As far as this module knows, neither side has changed anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum JoinError {
     /// No server answered, and nothing was sent. The text says what happened at each address.
     #[error("cannot reach the inviting member: {0}")]

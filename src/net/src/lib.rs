@@ -51,7 +51,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use collective_protocols::key_mismatch::KeyMismatch;
-pub use collective_protocols::message::{Channel, Delivery};
+use collective_protocols::message::{Channel, Delivery};
 use collective_protocols::routes::Routes;
 use collective_types::identity::Fingerprint;
 use futures_util::future::BoxFuture;
@@ -420,7 +420,6 @@ impl Net {
     }
 
     /// Returns the handshakes that failed because of a key: in the last dial of each peer, and of recent callers.
-    #[doc(hidden)]
     pub fn key_mismatches(&self) -> Vec<KeyMismatch> {
         let mut mismatches = self.0.rejected_callers().recent(tokio::time::Instant::now());
         for slot in self.0.slots() {

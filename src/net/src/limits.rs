@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use collective_protocols::message::{FRAME_BYTES_MAX, SYNC_FRAME_BYTES_MAX};
 use quinn::congestion::CubicConfig;
 use quinn::{IdleTimeout, TransportConfig, VarInt};
 use tokio::time::Instant;

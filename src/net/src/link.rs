@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use collective_protocols::message::{Channel, Delivery};
 use collective_types::identity::Fingerprint;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -27,7 +28,7 @@ use super::limits::{
     HELLO_BYTES_MAX, QUEUE_BYTES_MAX,
 };
 use super::peer_state::Mark;
-use super::{Channel, CloseCode, Delivery, LinkInfo, NetEvent, Stall};
+use super::{CloseCode, LinkInfo, NetEvent, Stall};
 
 /// The tag of the control stream.
 const CONTROL: u8 = 0xff;

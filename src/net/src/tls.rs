@@ -46,7 +46,6 @@ pub(crate) fn ring_provider() -> CryptoProvider {
 
 /// A key or certificate that cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum IdentityError {
     /// The bytes are not a certificate.
     #[error("cannot parse the certificate: {0}")]

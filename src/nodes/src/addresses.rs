@@ -80,10 +80,6 @@ pub fn is_indexed(attribute: &str) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Managers(Arc<BTreeSet<String>>);
 
-/// The name of [`Managers`] in earlier releases.
-#[doc(hidden)]
-pub type Site = Managers;
-
 impl Managers {
     /// Creates the set of these members.
     pub fn of(members: &[MemberName]) -> Self {

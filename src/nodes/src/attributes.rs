@@ -179,7 +179,6 @@ fn place(entity: Option<&Owner>, attribute: Option<&str>) -> String {
 
 /// A problem with a command on attributes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Problem {
     /// There is no attribute with this name.
     #[error("unknown attribute{}", nearest.as_ref().map_or_else(own_names, |_| meant(nearest)))]

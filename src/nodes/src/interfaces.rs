@@ -7,13 +7,9 @@
 //! 1. the interfaces that list it in `interface_names`, such as a bond, or else
 //! 2. the primary interface, if that has an address but no MAC address.
 
-#[doc(hidden)]
 pub mod links;
-#[doc(hidden)]
 pub mod login;
-#[doc(hidden)]
 pub mod names;
-#[doc(hidden)]
 pub mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +22,6 @@ use crate::schema::{self, address};
 /// The name of the BMC's interface.
 pub const BMC: &str = "bmc";
 /// The method of a static interface whose DHCP requests the members do not answer.
-#[doc(hidden)]
 pub const WITHOUT_DHCP: &str = "firmwarenone";
 /// The length of an Ethernet address in the usual notation. InfiniBand addresses are longer.
 const ETHERNET_CHARS: usize = 17;

@@ -17,7 +17,6 @@
 mod condition;
 mod confluent;
 mod evaluate;
-#[doc(hidden)]
 pub mod exclusions;
 mod fold;
 mod name_ranges;
@@ -67,7 +66,6 @@ impl Expression {
     }
 
     /// Returns its names, each with its `@`, if it is nothing but a union of names.
-    #[doc(hidden)]
     pub fn united_words(&self) -> Option<Vec<String>> {
         let Selection { steps, page: None } = &self.selection else { return None };
         let mut words = Vec::new();
@@ -256,7 +254,6 @@ pub struct NoderangeError {
 
 /// The reason why a noderange is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum NoderangeProblem {
     /// There is no node or group, or no member, with that name.
     #[error(

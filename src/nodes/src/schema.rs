@@ -14,10 +14,8 @@ use std::time::Duration;
 
 use collective_types::name::AttributeName;
 
-pub use self::check_value as check_assigned;
 pub use self::confluent::is_unknown_to_confluent;
 pub use self::definitions::DEFINITIONS;
-#[doc(hidden)]
 pub use self::effect::{Effect, effect};
 use super::expression::Expression;
 use super::interfaces::routes;
@@ -47,10 +45,8 @@ pub const SERVICE: &str = "collective.service.";
 pub const SERVICE_TIMEOUT: &str = "collective.servicetimeout";
 
 /// The beginning of the attributes with desired BIOS settings.
-#[doc(hidden)]
 pub const BIOS: &str = "bios.";
 /// The beginning of the attributes with the baseline of firmware versions.
-#[doc(hidden)]
 pub const FIRMWARE: &str = "firmware.";
 
 /// Maximum length of an attribute's value in bytes.

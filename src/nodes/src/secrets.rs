@@ -13,7 +13,6 @@ mod keys;
 pub mod names;
 pub mod passwords;
 mod token;
-#[doc(hidden)]
 pub mod values;
 
 pub use keys::{DataKey, KeyId, Keyring, sealed_with};

@@ -80,41 +80,34 @@ impl ActionResults {
     }
 
     /// Puts back what is left of the first result.
-    #[doc(hidden)]
     pub fn push_front(&mut self, result: ActionResult) {
         self.entries.push_front((result, None));
     }
 
-    #[doc(hidden)]
     pub fn pop_front(&mut self) -> Option<ActionResult> {
         let (result, place) = self.entries.pop_front()?;
         Some(self.restore(result, place))
     }
 
-    #[doc(hidden)]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Returns whether some output is compressed.
-    #[doc(hidden)]
     pub fn is_large(&self) -> bool {
         !self.compressed.is_empty()
     }
 
     /// Returns the results without the output that is compressed.
-    #[doc(hidden)]
     pub fn outline(&self) -> Vec<ActionResult> {
         self.entries.iter().map(|(result, _)| result.clone()).collect()
     }
 
     /// Returns about a megabyte of results, from an index on.
-    #[doc(hidden)]
     pub fn page(&self, first: usize) -> Vec<ActionResult> {
         let mut page = Vec::new();
         let mut bytes = 0;

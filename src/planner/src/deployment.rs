@@ -29,8 +29,9 @@ use collective_api::{DeploymentState, OsProfile, Phase, ProfileKind, WARNING_PRE
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, LEASE_PREFIX, TRUSTED_HOST_KEY,
 };
-use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
-use collective_nodes::attributes::{Changed, GROUPS, Lineage, NODERANGE, Source, effective, values_of};
+use collective_db::{Entity, Put, ReservationRecord, Values};
+use collective_nodes::attributes::{Changed, GROUPS, Lineage, NODERANGE, PRESENT, Source, effective, values_of};
+use collective_protocols::election::Expressions;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::{END_WINS, RECOVERY_DISARMS};
 use collective_types::time::WallTime;
@@ -43,7 +44,6 @@ use crate::deployment::evidence::Observed;
 use crate::jobs::record::JobName;
 use crate::lookups::{owner_of, some_of};
 use crate::placement::candidates::ElectionSnapshot;
-use crate::placement::election::Expressions;
 
 pub(crate) const PENDING_PROFILE: &str = "deployment.pendingprofile";
 pub(crate) const PROFILE: &str = "deployment.profile";

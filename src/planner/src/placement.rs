@@ -21,5 +21,3 @@ pub mod voters;
 
 #[cfg(test)]
 mod tests;
-
-pub use collective_protocols::election;

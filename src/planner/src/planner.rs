@@ -12,12 +12,13 @@ use collective_api::text::undo_note;
 use collective_api::{
     DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy,
 };
-use collective_db::{Actor, Entity, LogicalTime, PRESENT, Put, RENAMED_FROM, Requester, Values, WriteOptions};
+use collective_db::internal_keys::RENAMED_FROM;
+use collective_db::{Entity, LogicalTime, Put, Requester, Values, WriteOptions};
 use collective_import::Replace;
-use collective_nodes::attributes::{GROUPS, sets_secret};
+use collective_nodes::attributes::{GROUPS, PRESENT, sets_secret};
 use collective_nodes::schema;
 use collective_nodes::secrets::MemberKey;
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::memory::Allowance;
 use collective_types::name::{MemberName, NodeName};

@@ -29,16 +29,11 @@ pub struct PlanTask {
     is_quick: bool,
 }
 
-#[doc(hidden)]
-pub use PlanTask as PlanJob;
-
 impl PlanTask {
-    #[doc(hidden)]
     pub fn new(holds_lock: bool, is_bulk: bool, work: impl FnOnce(Allowance) -> PlanResult + Send + 'static) -> Self {
         Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock, is_bulk, is_quick: false }
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn quick_if(self, is_quick: bool) -> Self {
         Self { is_quick, ..self }
@@ -80,7 +75,7 @@ impl PartialEq for PlanTask {
 /// The result of a [`PlanTask`], which only the core reads.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Planned")]
-pub struct Planned(#[doc(hidden)] pub Box<PlanResult>);
+pub struct Planned(pub Box<PlanResult>);
 
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "it is always boxed")]
@@ -223,12 +218,10 @@ impl RequestId {
     const OF_JOB: u64 = 1 << 62;
 
     /// Returns the ID of a request that the core sends to itself as the driver of a job.
-    #[doc(hidden)]
     pub const fn of_job(number: u64) -> Self {
         Self(Self::OF_JOB | number)
     }
 
-    #[doc(hidden)]
     pub const fn is_of_job(self) -> bool {
         self.0 & Self::OF_JOB != 0
     }

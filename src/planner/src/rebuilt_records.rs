@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use collective_api::{AuditRecord, ChangeLine};
 use collective_db::audited::AuditedChange;
-use collective_db::{ChangeHistory, Entity, PRESENT};
+use collective_db::{ChangeHistory, Entity};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::{schema, secrets};
 use collective_types::roster::Roster;
 

@@ -15,7 +15,6 @@ use crate::lookups::{nodes_of, owners};
 pub struct Stored {
     /// The nodes and groups.
     pub values: Values,
-    #[doc(hidden)]
     pub keyring: Keyring,
 }
 

@@ -12,10 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
 use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
-use collective_db::{
-    ChangeHistory, ChangeId, Entity, PRESENT, Precondition, RENAMED_FROM, RENAMED_TO, Values, Writing,
-};
-use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
+use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
+use collective_db::{ChangeHistory, ChangeId, Entity, Precondition, Values, Writing};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, PRESENT, Source};
 use collective_nodes::schema::{self, CANDIDATES, MANAGER};
 use collective_nodes::secrets::{self, sealed_with};
 use collective_types::name::{GroupName, NodeName};

@@ -25,9 +25,7 @@
 //!
 //! Nodes behind one BMC are ranked by the name of that BMC (`elect_as`), so they get the same manager.
 
-#[doc(hidden)]
 pub mod eligibility;
-#[doc(hidden)]
 pub mod impairments;
 #[cfg(test)]
 mod tests;
@@ -38,7 +36,6 @@ use std::sync::Arc;
 
 use collective_nodes::noderange;
 use collective_types::identity::{ClusterId, MemberId, RosterHash};
-pub use collective_types::manager_record::{By, FencingToken, ManagerRecord, RecordError, highest};
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::{Role, Roster, Site};
 use collective_types::safeguards::SKIP_UNKNOWN_CANDIDATES;
@@ -170,18 +167,18 @@ impl Candidates {
         }
     }
 
-    #[doc(hidden)]
     #[must_use]
+    /// Returns these candidates with the faults that the members report.
     pub fn with_impairments(self, impairments: Arc<Impairments>) -> Self {
         Self { impairments, ..self }
     }
 
-    #[doc(hidden)]
+    /// Returns the faults that the members report.
     pub fn impairments(&self) -> &Impairments {
         &self.impairments
     }
 
-    #[doc(hidden)]
+    /// Returns how well a member can manage nodes.
     pub fn fitness(&self, name: &MemberName) -> Fitness {
         self.candidate(name).map(|candidate| self.impairments.fitness(candidate.id)).unwrap_or_default()
     }
@@ -219,7 +216,6 @@ pub struct Expressions {
 }
 
 /// Returns members as a list of candidates; none if there are none.
-#[doc(hidden)]
 pub fn list_of(members: &[MemberName]) -> Option<String> {
     let names: Vec<_> = members.iter().map(MemberName::as_str).collect();
     (!names.is_empty()).then(|| names.join(","))
@@ -247,7 +243,6 @@ impl Expressions {
 
     /// Returns a list of candidates without the members that may not manage a node of this owner; none if nobody is
     /// left.
-    #[doc(hidden)]
     pub fn for_owner(
         &mut self,
         text: &str,
@@ -371,7 +366,6 @@ impl fmt::Display for Exclusion {
 
 /// Why a node has its desired manager, or none.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
-#[non_exhaustive]
 pub enum Reason {
     /// `collective.manager` names it.
     #[display("it is set in collective.manager")]
@@ -513,8 +507,8 @@ pub fn elect(input: &ElectionInput<'_>, electorate: &Candidates, expressions: &m
 
 /// Whether a node must have the same manager as others. `ElectionInput::node` is then a name that all of them share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Grouping {
+    /// It is placed on its own.
     Alone,
     /// It was placed together with the others.
     Together,
@@ -523,7 +517,6 @@ pub enum Grouping {
 }
 
 /// Elects the manager of one node that may belong with others.
-#[doc(hidden)]
 pub fn elect_as(
     input: &ElectionInput<'_>,
     electorate: &Candidates,

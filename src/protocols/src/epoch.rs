@@ -192,7 +192,6 @@ pub fn adopts(current: &Roster, offered: &Roster) -> Adoption {
 
 /// The reason why a change must not be proposed now. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum NotYet {
     /// The proposer has no quorum under the present roster.
     #[error("no quorum")]

@@ -25,7 +25,6 @@ pub const NAMES_MAX: usize = 4;
 const PLACE_BYTES_MAX: usize = 253 + 6;
 
 /// The maximum number of unreached members that one member reports. More would not fit beside the local setup.
-#[doc(hidden)]
 pub const UNREACHED_MAX: usize = 16;
 /// The prefix of the mark of an unreached member. The first eight digits of its ID follow.
 const UNREACHED_PREFIX: &str = "unreached-";
@@ -82,9 +81,7 @@ pub struct Facts {
 }
 
 /// A feature that members of older releases lack. Members check each other's capabilities, never their versions.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Capability {
     /// It drives jobs that wait for boots, and knows staged versions, named overlays and wipes.
     Rollouts,
@@ -119,24 +116,21 @@ impl Capability {
 
 impl Facts {
     /// Marks all capabilities of this release.
-    #[doc(hidden)]
     pub fn announce_capabilities(&mut self) {
         self.setup.extend(Capability::ALL.map(|capability| (capability.key().to_owned(), true)));
     }
 
-    #[doc(hidden)]
+    /// Returns whether the member announces a capability.
     pub fn has(&self, capability: Capability) -> bool {
         self.setup.get(capability.key()) == Some(&true)
     }
 
     /// Marks the voters and learners to which this member has no working link.
-    #[doc(hidden)]
     pub fn announce_unreached(&mut self, members: &BTreeSet<MemberId>) {
         self.setup.extend(members.iter().map(|id| (unreached_mark(*id), true)));
     }
 
     /// Returns those of some members that are marked as unreached.
-    #[doc(hidden)]
     pub fn unreached_among(&self, members: impl Iterator<Item = MemberId>) -> BTreeSet<MemberId> {
         if !self.setup.keys().any(|item| item.starts_with(UNREACHED_PREFIX)) {
             return BTreeSet::new();
@@ -145,7 +139,6 @@ impl Facts {
     }
 
     /// Returns the items of the local setup, without the marks.
-    #[doc(hidden)]
     pub fn local_setup(&self) -> impl Iterator<Item = (&String, &bool)> {
         let items =
             self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX) && !item.starts_with(KEY_PREFIX));

@@ -20,10 +20,8 @@
 mod join;
 mod table;
 
-pub use collective_types::invite_token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX, TokenError};
 pub use join::{
-    ADDRESSES_MAX, JOIN_BYTES_MAX, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript, WELCOME_BYTES_MAX,
-    enrolled, member_id, prove, verify,
+    ADDRESSES_MAX, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript, enrolled, member_id, prove, verify,
 };
 pub use table::{
     ATTEMPTS_MAX, Created, INVITES_MAX, Invite, InviteError, InviteState, InviteTerms, Invites, TTL_DEFAULT, TTL_MAX,

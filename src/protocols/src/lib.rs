@@ -17,10 +17,8 @@
 pub mod election;
 pub mod epoch;
 pub mod facts;
-#[doc(hidden)]
 pub mod fitness;
 pub mod invite;
-#[doc(hidden)]
 pub mod key_mismatch;
 pub mod lease;
 pub mod liveness;
@@ -28,7 +26,6 @@ pub mod message;
 #[cfg(test)]
 mod pinned;
 pub mod record;
-#[doc(hidden)]
 pub mod restore_proof;
 pub mod routes;
 pub mod swim;

@@ -244,7 +244,6 @@ pub struct RemoteResponse {
 
 /// Why a frame is not a valid message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum MessageError {
     /// It is longer than [`FRAME_BYTES_MAX`].
     #[error("a frame of {0} bytes exceeds the limit of {FRAME_BYTES_MAX}")]

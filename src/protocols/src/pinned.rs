@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use collective_db::{Actor, ChangeId, Generation, LogicalTime, ShardId};
-use collective_types::identity::{ClusterId, InviteId, MemberId, SessionId};
+use collective_db::{ChangeId, Generation, LogicalTime, ShardId};
+use collective_types::identity::{Actor, ClusterId, InviteId, MemberId, SessionId};
 use collective_types::name::NodeName;
 use collective_types::roster::testing::{name, site, voters};
 use collective_types::roster::{Change, Role, Roster, Version};

@@ -130,7 +130,8 @@ fn encode(value: &impl Encode<()>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use collective_db::{Actor, Documents};
+    use collective_db::Documents;
+    use collective_types::identity::Actor;
     use collective_types::roster::testing::{add, member, voters};
     use collective_types::roster::{Change, Role};
     use collective_types::time::WallTime;

@@ -51,8 +51,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::{
-    Actor, ChangeId, Documents, Generation, Lacking, NewChange, NewSnapshot, Received, Rejected, SHARDS, ShardId,
+    ChangeId, Documents, Generation, Lacking, NewChange, NewSnapshot, Received, Rejected, SHARDS, ShardId,
 };
+use collective_types::identity::Actor;
 
 pub use acks::Acks;
 pub use divergence::Watch;

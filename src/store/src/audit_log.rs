@@ -34,8 +34,6 @@ const VALUES_DIRECTORY: &str = "receipts-values";
 /// The directories for the records of these two kinds that were copied from other members or from a backup.
 const COPIED_DIRECTORY: &str = "receipts-copied";
 const COPIED_VALUES_DIRECTORY: &str = "receipts-values-copied";
-/// The file that names the collective of [`AuditLog::keep_copy`].
-const COPIED_FROM: &str = "collective";
 /// The file with the configured size limit, which a writer needs before the database is loaded.
 const SIZE_LIMIT: &str = "audit-log.limit";
 /// The file that says which changes are known to have their records.
@@ -103,22 +101,11 @@ impl AuditLog {
         appended.and(self.values.append(&mut self.open_values, &values, limit))
     }
 
-    /// Returns whether [`Self::keep_copy`] has stored the lines of a collective.
-    pub fn has_copied(&self, collective: &str) -> bool {
-        std::fs::read_to_string(self.copied.files.dir.join(COPIED_FROM)).is_ok_and(|found| found == collective)
-    }
-
-    /// Stores a copy of the records from before this member joined the collective, oldest first.
+    /// Stores records that other members wrote. Storing a record again does no harm.
     ///
     /// # Errors
-    /// When the disk is full or fails. It does no harm to copy the same lines again.
-    pub fn keep_copy(&mut self, collective: &str, lines: &[String]) -> io::Result<()> {
-        lines.chunks(1_000).try_for_each(|lines| self.store_copies(lines))?;
-        let _lock = self.copied.files.lock()?;
-        write_text(&self.copied.files.dir.join(COPIED_FROM), collective)
-    }
-
-    fn store_copies(&self, lines: &[impl AsRef<str>]) -> io::Result<()> {
+    /// When the disk is full or fails.
+    pub fn store_copies(&self, lines: &[impl AsRef<str>]) -> io::Result<()> {
         let (values, others) = split_values(lines);
         let limit = size_limit(&self.state_dir, self.limits);
         self.copied.add_copies(others, limit)?;
@@ -175,7 +162,6 @@ impl AuditLog {
 }
 
 /// The daemon's maintenance.
-#[doc(hidden)]
 impl AuditLog {
     /// Returns the paths of all files, relative to the state directory.
     pub fn file_names(&self) -> io::Result<Vec<String>> {

@@ -20,7 +20,6 @@ const LOCK_FILE: &str = "lock";
 
 /// Why the state directory or a file in it cannot be used. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DirError {
     /// Other users can read or write it, so its content may no longer be secret.
     #[error(

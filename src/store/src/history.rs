@@ -225,7 +225,6 @@ impl History {
 }
 
 /// The daemon's maintenance.
-#[doc(hidden)]
 impl History {
     /// Returns the files, by document and number.
     pub fn files(&self) -> io::Result<Vec<HistoryFile>> {

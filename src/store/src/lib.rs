@@ -20,7 +20,6 @@ mod format;
 mod history;
 mod identity;
 mod journal;
-#[doc(hidden)]
 pub mod latency;
 mod memory;
 mod metadata_copy;
@@ -41,22 +40,18 @@ use std::path::PathBuf;
 use collective_types::identity::{InviteId, MemberId};
 
 pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
-#[doc(hidden)]
 pub use audit_log::{AuditAnswer, AuditComparison, AuditIndex, AuditQuestion, RestoredFile};
 pub use audit_log::{AuditLog, AuditRetention};
 pub use backend::BackendFactory;
 pub use console_log::{ConsoleWriter, read_console};
-#[doc(hidden)]
 pub use damage_report::DamageReport;
 pub use dir::{DirError, StateDir};
-#[doc(hidden)]
 pub use history::HistoryFile;
 pub use history::{History, HistoryLimits};
 pub use identity::{Identity, load_identity, save_identity};
 pub use memory::MemoryStore;
 pub use salvage::Remains;
 pub use save_queue::GROUP_RECORDS_MAX;
-#[doc(hidden)]
 pub use save_queue::SaveQueue;
 pub use set_aside::{Aside, aside_in, drop_aside, set_history_aside};
 pub use thread::{Report, Saver, StoreThread};
@@ -282,7 +277,6 @@ impl fmt::Display for Damage {
 
 /// Why a store operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoreError {
     /// The database cannot be read. Nothing was changed.
     #[error("{} {reason}", path.display())]

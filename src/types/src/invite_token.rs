@@ -82,7 +82,6 @@ pub struct InviteToken {
 
 /// The reason why a text is not a usable token. It is found without the network and never quotes the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TokenError {
     /// The text does not look like a token.
     #[error("not an invitation token; create one with `collective invite NAME`")]

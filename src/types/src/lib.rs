@@ -4,10 +4,8 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-#[doc(hidden)]
 pub mod bmc;
 pub mod count;
-#[doc(hidden)]
 pub mod endpoint;
 pub mod identity;
 pub mod invite_token;

@@ -60,8 +60,6 @@ macro_rules! bugs {
         }
         bug_enum! {
             /// Any bug that the simulator can plant.
-            #[doc(hidden)]
-            #[non_exhaustive]
             PlantedBug: $($released)* $($later)*
         }
     };
@@ -277,7 +275,6 @@ impl Planted {
     }
 
     /// Like [`Self::one`], for any bug.
-    #[doc(hidden)]
     pub const fn only(bug: PlantedBug) -> Self {
         Self(1 << bug as u64)
     }
@@ -293,7 +290,6 @@ impl Planted {
     }
 
     /// Like [`Self::has`], for any bug.
-    #[doc(hidden)]
     pub const fn contains(self, bug: PlantedBug) -> bool {
         self.has_number(bug as u32)
     }

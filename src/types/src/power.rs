@@ -4,7 +4,6 @@
 pub const POWER_QUERIES: [&str; 3] = ["status", "stat", "state"];
 
 /// The argument of the action `power`.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PowerCommand {
     /// Read the power state.

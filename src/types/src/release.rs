@@ -10,12 +10,6 @@ pub fn is_supported(software: &str) -> bool {
     !UNSUPPORTED.iter().any(|release| software.starts_with(release))
 }
 
-/// Returns whether a release takes the collective's locks for the nodes of sites, and cannot change a site in place.
-#[deprecated(since = "0.6.0", note = "no such release is supported")]
-pub fn is_before_site_locks(software: &str) -> bool {
-    software.starts_with("0.4.")
-}
-
 /// Returns why a member is refused, with upgrade advice; `None` if its release is supported.
 pub fn incompatibility(name: &str, software: &str) -> Option<String> {
     (!is_supported(software))

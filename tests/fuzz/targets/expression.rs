@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use collective::nodes::expression::Expression;
+use collective_nodes::expression::Expression;
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     if let Ok(Some(expression)) = Expression::parse(text).map_err(|error| error.to_string()) {

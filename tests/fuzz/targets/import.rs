@@ -2,10 +2,10 @@
 
 #![no_main]
 
-use collective::nodes::inventory::FileFormat::{
+use collective_inventory::FileFormat::{
     Ansible, Clustershell, Confluent, Csv, Excel, Genders, Hosts, Names, Xcat,
 };
-use collective::nodes::inventory::{Import, ImportFormat, Reading, read};
+use collective_inventory::{Import, ImportFormat, Reading, read};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let formats = [Ansible, Clustershell, Confluent, Csv, Excel, Genders, Hosts, Names, Xcat];

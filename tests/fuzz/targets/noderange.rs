@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use collective::nodes::name::{MemberName, NodeName};
-use collective::nodes::noderange::{expand_lenient, expand_names, fold, fold_blocks, meant_as_range, parse};
+use collective_types::name::{MemberName, NodeName};
+use collective_nodes::noderange::{expand_lenient, expand_names, fold, fold_blocks, meant_as_range, parse};
 
 /// More names than that take long and show nothing new.
 const NAMES_MAX: usize = 200;
@@ -14,7 +14,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let _ = (meant_as_range(text), check(text).map_err(|error| error.to_string()));
 });
 
-fn check(text: &str) -> Result<(), collective::nodes::noderange::NoderangeError> {
+fn check(text: &str) -> Result<(), collective_nodes::noderange::NoderangeError> {
     let range = parse(text)?;
     let known: BTreeSet<_> = ["n1", "n2", "n03", "r1u1"].into_iter().flat_map(MemberName::new).collect();
     let _ = expand_lenient(&range, &known).map_err(|error| error.to_string());

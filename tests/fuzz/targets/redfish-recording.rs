@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| collective::bmc::fuzz::redfish_recording(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| collective_bmc::fuzz::redfish_recording(bytes));

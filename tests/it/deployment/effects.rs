@@ -1,7 +1,7 @@
 //! Tests that each attribute does to a node what the schema declares, and that the user is warned about attributes
 //! without effect.
 
-use collective::nodes::schema::{DEFINITIONS, Effect, is_sealed};
+use collective_nodes::schema::{DEFINITIONS, Effect, is_sealed};
 
 use super::images::Rack;
 use super::*;

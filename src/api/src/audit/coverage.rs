@@ -12,7 +12,6 @@ use super::ChangeLine;
 use super::line_text::{self, RecordKind};
 
 /// A set of requests that have a record from their author.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct RecordedRequests {
     /// One bit for each request, in blocks of 64 consecutive numbers.
@@ -58,6 +57,7 @@ impl RecordedRequests {
         Self::is_rebuilt(line) && request.is_some_and(|(session, number)| self.contains(session, number))
     }
 
+    /// Returns whether the request with this number in a session has a record.
     pub fn contains(&self, session: SessionId, number: u64) -> bool {
         self.blocks.get(&(session, number / 64)).is_some_and(|bits| bits & (1 << (number % 64)) != 0)
     }

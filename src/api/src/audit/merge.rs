@@ -22,33 +22,10 @@ pub struct Gathered {
     pub unknown: Option<Refusal>,
 }
 
-/// Lines with their times, and the time up to which members have more.
-type Page = (Vec<(u64, String)>, Option<u64>);
-
 impl Log {
     /// Returns whether the daemon sent the query in order to replicate the raw records.
     pub fn is_to_copy(&self) -> bool {
         self.gathered.as_ref().is_some_and(|gathered| gathered.query.filter.to_copy)
-    }
-
-    /// Returns the records that the querying member lacks; none unless a majority of the members responded.
-    pub fn of_others(self) -> Option<Page> {
-        let Gathered { answers, asker, .. } = *self.gathered?;
-        if answers.len() <= self.silent.len() {
-            return None;
-        }
-        let (own, others): (Vec<_>, Vec<_>) = answers.into_iter().partition(|(member, _)| *member == asker);
-        let own: BTreeSet<_> = own.into_iter().flat_map(|(_, texts)| texts).collect();
-        let others: BTreeSet<_> = others.into_iter().flat_map(|(_, texts)| texts).collect();
-        let (mut lines, mut more_ms) = (Vec::new(), None);
-        for text in others {
-            match serde_json::from_str(&text) {
-                Ok(AuditRecord::More { at_ms }) => more_ms = more_ms.max(Some(at_ms)),
-                Ok(AuditRecord::Dropped { .. }) | Err(_) => {}
-                Ok(line) => lines.extend((!own.contains(&text)).then(|| (line.at_ms(), text))),
-            }
-        }
-        Some((lines, more_ms))
     }
 
     /// Reads what the members have answered, and returns the response for the user.

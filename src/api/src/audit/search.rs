@@ -184,7 +184,6 @@ impl<'a> AuditSearch<'a> {
     }
 
     /// Returns the time of the latest line that was left out.
-    #[doc(hidden)]
     pub const fn unread_until_ms(&self) -> Option<u64> {
         self.more_ms
     }
@@ -192,7 +191,6 @@ impl<'a> AuditSearch<'a> {
     /// Processes the lines of the next older file, which has the oldest first.
     ///
     /// A line is parsed only if its text shows that it may match.
-    #[doc(hidden)]
     pub fn offer_file(&mut self, lines: &[&str]) {
         let mut prefilter = Prefilter::new(self.query);
         let mut unwanted = BTreeSet::new();

@@ -78,7 +78,6 @@ impl ActionResult {
 
     /// Joins adjacent lines of standard output into one element each, which takes far less memory for short lines.
     /// Only [`Self::lines`] reads such a result correctly.
-    #[doc(hidden)]
     pub fn pack(&mut self) {
         let (lines, stderr) = (std::mem::take(&mut self.output), std::mem::take(&mut self.stderr));
         let mut is_open = false;

@@ -88,7 +88,6 @@ pub struct MemberAddress {
 
 impl MemberStatus {
     /// Returns whether the reporting member sees it alive.
-    #[doc(hidden)]
     pub fn is_alive(&self) -> bool {
         self.state == "alive"
     }

@@ -119,7 +119,6 @@ impl Status {
     }
 
     /// Returns whether a job may have moved on or stalled where this member cannot see it.
-    #[doc(hidden)]
     pub fn may_have_stale_jobs(&self) -> bool {
         self.standing != Standing::Seated || self.sites.iter().any(|site| site.state != SiteState::Connected)
     }

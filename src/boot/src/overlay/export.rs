@@ -24,7 +24,6 @@ impl Overlay {
     /// # Errors
     /// [`ErrorKind::DirectoryNotEmpty`], [`ErrorKind::InvalidData`] if a path would leave the directory, or the error
     /// of a write. The directory then has none of the files.
-    #[doc(hidden)]
     pub fn to_directory(&self, dir: &Path) -> io::Result<Vec<String>> {
         assert!(!self.is_sealed || !self.has_private_files(), "the private files must be decrypted first");
         if let Some((path, _)) = self.entries.iter().find(|(path, entry)| !self.stays_inside(path, entry)) {

@@ -107,35 +107,10 @@ pub fn for_dry_run(delivery: Delivery) -> String {
     script(&commands)
 }
 
-/// Like [`for_delivery`], without pruning. If `files` is empty, the node's public files stay as they are.
-pub fn for_sync(files: Files, authority: &str, secrets: Option<&Secrets>) -> String {
-    let private = secrets.and_then(|secrets| unless_empty(secrets.files.clone()));
-    let credentials = secrets.map(|secrets| HostCredentials {
-        host_certificate: secrets.host_certificate.clone(),
-        root_password: secrets.root_password.clone(),
-    });
-    let delivery = Delivery { public: unless_empty(files), private, ..Delivery::default() };
-    for_delivery(delivery, authority, credentials.as_ref())
-}
-
-/// Returns the script that prints what [`for_sync`] would change.
-pub fn for_comparison(public: Files, private: &Files) -> String {
-    for_dry_run(Delivery {
-        public: unless_empty(public),
-        private: unless_empty(private.clone()),
-        ..Delivery::default()
-    })
-}
-
 /// Returns the paths that these files write on the node, without directories, as words for the shell.
 fn quoted_paths(files: &Files) -> Vec<String> {
     let written = files.iter().filter(|(_, entry)| !matches!(entry.content, Content::Directory { .. }));
     written.map(|(path, _)| quoted(appends_to(path).unwrap_or(path)).into_owned()).collect()
-}
-
-/// An empty part of a [`Delivery`] would withdraw the files that the node has.
-fn unless_empty(files: Files) -> Option<Files> {
-    if files.is_empty() { None } else { Some(files) }
 }
 
 /// The braces make the shell read all of the script before it runs any, so a truncated one changes nothing.

@@ -138,9 +138,6 @@ fn account_ids_are_compared_within_one_file_unless_it_is_encrypted() {
 #[test]
 fn a_sync_without_files_withdraws_none() {
     let delivery = |public| script::for_delivery(script::Delivery { public, ..Default::default() }, "key", None);
-    let files = overlay_of(&[("/etc/motd", "hello")]).entries;
-    assert_eq!(script::for_sync(files.clone(), "key", None), delivery(Some(files)));
-    assert_eq!(script::for_sync(Files::new(), "key", None), delivery(None));
     let pruning = script::Delivery { prunes: true, ..Default::default() };
     assert_eq!(script::for_delivery(pruning, "key", None), delivery(None));
 }
@@ -148,9 +145,11 @@ fn a_sync_without_files_withdraws_none() {
 #[test]
 fn a_sync_leaves_the_network_settings_of_a_running_node_alone() {
     let mut files = overlay_of(&[("/etc/motd", "hello")]).entries;
-    let without_network = script::for_sync(files.clone(), "key", None);
+    let delivery =
+        |files| script::for_delivery(script::Delivery { public: Some(files), ..Default::default() }, "key", None);
+    let without_network = delivery(files.clone());
     files.insert("/etc/udev/rules.d/60-collective-infiniband.rules".to_owned(), Entry::file(String::new()));
-    assert_eq!(script::for_sync(files, "key", None), without_network);
+    assert_eq!(delivery(files), without_network);
 }
 
 #[test]

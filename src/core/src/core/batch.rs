@@ -2,9 +2,9 @@
 
 use collective_types::time::Now;
 
-use crate::core::Core;
 use crate::core::audit::send_lines;
 use crate::core::planted_bugs::inject_event_bugs;
+use crate::core::{Core, Input};
 use crate::event::{Effect, Event};
 
 /// The work that the events of the current batch require.
@@ -36,7 +36,7 @@ impl Core {
     ///
     /// `now` is read from both clocks just before the call. It never goes back on the boot clock.
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
-        self.take_in(event, now);
+        self.apply(Input::Event(event), now);
         self.end_batch(now)
     }
 
@@ -60,12 +60,6 @@ impl Core {
             self.wake.is_none_or(|wake| wake <= now.boot) || self.leases.holder.next_due(&self.cx.roster) <= now.boot
         };
         if dirty != Dirty::Nothing || is_woken || is_due() { self.finish(dirty) } else { self.take_effects() }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "renamed to `end_batch`")]
-    pub fn end_turn(&mut self, now: Now) -> Vec<Effect> {
-        self.end_batch(now)
     }
 
     /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.

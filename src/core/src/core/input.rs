@@ -13,7 +13,7 @@ use collective_types::name::NodeName;
 use collective_types::time::{Now, WallTime};
 
 use crate::core::Core;
-use crate::event::{Effect, Event};
+use crate::event::Event;
 use crate::life_cycle::SeedIntent;
 use crate::queries::stage::JoinPermit;
 
@@ -29,10 +29,8 @@ pub enum Input {
     /// What the seeds and the token file ask for at this moment.
     SeedIntent(SeedIntent),
     /// The servers with which handshakes fail because of a key.
-    #[doc(hidden)]
     KeyMismatches(Vec<KeyMismatch>),
     /// A join is to begin, during which writes are refused. The result is an [`Output::Join`].
-    #[doc(hidden)]
     BeginJoin {
         /// The invitation.
         token: Box<InviteToken>,
@@ -40,7 +38,6 @@ pub enum Input {
         replace: bool,
     },
     /// The join in progress has failed.
-    #[doc(hidden)]
     JoinFailed,
     /// R21: a server claims that this member was restored. The result is [`Output::Superseded`] if it has proved that.
     RestoreProof {
@@ -77,7 +74,6 @@ pub enum Input {
     /// This member has seen a machine for the first time.
     Sighted(Box<Sighting>),
     /// All faults that the driver detects on this host now.
-    #[doc(hidden)]
     Faults(Faults),
     /// Whether an operation on this host's disk has been delayed recently.
     DiskDelays(bool),
@@ -96,7 +92,6 @@ pub enum Output {
     /// There is nothing to report.
     None,
     /// Whether the join has begun. It is `Ok(None)` if another join or a write has to end first.
-    #[doc(hidden)]
     Join(Result<Option<JoinPermit>, Refusal>),
     /// This member has stopped permanently, because it was restored (R21).
     Superseded,
@@ -141,11 +136,5 @@ impl Core {
             Input::DiskDelays(has_delays) => self.cx.fitness.has_disk_delays = has_delays,
         }
         Output::None
-    }
-
-    /// Applies an input that changes no derived state, and returns the effects so far without ending the batch.
-    pub(super) fn apply_and_flush(&mut self, input: Input, now: Now) -> Vec<Effect> {
-        self.apply(input, now);
-        self.cx.out.take()
     }
 }

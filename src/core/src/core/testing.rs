@@ -5,15 +5,14 @@ mod driver;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use collective_db::{Actor, Documents, Put};
+use collective_db::{Documents, Put};
 use collective_nodes::secrets::MemberKey;
 use collective_protocols::lease::Stamp;
-use collective_types::identity::{ClusterId, Fingerprint, MemberId, SessionId};
+use collective_types::identity::{Actor, ClusterId, Fingerprint, MemberId, SessionId};
 use collective_types::invite_token::Seed;
 use collective_types::name::MemberName;
 use collective_types::roster::{Member, Role, Roster, Timing};
 
-#[doc(hidden)]
 pub use self::driver::Driver;
 use super::Core;
 use crate::event::InitialState;

@@ -27,12 +27,12 @@ use collective_api::{ActionResult, ErrorCode, Health, ImportFormat, Request, Res
 use collective_db::{Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
-use collective_planner::placement::election;
 use collective_protocols::fitness::Fault;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::record::Record;
 use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
 use collective_types::invite_token::Seed;
+use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::{Instant, Now, WallTime};
@@ -427,11 +427,7 @@ fn a_manager_record_is_not_replaced_by_an_older_one() {
     lone.finish_saves();
     let n1 = Entity::Node(NodeName::new("n1").expect("a valid name"));
     let mut record = |text: &str| {
-        let put = Put {
-            entity: n1.clone(),
-            attribute: election::ManagerRecord::ATTRIBUTE.into(),
-            value: Some(text.to_owned()),
-        };
+        let put = Put { entity: n1.clone(), attribute: ManagerRecord::ATTRIBUTE.into(), value: Some(text.to_owned()) };
         let within = Duration::from_secs(2);
         let core = &mut lone.core;
         core.data.write(&mut core.cx, vec![put], Wait::Majority, within, OnConfirmed::Nothing).expect("written");
@@ -442,7 +438,7 @@ fn a_manager_record_is_not_replaced_by_an_older_one() {
     record("mgt1 auto 0.8.9");
     lone.handle(Event::Wake);
     lone.finish_saves();
-    assert_eq!(lone.core.view().documents().all(&n1, election::ManagerRecord::ATTRIBUTE), ["mgt1 auto 0.9.4 to mgt2"]);
+    assert_eq!(lone.core.view().documents().all(&n1, ManagerRecord::ATTRIBUTE), ["mgt1 auto 0.9.4 to mgt2"]);
 }
 
 #[test]

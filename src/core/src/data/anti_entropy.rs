@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::EventKind;
-use collective_db::{Actor, ChangeId, Documents};
+use collective_db::{ChangeId, Documents};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::swim::LARGE_CLUSTER;
 use collective_protocols::sync::{self, Resync, Step, SyncError, SyncMessage, Watch};
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::quorum::majority;
 use collective_types::safeguards::FORMER_AUTHORS;
 use collective_types::time::Instant;

@@ -296,7 +296,7 @@ impl Data {
 
 #[cfg(test)]
 mod tests {
-    use collective_db::Actor;
+    use collective_types::identity::Actor;
 
     use super::*;
 

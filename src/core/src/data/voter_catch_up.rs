@@ -160,7 +160,8 @@ pub(super) fn held(documents: &Documents) -> Vec<ChangeId> {
 
 #[cfg(test)]
 mod tests {
-    use collective_db::{Actor, Entity, Put};
+    use collective_db::{Entity, Put};
+    use collective_types::identity::Actor;
     use collective_types::name::NodeName;
 
     use super::*;

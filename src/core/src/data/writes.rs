@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal, Response, Wait};
 use collective_db::{
-    Actor, Batch, ChangeId, DocumentError, Entity, Generation, LogicalTime, NewChange, Put, ShardId, WriteOptions,
+    Batch, ChangeId, DocumentError, Entity, Generation, LogicalTime, NewChange, Put, ShardId, WriteOptions,
 };
 use collective_planner::placement::manager_records::{keep_newest_records, record_ahead};
 use collective_planner::planner::capacity::CHUNK_PUTS;
@@ -34,7 +34,7 @@ use collective_protocols::fitness::Fault;
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::SyncMessage;
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::manager_record::FencingToken;
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;

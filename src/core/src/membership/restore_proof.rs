@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use collective_db::Values;
 use collective_protocols::key_mismatch::Direction;
 use collective_protocols::liveness::Liveness;
-pub use collective_protocols::restore_proof::RestoreProbe;
+use collective_protocols::restore_proof::RestoreProbe;
 use collective_protocols::restore_proof::{Proof, Statement};
 
 use crate::context::Context;

@@ -10,12 +10,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use collective_api::EventKind;
+use collective_protocols::routes::{HeardAt, RouteReport, Routes};
 use collective_types::identity::MemberId;
 use collective_types::subnet::Subnet;
 use collective_types::time::Instant;
 
 use crate::context::{About, Context};
-use crate::event::{HeardAt, OwnNetworks, RouteReport, Routes};
+use crate::event::OwnNetworks;
 use crate::peers::Peers;
 
 /// The number of heartbeat intervals for which a member counts as reachable on a network.

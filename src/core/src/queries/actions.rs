@@ -6,7 +6,7 @@ use std::time::Duration;
 use collective_db::Entity;
 use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX};
 use collective_planner::actions::read_only::OwnCopy;
-use collective_planner::placement::election::Expressions;
+use collective_protocols::election::Expressions;
 use collective_protocols::liveness::Liveness;
 use collective_types::name::MemberName;
 use collective_types::roster::Member;

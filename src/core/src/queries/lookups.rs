@@ -11,9 +11,9 @@ use collective_db::{ChangeHistory, Entity, ShardId};
 use collective_nodes::attributes::{self, EVERYTHING, Source};
 use collective_planner::lookups::snapshot::{ReadSnapshot, status_of};
 use collective_planner::lookups::unserved;
-use collective_planner::placement::election::{Candidates, Expressions};
 use collective_planner::undo::history::former_names;
 use collective_planner::undo::newest::is_noderange;
+use collective_protocols::election::{Candidates, Expressions};
 use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::time::Now;
@@ -67,12 +67,6 @@ impl CoreView<'_> {
                 && !self.cx.stores_nothing());
         (request.served_by() == ServedBy::Snapshot && may_answer && self.leases.changing_over.is_none())
             .then(|| self.snapshot(request, now))
-    }
-
-    /// The name of [`Self::snapshot_for`] in earlier releases.
-    #[doc(hidden)]
-    pub fn moment_for(&self, request: &Request, now: Now) -> Option<ReadSnapshot> {
-        self.snapshot_for(request, now)
     }
 
     /// Returns whether a request about nodes or groups must wait because the first grants under a new roster are on

@@ -15,7 +15,6 @@ const SOLE_MEMBER_WAITS: Duration = Duration::from_secs(86_400);
 
 impl CoreView<'_> {
     /// Returns whether the wall clock is reliable enough to delete records by their age.
-    #[doc(hidden)]
     pub fn may_delete_expired(&self, now: Now) -> bool {
         let Self { cx, leases, .. } = self;
         let steady_for = leases.clocks.steady_for(now);
@@ -33,13 +32,11 @@ impl CoreView<'_> {
     }
 
     /// Returns whether this member has all data, and so knows the current retention settings.
-    #[doc(hidden)]
     pub fn has_all_data(&self) -> bool {
         self.leases.standing == Standing::Seated && !self.data.is_refilling()
     }
 
     /// Returns whether queries must leave out expired records, because no peer can confirm the time to delete them.
-    #[doc(hidden)]
     pub fn hides_expired(&self) -> bool {
         self.cx.roster.len() == 1
     }

@@ -3,12 +3,13 @@
 use collective_api::{ErrorCode, Needs, Refusal, Standing};
 use collective_db::Entity;
 use collective_db::internal_keys::INVITE_PREFIX;
+use collective_protocols::restore_proof::RestoreProbe;
 use collective_types::identity::ClusterId;
 use collective_types::invite_token::InviteToken;
 
 use crate::life_cycle::{JoinRule, Milestone, SeedIntent, Stage};
 use crate::membership::invitations;
-use crate::membership::restore_proof::{self, RestoreProbe};
+use crate::membership::restore_proof;
 use crate::view::CoreView;
 
 /// The permission to join. A token does not name its collective, so one condition is left for the handshake.
@@ -33,7 +34,6 @@ impl JoinPermit {
 
 impl CoreView<'_> {
     /// Returns this member's stage. One that is out of service keeps its stage until a join has succeeded.
-    #[doc(hidden)]
     pub fn stage(&self) -> Stage {
         let life = &self.cx.life;
         if life.milestone == Milestone::Superseded {
@@ -64,14 +64,12 @@ impl CoreView<'_> {
 
     /// Returns whether the configured seeds and token concern this server: it has never had a peer, or has lost its
     /// membership.
-    #[doc(hidden)]
     pub fn follows_seeds(&self) -> bool {
         self.cx.removed.is_some() || self.has_always_been_alone()
     }
 
     /// Returns whether a token was created in this member's collective while it was a member. It never joins
     /// automatically with such a token, because a reusable one would undo its removal.
-    #[doc(hidden)]
     pub fn knows_token(&self, token: &InviteToken) -> bool {
         token.inviter == self.membership.fingerprint
             || self.has_invitation(token.id)
@@ -80,13 +78,11 @@ impl CoreView<'_> {
     }
 
     /// Returns the proofs to present to servers that may be restored members (R21).
-    #[doc(hidden)]
     pub fn restore_probes(&self) -> Vec<RestoreProbe> {
         restore_proof::probes(self.cx, self.peers, self.data.documents.values())
     }
 
     /// Returns the names of the invitations that became invalid with the member that had this one's name (R8).
-    #[doc(hidden)]
     pub fn invitations_of_predecessor(&self) -> Vec<String> {
         invitations::of_predecessor(self.cx, self.data)
     }

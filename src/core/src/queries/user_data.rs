@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use collective_db::Entity;
 use collective_db::internal_keys as keys;
-use collective_db::{Entity, PRESENT};
-use collective_nodes::attributes::{EVERYTHING, Source};
+use collective_nodes::attributes::{EVERYTHING, PRESENT, Source};
 use collective_nodes::schema::CANDIDATES;
 use collective_types::count::count;
 use collective_types::name::GroupName;

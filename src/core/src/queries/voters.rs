@@ -50,7 +50,6 @@ impl CoreView<'_> {
     }
 
     /// Returns why syncing is not enough for this member to get its vote, and the remedy.
-    #[doc(hidden)]
     pub fn own_vote_obstacle(&self) -> Option<(String, String)> {
         // A member that has just started does not know yet which voters are alive.
         if self.cx.now.boot < self.leases.voter.quiet_until() + self.cx.roster.timing.lease() {

@@ -29,7 +29,6 @@ const POWER_ACTION: &str = "power";
 
 /// Why an action cannot be run. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ActionError {
     /// There is no such action.
     #[error("action {name:?} not found{}", others(known))]

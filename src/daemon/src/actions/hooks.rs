@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
+use collective_api::{BATCH_DIR, SERVICE_DIR, is_hook_file};
+use collective_core::hooks::{Hook, Start};
 
 use super::sources::files_in;
 use super::{Authority, Invocation, OUTPUT_BYTES_MAX, environment, health_check, permissions, script};

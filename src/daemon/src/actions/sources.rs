@@ -4,8 +4,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use collective_api::{OwnFile, Sources};
-use collective_core::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
+use collective_api::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
 use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 

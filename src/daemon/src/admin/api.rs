@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use collective_api::{ErrorCode, MachineSummary, Person, Refusal, Request, Response, Right};
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};

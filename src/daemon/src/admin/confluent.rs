@@ -20,7 +20,7 @@ use collective_client::transport::ADMIN_SOCKET;
 use collective_config::FullConfig;
 use collective_confluent::http::{Authenticator, Client};
 use collective_confluent::{Backend, Responses, http, socket};
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::time::{Instant, timeout};
 

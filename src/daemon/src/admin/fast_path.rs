@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
 use collective_api::{Request, Response, Target};
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use collective_types::name::NodeName;
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

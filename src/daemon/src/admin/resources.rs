@@ -100,7 +100,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
     use std::time::Duration;
 
-    use collective_core::core::Answer;
+    use collective_planner::lookups::streaming::Answer;
 
     use super::*;
     use crate::admin::{Access, Handler, RequestOrigin};

@@ -17,8 +17,8 @@ use collective_api::{
     ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
-use collective_core::core::Answer;
 use collective_nodes::schema::nearest;
+use collective_planner::lookups::streaming::Answer;
 use collective_types::memory::{Allowance, count_unquoted};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;

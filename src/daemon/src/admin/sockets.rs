@@ -21,7 +21,6 @@ const BACKLOG: i32 = 1_024;
 
 /// Why the sockets could not be created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BindError {
     /// Another process answers there already.
     #[error("another daemon is listening on {0}; stop it, or use another --runtime-dir")]

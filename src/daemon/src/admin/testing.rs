@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use collective_api::{Request, Response};
 use collective_client::transport::ADMIN_SOCKET;
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 

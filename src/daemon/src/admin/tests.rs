@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use axum::Router;
 use axum::routing::get;
 use collective_api::*;
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tokio::runtime::Runtime;

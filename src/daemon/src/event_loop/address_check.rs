@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use collective_api::{Health, Response, Severity};
 use collective_core::core::AddressScan;
-use collective_core::core::Answer;
 use collective_core::view::CoreView;
+use collective_planner::lookups::streaming::Answer;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 

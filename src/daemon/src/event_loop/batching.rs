@@ -58,7 +58,7 @@ impl EventLoop {
         let now = self.machine.now();
         self.batching.open.get_or_insert((event.what(), now));
         self.machine.before(&event);
-        self.core.take_in(event, now);
+        self.core.apply(Input::Event(event), now);
         if is_alone {
             self.end_batch();
         }
@@ -137,8 +137,8 @@ impl EventLoop {
     /// Ends the open batch in the core, and performs the resulting effects.
     fn end_batch(&mut self) {
         let Some((what, began)) = self.batching.open.take() else { return };
-        self.core.others_wait(!self.net_events.is_empty() || !self.loop_events.is_empty());
         let now = self.machine.now();
+        self.core.apply(Input::Backlog(!self.net_events.is_empty() || !self.loop_events.is_empty()), now);
         let effects = self.core.end_batch(now);
         self.machine.after(&self.core, &effects, now);
         self.perform(effects);

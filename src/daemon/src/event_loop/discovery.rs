@@ -6,11 +6,13 @@ use std::time::Duration;
 use collective_api::{
     Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting,
 };
-use collective_core::core::RosterPlacement;
-use collective_core::core::{Answer, Stored};
+use collective_core::core::Input;
 use collective_db::Requester;
 use collective_nodes::identity::Key;
 use collective_nodes::identity::POLICY;
+use collective_planner::lookups::streaming::Answer;
+use collective_planner::placement::eligibility::RosterPlacement;
+use collective_planner::stored_values::Stored;
 use collective_types::name::MemberName;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
@@ -96,7 +98,9 @@ impl EventLoop {
                 let _ = answer
                     .send(Response::Discovered(Discovered { machines, malformed, ..Discovered::default() }).into());
             }
-            DiscoveryEvent::Collected(machines) => self.core.set_discovered(machines),
+            DiscoveryEvent::Collected(machines) => {
+                self.core.apply(Input::Discovered(machines), self.machine.now());
+            }
             DiscoveryEvent::AdoptionEnded => {
                 self.discovery.is_adopting = false;
                 if self.discovery.must_adopt_again {
@@ -128,13 +132,11 @@ impl EventLoop {
             return;
         }
         let now = self.machine.now();
-        let mut effects = Vec::new();
         for sighting in sightings {
             if self.discovery.sightings.record(sighting.clone(), now.boot) {
-                effects.extend(self.core.log_sighting(&sighting, now));
+                self.handle_input(Input::Sighted(Box::new(sighting)));
             }
         }
-        self.perform(effects);
         self.adopt_automatically();
     }
 

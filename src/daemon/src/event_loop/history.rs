@@ -102,7 +102,7 @@ impl EventLoop {
     /// Starts a backfill of the missing history, unless one is running.
     pub(super) fn backfill_history(&mut self) {
         self.note_losses(self.machine.found().lost_history);
-        let lacking = self.core.view().documents().without_past();
+        let lacking = self.core.view().documents().shards_with_history_gaps();
         let (watch, now) = (&mut self.history_watch, tokio::time::Instant::now());
         watch.due = now + CHECK_INTERVAL;
         if lacking.is_empty() && now > watch.copies_at + PAUSE_MAX {

@@ -1,9 +1,10 @@
 //! Handles the requests that restart the member in place: joining another collective, and rotating its key.
 
 use collective_api::{Done, ErrorCode, Refusal, Response, Standing};
-use collective_core::core::{Answer, Input, JoinPermit};
+use collective_core::core::{Input, JoinPermit, Output};
 use collective_core::event::Event;
 use collective_core::life_cycle::{Milestone, SeedIntent};
+use collective_planner::lookups::streaming::Answer;
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::MemberName;
@@ -61,7 +62,7 @@ impl EventLoop {
         if queued.pending.answer.is_closed() || Instant::now() >= queued.pending.until + ENROL_WITHIN {
             return drop(queued.pending.answer.send(busy().into()));
         }
-        match self.core.begin_join(queued.plan.token(), queued.replace) {
+        match self.begin_join(queued.plan.token(), queued.replace) {
             Ok(Some(permit)) => {
                 self.answers_on_admission = queued.answers_on_admission;
                 self.start_handshake(queued.plan, permit, Some(queued.pending));
@@ -92,7 +93,7 @@ impl EventLoop {
         };
         // A reinstalled first seed must learn of its collective as early as possible.
         if intent == SeedIntent::Found {
-            self.core.set_key_mismatches(self.net.key_mismatches());
+            self.core.apply(Input::KeyMismatches(self.net.key_mismatches()), self.machine.now());
         }
         self.handle_input(Input::SeedIntent(intent));
         token
@@ -111,10 +112,18 @@ impl EventLoop {
             Ok(plan) => plan,
             Err(refusal) => return self.auto_join.on_refused(refusal, now),
         };
-        match self.core.begin_join(plan.token(), false) {
+        match self.begin_join(plan.token(), false) {
             Ok(Some(permit)) => self.start_handshake(plan, permit, None),
             Ok(None) => {}
             Err(Refusal { message, hint, .. }) => self.auto_join.report(format!("could not join: {message}; {hint}")),
+        }
+    }
+
+    /// Asks the core for a permit to join. It gives none while another join or a write is in progress.
+    fn begin_join(&mut self, token: &InviteToken, replace: bool) -> Result<Option<JoinPermit>, Refusal> {
+        match self.core.apply(Input::BeginJoin { token: Box::new(token.clone()), replace }, self.machine.now()) {
+            Output::Join(permit) => permit,
+            other => unreachable!("a join was answered with {other:?}"),
         }
     }
 
@@ -144,7 +153,7 @@ impl EventLoop {
     }
 
     pub(super) fn on_join_failed(&mut self, refusal: Refusal, pending: Option<PendingJoin>) {
-        self.core.abort_join();
+        self.core.apply(Input::JoinFailed, self.machine.now());
         match pending {
             Some(pending) => drop(pending.answer.send(refusal.into())),
             None => self.auto_join.on_refused(refusal, Instant::now()),

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal, Request, Response};
-use collective_core::core::Answer;
 use collective_core::event::Event;
 use collective_db::audited::AuditedRequest;
 use collective_db::internal_keys::{AUDIT_RESTORED, SITE_MERGED_PREFIX};
 use collective_db::retention::{Retention, retained_period};
 use collective_db::{ChangeHistory, Entity, ShardId, Vector};
+use collective_planner::lookups::streaming::Answer;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::name::MemberName;

@@ -9,9 +9,9 @@ use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::{
     ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, Target,
 };
-use collective_core::core::Answer;
 use collective_core::event::{Event, Invocation, InvocationId, MachineTrouble, RequestId, Work};
-use collective_core::planning::PlanTask;
+use collective_planner::lookups::streaming::Answer;
+use collective_planner::planning::PlanTask;
 use collective_types::name::NodeName;
 use collective_types::time::{Instant, millis};
 use tokio::sync::{Semaphore, oneshot};

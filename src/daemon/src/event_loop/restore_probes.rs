@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_core::core::RestoreProbe;
+use collective_core::core::{Input, Output};
 use collective_core::event::Event;
 use collective_net::limits::JOIN_TIMEOUT;
 use collective_net::{Identity, JoinError, Net};
+use collective_protocols::restore_proof::RestoreProbe;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -34,7 +35,7 @@ impl RestoreProbes {
 impl EventLoop {
     /// Passes the failed handshakes to the core, and starts the probes that are due.
     pub(super) fn probe_for_restored_members(&mut self) {
-        self.core.set_key_mismatches(self.net.key_mismatches());
+        self.core.apply(Input::KeyMismatches(self.net.key_mismatches()), self.machine.now());
         let RestoreProbes { identity, started, tasks } = &mut self.restore_probes;
         while tasks.try_join_next().is_some() {}
         started.retain(|_, at| at.elapsed() < PROBE_AGAIN);
@@ -54,7 +55,8 @@ impl EventLoop {
     }
 
     pub(super) fn on_restore_proof(&mut self, frame: &[u8], exporter: &[u8; 32], from: SocketAddr) {
-        if self.core.on_restore_proof(frame, exporter, from, self.machine.now()) {
+        let input = Input::RestoreProof { frame: frame.to_vec(), exporter: *exporter, from };
+        if matches!(self.core.apply(input, self.machine.now()), Output::Superseded) {
             tracing::warn!(%from, "this server was restored, and stops managing nodes; for details: collective status");
             self.handle(Event::Wake);
         }

@@ -1,9 +1,11 @@
 //! Authorizes requests of users who are not administrators before they are processed, and filters their responses.
 
 use collective_api::{Named, Needs, Person, Request, Response, Right, Standing, Target};
-use collective_core::core::{Answer, ReadFilter};
+use collective_core::core::Input;
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::identity;
+use collective_planner::lookups::streaming::Answer;
+use collective_planner::rights::read_filter::ReadFilter;
 use collective_types::name::NodeName;
 use tokio::sync::oneshot;
 
@@ -89,10 +91,11 @@ impl EventLoop {
             let uid = asked.by.peer.uid;
             let user = || asked.by.requester.as_ref().map_or_else(|| "somebody".to_owned(), |by| by.user.clone());
             let by = uid.map_or_else(user, |uid| format!("the user with the id {uid}"));
-            let now = self.machine.now();
-            let mut effects = self.core.log_reveal(&asked.request, &by, now);
-            effects.extend(self.core.note_reveal_of(nodes, &asked.request, asked.by.requester.as_ref(), now));
-            self.perform(effects);
+            let request = Box::new(asked.request.clone());
+            self.handle_input(Input::LogReveal { request: request.clone(), by });
+            if let Some(by) = asked.by.requester.clone() {
+                self.handle_input(Input::AuditReveal { request, nodes, by });
+            }
         }
         if let Some(filter) = limited(&asked).and_then(|person| self.core.view().read_filter(person, &asked.request)) {
             asked = self.filtered(filter, asked);

@@ -14,8 +14,9 @@ use std::time::Duration;
 
 use collective_api::RecordedRequests;
 use collective_db::audited::AuditedRequest;
-use collective_db::{ChangeHistory, ShardId, Vector, actor_prefix};
+use collective_db::{ChangeHistory, ShardId, Vector};
 use collective_planner::rebuilt_records::rebuild;
+use collective_types::identity::actor_prefix;
 use collective_types::roster::Roster;
 use data_encoding::BASE64;
 use minicbor::{Decode, Encode};

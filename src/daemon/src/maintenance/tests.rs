@@ -6,8 +6,9 @@ mod rebuilding;
 
 use collective_api::AuditQuery;
 use collective_db::retention::{DAY_MS, Retention};
-use collective_db::{Actor, Documents, Entity, Put, Requester, Values};
+use collective_db::{Documents, Entity, Put, Requester, Values};
 use collective_protocols::fitness::Fault;
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
 use super::*;

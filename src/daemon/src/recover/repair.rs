@@ -1,7 +1,7 @@
 //! Last-resort repair of a single-member collective whose disk is damaged and that has no backup.
 
 use collective_api::{Done, ErrorCode, Refusal};
-use collective_core::core::members_of;
+use collective_planner::lookups::members_of;
 use collective_protocols::record::Record;
 use collective_store::{DirError, OnDamage, Remains, StateDir, StoreError};
 use collective_types::identity::{Fingerprint, MemberId};

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use collective_types::identity::Actor;
+
 use crate::decode::{self, GENESIS, OpId, Raw, RawOps};
-use crate::key::{Actor, BUCKETS};
+use crate::key::BUCKETS;
 use crate::record::TOMBSTONE;
 
 /// Stands for a predecessor that is unknown, or must be ignored.

@@ -2,6 +2,7 @@
 
 use super::late_writes::write_at;
 use super::*;
+use crate::internal_keys::{EDITS, FORMERLY, NAME_FLAG, RENAMED_FROM, RENAMED_TO};
 
 fn migrate(documents: &mut Documents) {
     for time in 1..=4 {
@@ -52,7 +53,6 @@ fn an_interrupted_group_rename_is_rolled_back_and_its_flag_cleared() {
         put(&Entity::Settings, &flag, "7 old new"),
     ];
     write(&mut documents, &puts, actor(1));
-    assert!(documents.values().is_renamed_by_copy(&old));
     migrate(&mut documents);
     assert_eq!((documents.get(&n1, "groups"), documents.get(&Entity::Settings, &flag)), (Some("old"), None));
 }
@@ -86,7 +86,6 @@ fn a_copy_takes_only_newer_user_attributes_from_its_original_and_spares_a_new_na
         migrate(&mut documents);
         assert_eq!(["cleared", "!own", "set"].map(|it| documents.get(&new, it)), [None, None, Some("new")]);
         assert_eq!(documents.entity(&old).is_some(), is_defined_again);
-        assert_eq!(documents.values().is_renamed_by_copy(&old), !is_defined_again);
     }
 }
 
@@ -101,7 +100,6 @@ fn a_group_rename_is_completed_only_if_the_new_group_has_replaced_the_old_one() 
             [put(&n1, PRESENT, "1"), put(&n1, "groups", "old"), put(&n2, PRESENT, "1"), put(&n2, "groups", "new")];
         let settings = [&format!("{NAME_FLAG}1"), "custom.a"].map(|name| put(&Entity::Settings, name, "7 old new"));
         write(&mut documents, &[&groups[..stored], &nodes, &settings].concat(), actor(1));
-        assert!(!documents.values().is_renamed_by_copy(&new));
         migrate(&mut documents);
         assert_eq!([&n1, &n2].map(|node| documents.get(node, "groups")), [Some(expected), Some("new")], "{stored}");
         assert!(documents.get(&Entity::Settings, "custom.a").is_some());

@@ -41,7 +41,6 @@ const BAD_CLUSTER: u8 = 3;
 
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub(super) enum WireError {
     /// The message is too short or too long.
     #[error("the message is truncated or too long")]

@@ -9,7 +9,6 @@ use crate::schema::VALUE_BYTES_MAX;
 
 /// The reason why an expression has no value for a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Failure {
     /// The name contains fewer numbers.
     #[error(

@@ -5,7 +5,6 @@ use super::{DEFINITIONS, Definition, definition};
 
 /// The built-in effect of an attribute. Custom templates and actions may read any attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effect {
     /// Applied to the node with any profile, through DHCP or the boot script.
     Boot,
@@ -48,7 +47,6 @@ impl Effect {
 
 impl Definition {
     /// Returns what the product does with the attribute.
-    #[doc(hidden)]
     pub fn effect(&self) -> Effect {
         let index = DEFINITIONS.iter().position(|other| other.name == self.name);
         index.map_or(Effect::None, |index| EFFECTS[index])

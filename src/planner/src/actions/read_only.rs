@@ -10,11 +10,11 @@ use collective_api::{ErrorCode, Refusal};
 use collective_db::Values;
 use collective_nodes::secrets::Keyring;
 use collective_nodes::{attributes, machines, noderange};
+use collective_protocols::election::{Exclusion, Expressions};
 use collective_types::name::{MemberName, NodeName};
 
 use crate::actions::attributes_for_invocation;
 use crate::placement::candidates::ElectionSnapshot;
-use crate::placement::election::{Exclusion, Expressions};
 use crate::refusals::refuse_range;
 
 /// The local copy of the nodes on a member without quorum. It is used outside the core.
@@ -22,13 +22,9 @@ use crate::refusals::refuse_range;
 pub struct OwnCopy {
     /// The member.
     pub member: MemberName,
-    #[doc(hidden)]
     pub values: Values,
-    #[doc(hidden)]
     pub keyring: Keyring,
-    #[doc(hidden)]
     pub election: ElectionSnapshot,
-    #[doc(hidden)]
     pub expressions: Expressions,
 }
 

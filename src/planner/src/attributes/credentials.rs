@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
 use collective_db::internal_keys::TRUSTED_HOST_KEY;
-use collective_db::{Entity, PRESENT, Put};
-use collective_nodes::attributes::{Changed, EVERYTHING, Source};
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::{Changed, EVERYTHING, PRESENT, Source};
 use collective_nodes::schema::CONTROLLER;
 use collective_nodes::schema::bmc_password::{CHANGED, CURRENT, NEXT, PENDING};
 use collective_types::name::NodeName;

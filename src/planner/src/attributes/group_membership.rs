@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use collective_db::{Entity, MOVED, PRESENT, Put};
-use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
+use collective_db::internal_keys::MOVED;
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::{GROUPS, PRESENT, Source, list_text, listed};
 use collective_types::name::GroupName;
 
 use crate::planner::Planner;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Refusal, Right};
-use collective_db::{Entity, PRESENT, Put};
+use collective_db::{Entity, Put};
 use collective_import::{Inventory, Replace};
-use collective_nodes::attributes::{EVERYTHING, Source, effective};
+use collective_nodes::attributes::{EVERYTHING, PRESENT, Source, effective};
 use collective_nodes::schema::{self, MANAGER};
 use collective_nodes::secrets;
 use collective_types::count::{count, tally};

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_db::{PRESENT, Put};
+use collective_db::Put;
 use collective_import::{Inventory, READ_AS_CONFLUENT, Replace};
-use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, NODERANGE, Owner, Source, effective};
+use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, NODERANGE, Owner, PRESENT, Source, effective};
 use collective_nodes::noderange;
 use collective_nodes::schema::CANDIDATES;
 use collective_types::name::{GroupName, MemberName, NodeName};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, Refusal};
 use collective_db::internal_keys::LAST_INDEX;
-use collective_db::{Entity, PRESENT, Put};
-use collective_nodes::attributes::{EVERYTHING, Source};
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::{EVERYTHING, PRESENT, Source};
 use collective_nodes::schema::{self, INDEX};
 use collective_types::name::{GroupName, NodeName};
 

@@ -1,9 +1,10 @@
 //! Plans the rename of a node or group. It needs only one put, because everything is stored under a stable ID (R19).
 
 use collective_api::{ErrorCode, Refusal, Target};
-use collective_db::{Entity, NAME, PRESENT, Put, RENAMED_FROM};
+use collective_db::internal_keys::{NAME, RENAMED_FROM};
+use collective_db::{Entity, Put};
 use collective_nodes::attributes::{
-    AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, Problem, Source, group_exists, list_text, listed,
+    AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, PRESENT, Problem, Source, group_exists, list_text, listed,
 };
 use collective_nodes::{noderange, schema};
 use collective_types::manager_record::ManagerRecord;

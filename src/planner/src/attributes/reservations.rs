@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal, owner_of};
+use collective_api::{ErrorCode, Refusal};
 use collective_db::ReservationRecord;
 use collective_types::count::count;
 use collective_types::name::NodeName;
+use collective_types::person::owner_of;
 use collective_types::time::{WallTime, time_text};
 
 use crate::lookups::some_of;

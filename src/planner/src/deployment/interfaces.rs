@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::BootInterface;
-use collective_db::{Entity, PRESENT, Values};
-use collective_nodes::attributes::{Shown, Source, all_of};
+use collective_db::{Entity, Values};
+use collective_nodes::attributes::{PRESENT, Shown, Source, all_of};
 use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
 use collective_nodes::schema::{CONTROLLER, address};
 use collective_types::name::NodeName;

@@ -31,6 +31,7 @@ use collective_db::internal_keys::{
 };
 use collective_db::{Put, ReservationRecord, Values};
 use collective_nodes::attributes::Source;
+use collective_protocols::election::Expressions;
 use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
@@ -51,7 +52,6 @@ use crate::jobs::record::StoredJob;
 use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::{some_of, unserved};
 use crate::placement::candidates::ElectionSnapshot;
-use crate::placement::election::Expressions;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 use crate::rights::private_files;

@@ -19,6 +19,7 @@ use collective_nodes::attributes::{EVERYTHING, Source, all_of, groups_of};
 use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_nodes::ssh::public_key;
+use collective_protocols::election::Expressions;
 use collective_types::name::{GroupName, MemberName, NodeName};
 use zeroize::Zeroizing;
 
@@ -28,7 +29,6 @@ use crate::deployment::{BootData, candidates_of, short_hash, value_of};
 use crate::discovery::leases::{inventory_reservations, temporary_leases};
 use crate::lookups::nodes_of;
 use crate::lookups::snapshot::ReadSnapshot;
-use crate::placement::election::Expressions;
 
 /// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
 const BUCKETS: usize = 256;

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use collective_api::Phase;
 use collective_api::revision::Revision;
 use collective_db::internal_keys::{ASSIGNED_REVISION, GOOD_REVISION, LAST_BOOT, REJECTED_REVISIONS};
-use collective_db::{Entity, PRESENT, Put, Values};
-use collective_nodes::attributes::Source;
+use collective_db::{Entity, Put, Values};
+use collective_nodes::attributes::{PRESENT, Source};
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 

@@ -167,7 +167,9 @@ fn failure_of(found: &Deployment) -> Report {
 #[cfg(test)]
 mod tests {
     use collective_db::internal_keys::LAST_BOOT;
-    use collective_db::{Actor, Documents, PRESENT, Put};
+    use collective_db::{Documents, Put};
+    use collective_nodes::attributes::PRESENT;
+    use collective_types::identity::Actor;
     use collective_types::time::WallTime;
 
     use super::*;

@@ -199,59 +199,42 @@ impl Order {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// Increases with each holder of the lease.
-    #[doc(hidden)]
     pub term: u64,
-    #[doc(hidden)]
     pub driver: Option<MemberName>,
     /// The term of the last order that was applied.
-    #[doc(hidden)]
     pub order: u64,
     /// Why no further node begins.
-    #[doc(hidden)]
     pub stopped: Option<String>,
-    #[doc(hidden)]
     pub is_cancelled: bool,
-    #[doc(hidden)]
     pub is_attached: bool,
     /// The number of nodes that have failed since the job was last resumed.
-    #[doc(hidden)]
     pub failures: usize,
-    #[doc(hidden)]
     pub counts: JobCounts,
     /// When a node last ended.
-    #[doc(hidden)]
     pub last_end_ms: Option<u64>,
-    #[doc(hidden)]
     pub updated_ms: u64,
     /// Whether the nodes in progress end before their next step.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub is_aborted: bool,
     /// Whether the job was cancelled while no node was in progress, which means that a user has seen its result.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub is_closed: bool,
     /// The number of nodes that have ended after `before`, and without `after`.
     #[serde(default)]
-    #[doc(hidden)]
     pub left_behind: usize,
     /// Whether the last order was a retry, and not one to go on without the failed nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub is_retrying: bool,
     /// The units that have newly failed on its nodes. A member of release 0.7 records them as accepted at the next
     /// boot, which must not let a retry pass.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[doc(hidden)]
     pub broken_units: BTreeSet<String>,
     /// The versions that an order has accepted in place of those of the definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub versions: Option<Versions>,
 }
 
 impl Status {
-    #[doc(hidden)]
     pub const fn state(&self) -> JobState {
         let JobCounts { running, waiting, failed, unknown, .. } = self.counts;
         if running + waiting == 0 {
@@ -266,13 +249,11 @@ impl Status {
     }
 
     /// Returns whether a node is in progress or may begin.
-    #[doc(hidden)]
     pub fn has_work(&self) -> bool {
         self.counts.running > 0 || self.state() == JobState::Running
     }
 
     /// Returns whether a node has not succeeded, and nobody has closed the job.
-    #[doc(hidden)]
     pub const fn has_open_failures(&self) -> bool {
         self.counts.failed + self.counts.unknown > 0 && !self.is_closed
     }

@@ -231,7 +231,6 @@ impl Step {
     }
 
     /// Returns the action that it runs on a node with this name; none if the driver performs the step itself.
-    #[doc(hidden)]
     pub fn action_for(&self, node: &NodeName, Target(_, own_arguments): &Target) -> Option<JobAction> {
         match (self, own_arguments) {
             (Self::Run(Role::Operation, Call { operation: Operation::Shell, action }), Some(arguments)) => {
@@ -257,13 +256,11 @@ impl Step {
     }
 
     /// Returns whether it is an action that counts as touching the node.
-    #[doc(hidden)]
     pub fn is_action(&self) -> bool {
         matches!(self, Self::Run(role, _) if !matches!(role, Role::PowerQuery | Role::Inspect(_)))
             || matches!(self, Self::Attach(_))
     }
 
-    #[doc(hidden)]
     pub const fn inspection(&self) -> Option<Inspection> {
         if let Self::Run(Role::Inspect(inspection), _) = self { Some(*inspection) } else { None }
     }
@@ -298,7 +295,6 @@ impl Step {
     }
 
     /// Returns whether it only waits for the node to come up.
-    #[doc(hidden)]
     pub const fn is_wait(&self) -> bool {
         matches!(self, Self::Install(_) | Self::AwaitBoot { .. })
     }
@@ -309,7 +305,6 @@ impl Step {
         self.is_arming() || (self.is_action() && !self.completes_reboot())
     }
 
-    #[doc(hidden)]
     pub const fn completes_reboot(&self) -> bool {
         matches!(self, Self::Run(Role::PowerOn, _))
     }
@@ -333,19 +328,16 @@ impl Step {
     }
 
     /// Returns whether it powers the node off, so that a later step can power it on.
-    #[doc(hidden)]
     pub const fn is_first_half(&self) -> bool {
         matches!(self, Self::Run(Role::Shutdown(_) | Role::PowerOff, _))
     }
 
     /// Returns whether the operation has succeeded by the time that this step runs.
-    #[doc(hidden)]
     pub const fn follows_operation(&self) -> bool {
         matches!(self, Self::Run(Role::Check(_) | Role::After, _) | Self::Promote)
     }
 
     /// Returns its name for users.
-    #[doc(hidden)]
     pub fn label(&self) -> String {
         match self {
             Self::Run(Role::Inspect(inspection), _) => inspection.label().to_owned(),

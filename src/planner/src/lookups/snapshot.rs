@@ -12,15 +12,15 @@ use collective_api::{
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
     RuledOut, SavedDocuments, Standing, Target, UndoPlan,
 };
-use collective_db::{
-    Actor, ChangeHistory, Entity, PRESENT, Precondition, RENAMED_FROM, RENAMED_TO, ReadHistory, Values,
-};
+use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
+use collective_db::{ChangeHistory, Entity, Precondition, ReadHistory, Values};
 use collective_import::Inventory;
-use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
+use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, PRESENT, Source};
 use collective_nodes::noderange::exclusions::cannot_exclude;
 use collective_nodes::secrets::{self, Keyring};
 use collective_nodes::{machines, noderange, schema};
-use collective_types::identity::MemberId;
+use collective_protocols::election::{ElectionResult, Expressions, Ranked, Reason};
+use collective_types::identity::{Actor, MemberId};
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
@@ -28,7 +28,6 @@ use crate::attributes::exclusions::check_noderange;
 use crate::lookups::streaming::{Answer, AnswerStream};
 use crate::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
 use crate::placement::candidates::ElectionSnapshot;
-use crate::placement::election::{ElectionResult, Expressions, Ranked, Reason};
 use crate::placement::manager_records::record_of;
 use crate::placement::managers::KnownManagers;
 use crate::placement::reach::RemainingVotes;
@@ -46,33 +45,22 @@ const FEW_NAMES: usize = 20;
 #[derive(Clone, Debug)]
 pub struct ReadSnapshot {
     /// The time of the snapshot.
-    #[doc(hidden)]
     pub time: WallTime,
-    #[doc(hidden)]
     pub values: Values,
     /// Opens secrets; none unless the request asks for them in clear.
-    #[doc(hidden)]
     pub keyring: Option<Keyring>,
     /// The documents from which history queries and backups are answered.
-    #[doc(hidden)]
     pub past: Option<ChangeHistory>,
-    #[doc(hidden)]
     pub standing: Standing,
-    #[doc(hidden)]
     pub sites: SiteAccess,
     /// How long quorum has been missing.
-    #[doc(hidden)]
     pub stale_for: Option<Duration>,
-    #[doc(hidden)]
     pub election: ElectionSnapshot,
     /// The managers of nodes, as far as this member knows; empty unless the request asks for them.
-    #[doc(hidden)]
     pub managers: KnownManagers,
     /// The votes that would remain; none unless the request asks for them.
-    #[doc(hidden)]
     pub votes_then: Option<RemainingVotes>,
     /// The live members; empty unless the request asks what would happen without some.
-    #[doc(hidden)]
     pub live: BTreeSet<MemberId>,
 }
 

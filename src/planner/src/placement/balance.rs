@@ -11,9 +11,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use collective_protocols::election::{Candidates, ElectionResult, Expressions, FailBack, Home};
 use collective_types::name::{MemberName, NodeName};
-
-use crate::placement::election::{Candidates, ElectionResult, Expressions, FailBack, Home};
 
 /// Up to this number of members squared, times lists of candidates, a plan takes a few dozen milliseconds at most.
 const STEPS_MAX: usize = 1_000_000;

@@ -5,16 +5,16 @@ use std::borrow::Cow;
 use collective_db::Values;
 use collective_nodes::attributes::Lineage;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_protocols::election::eligibility::{may_be_pinned, members_of};
+use collective_protocols::election::impairments::fittest;
+use collective_protocols::election::{
+    self, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, list_of,
+};
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::safeguards::{HOLDER_KEEPS_NODE, ONLY_SITE_MANAGES};
 
-use crate::placement::election::eligibility::{may_be_pinned, members_of};
-use crate::placement::election::impairments::fittest;
-use crate::placement::election::{
-    self, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, list_of,
-};
 use crate::placement::manager_records::{lease_id, record_of};
 use crate::placement::shared_bmc::shared_bmc;
 

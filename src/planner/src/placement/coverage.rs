@@ -7,10 +7,10 @@ use std::sync::Arc;
 use collective_db::Values;
 use collective_nodes::attributes;
 use collective_nodes::schema::{self, CANDIDATES, MANAGER, SINGLE_MANAGER};
+use collective_protocols::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 
-use crate::placement::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
 use crate::placement::manager_records::record_of;
 
 /// How many expansions of candidates are kept. When there are more, all are forgotten.

@@ -7,12 +7,12 @@ use collective_api::text::{last_of_site_note, stranded_note};
 use collective_api::{Refusal, StrandedNodes};
 use collective_db::Put;
 use collective_db::internal_keys::DRAIN_PREFIX;
+use collective_protocols::election::Expressions;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 
 use crate::lookups::{fold, some_of, unserved};
 use crate::placement::candidates::DRAIN_NOW;
-use crate::placement::election::Expressions;
 use crate::placement::forecast::obstacles;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;

@@ -19,7 +19,6 @@ pub struct RosterPlacement {
 }
 
 impl RosterPlacement {
-    #[doc(hidden)]
     pub fn new(roster: &Roster) -> Self {
         Self { roster: roster.clone(), members: roster.members().map(|member| member.name.clone()).collect() }
     }

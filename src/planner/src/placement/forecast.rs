@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, SiteForecast, StrandedNodes};
+use collective_protocols::election::{ElectionResult, Exclusion, Expressions, Ranked};
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::{Site, SitePhase};
 
 use crate::lookups::fold;
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::placement::candidates::ElectionSnapshot;
-use crate::placement::election::{ElectionResult, Exclusion, Expressions, Ranked};
 
 /// How a node's candidates are shown if it has none.
 const NOBODY: &str = "no member";

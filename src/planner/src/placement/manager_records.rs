@@ -2,12 +2,10 @@
 
 use collective_db::{Documents, Entity, Put, Values};
 use collective_protocols::lease::Recorded;
-use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::manager_record::{FencingToken, ManagerRecord, highest};
 use collective_types::name::NodeName;
 use collective_types::roster::{Roster, Version};
 use collective_types::safeguards::LEASE_BY_ID;
-
-use crate::placement::election;
 
 /// R19: returns the ID under which a node is claimed.
 pub fn lease_id<'a>(values: &'a Values, node: &'a NodeName) -> &'a NodeName {
@@ -78,5 +76,5 @@ pub fn put_record(node: &Entity, record: &ManagerRecord) -> Put {
 
 fn highest_of(values: &[String]) -> Option<ManagerRecord> {
     let records: Vec<ManagerRecord> = values.iter().filter_map(|text| text.parse().ok()).collect();
-    election::highest(&records).cloned()
+    highest(&records).cloned()
 }

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{Lineage, Origin};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_protocols::election::Policy;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{MemberName, NodeName};
 
 use crate::placement::candidate_lists::MemberRename;
-use crate::placement::election::Policy;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use collective_api::{Balance, MemberLoad, NodeMoves, Refusal};
+use collective_protocols::election::{Expressions, Home};
 
 use crate::lookups::fold;
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::placement::balance::{Place, Places};
-use crate::placement::election::{Expressions, Home};
 
 impl ReadSnapshot {
     /// Returns the fewest moves that spread the selected nodes evenly, in view of all nodes.

@@ -5,13 +5,12 @@ use collective_db::{Entity, Values};
 use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM, Endpoint, bmc_key};
 use collective_nodes::attributes::{self, GROUPS, Lineage, Origin, values_of};
 use collective_nodes::schema::CONTROLLER;
+use collective_protocols::election::Grouping;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::NodeName;
 use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
-
-use crate::placement::election::Grouping;
 
 /// Returns a name for the BMC of a node that is one of several systems behind it, and how the node is to be placed.
 pub(crate) fn shared_bmc(

@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use collective_db::{Actor, Documents, Entity, PRESENT, Put};
+use collective_db::{Documents, Entity, Put};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::{CANDIDATES, CONTROLLER, MANAGER};
+use collective_protocols::election::impairments::Impairments;
+use collective_protocols::election::{Candidate, Candidates, Expressions};
 use collective_protocols::fitness::Fitness::{self, BackingOff, Fit, LacksBmcs, Unfit, Unsettled};
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::NodeName;
 use collective_types::roster::testing::{site, voters};
@@ -13,8 +16,6 @@ use collective_types::roster::{Change, Role, Roster};
 use collective_types::time::WallTime;
 
 use super::candidates::ElectionSnapshot;
-use super::election::impairments::Impairments;
-use super::election::{Candidate, Candidates, Expressions};
 use super::manager_records::{keep_newest_records, raised, token_of};
 use super::reach::tests::{id, ids};
 

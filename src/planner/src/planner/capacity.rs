@@ -47,7 +47,8 @@ pub const CHUNK_PUTS: usize = 1_000;
 
 #[cfg(test)]
 mod tests {
-    use collective_db::{Entity, PRESENT};
+    use collective_db::Entity;
+    use collective_nodes::attributes::PRESENT;
     use collective_types::name::NodeName;
 
     use super::*;

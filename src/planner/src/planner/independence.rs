@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use collective_api::{Named, Request, Target, Wait};
-use collective_db::{Entity, MOVED, Requester};
+use collective_db::internal_keys::MOVED;
+use collective_db::{Entity, Requester};
 use collective_nodes::addresses::Address;
 use collective_nodes::attributes::NODES;
 use collective_types::name::NodeName;

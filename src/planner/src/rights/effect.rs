@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_db::{PRESENT, Put, RENAMED_FROM, Values};
-use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, Owner, Source, listed};
+use collective_db::internal_keys::RENAMED_FROM;
+use collective_db::{Put, Values};
+use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, Owner, PRESENT, Source, listed};
 use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 

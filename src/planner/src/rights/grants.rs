@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, Grantee, Refusal, Right};
-use collective_db::{Entity, PRESENT, Put};
+use collective_db::{Entity, Put};
 use collective_import::UserRole;
-use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::attributes::{EVERYTHING, PRESENT};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::ATTRIBUTE_NAME_BYTES_MAX;

@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Refusal, Right};
-use collective_db::PRESENT;
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{GROUPS, NODERANGE, Nodes, Origin, Owner, Source, effective};
+use collective_nodes::attributes::{GROUPS, NODERANGE, Nodes, Origin, Owner, PRESENT, Source, effective};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{self, DOMAIN};
 use collective_nodes::noderange;

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 
 use collective_api::{History, Log, Machines, Person, Refusal, Request, Response, Right, Target, UndoPlan};
-use collective_db::{Entity, NAME, PRESENT, Values};
-use collective_nodes::attributes::{self, Nodes};
+use collective_db::internal_keys::NAME;
+use collective_db::{Entity, Values};
+use collective_nodes::attributes::{self, Nodes, PRESENT};
 use collective_nodes::{noderange, secrets};
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::{WallTime, time_text};
@@ -25,13 +26,9 @@ const HIDDEN_SCRIPT: &str = "# Reading this script requires the right `programs`
 /// The filter for the response to one request. It works on a snapshot, so it can run outside the event loop.
 #[derive(Debug)]
 pub struct ReadFilter {
-    #[doc(hidden)]
     pub person: Person,
-    #[doc(hidden)]
     pub values: Values,
-    #[doc(hidden)]
     pub placement: RosterPlacement,
-    #[doc(hidden)]
     pub request: Request,
 }
 

@@ -9,10 +9,10 @@ use collective_db::internal_keys::{
     ACTION_PREFIX, HOOK_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
     PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
 };
-use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
+use collective_db::{Entity, Put, ReservationRecord, Values};
 use collective_nodes::addresses::{self, Address};
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, Shown, Source, effective};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, PRESENT, Shown, Source, effective};
 use collective_nodes::interfaces::names::DOMAIN;
 use collective_nodes::schema::{self, MONITOR, SERVICE, SERVICE_TIMEOUT, bmc_password};
 use collective_nodes::secrets::Keyring;

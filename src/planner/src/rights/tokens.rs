@@ -10,11 +10,12 @@ use std::str::Lines;
 
 use collective_api::{
     ApiToken, CreatedToken, ErrorCode, Grantee, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR, TOKEN_PREFIX,
-    TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, owner_of, token_name,
+    TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, token_name,
 };
 use collective_db::{Entity, Put, ReservationRecord, Values, internal_keys};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::GroupName;
+use collective_types::person::owner_of;
 use collective_types::time::{WallTime, time_text};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::digest::{SHA256, digest};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, Named, Refusal, Request};
-use collective_db::internal_keys::{IMPORT_PREFIX, MOVED, PROFILE_PREFIX};
-use collective_db::{Entity, PRESENT, Put, RENAMED_FROM, Values};
-use collective_nodes::attributes::{self, Assignment, NODES};
+use collective_db::internal_keys::{IMPORT_PREFIX, MOVED, PROFILE_PREFIX, RENAMED_FROM};
+use collective_db::{Entity, Put, Values};
+use collective_nodes::attributes::{self, Assignment, NODES, PRESENT};
 use collective_nodes::{noderange, schema};
 use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Roster, Site};

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, ListEdit, Refusal, Target};
-use collective_db::{
-    Actor, ChangeHistory, ChangeId, Entity, PRESENT, RENAMED_FROM, RENAMED_TO, Summary, Values, Writing,
-};
-use collective_nodes::attributes::{GROUPS, NODES, listed};
+use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
+use collective_db::{ChangeHistory, ChangeId, Entity, Summary, Values, Writing};
+use collective_nodes::attributes::{GROUPS, NODES, PRESENT, listed};
+use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 

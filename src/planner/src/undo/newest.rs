@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use collective_api::text::shell_word;
 use collective_api::{ErrorCode, Refusal, Target, UndoPlan};
-use collective_db::{ChangeHistory, Entity, LogicalTime, NAME, PRESENT, Values, Writing};
-use collective_nodes::attributes::{self, Nodes, Source};
+use collective_db::internal_keys::NAME;
+use collective_db::{ChangeHistory, Entity, LogicalTime, Values, Writing};
+use collective_nodes::attributes::{self, Nodes, PRESENT, Source};
 use collective_nodes::{noderange, schema};
 use collective_types::name::{GroupName, NodeName};
 

@@ -1,7 +1,8 @@
 //! Relates the present names of nodes and groups to earlier ones, by their stable IDs.
 
 use collective_api::{Renames, Target};
-use collective_db::{Entity, NAME, Values};
+use collective_db::internal_keys::NAME;
+use collective_db::{Entity, Values};
 use collective_nodes::attributes::Owner;
 
 use crate::lookups::{fold, owners};

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ListEdit, Undone};
-use collective_db::{Entity, PRESENT, Writing};
+use collective_db::{Entity, Writing};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::secrets;
 use collective_types::count::count;
 use collective_types::time::time_text;

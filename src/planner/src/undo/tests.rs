@@ -1,7 +1,8 @@
 //! Tests of undo, with documents in memory.
 
-use collective_db::{Actor, Documents, NewChange, Put, Requester};
+use collective_db::{Documents, NewChange, Put, Requester};
 use collective_nodes::secrets::DataKey;
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
 use super::*;

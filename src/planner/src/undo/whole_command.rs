@@ -4,9 +4,10 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Refusal, Request, UndoPlan};
-use collective_db::{ChangeHistory, Entity, NAME, PRESENT, RENAMED_FROM, RENAMED_TO, Summary, Writing};
+use collective_db::internal_keys::{NAME, RENAMED_FROM, RENAMED_TO};
+use collective_db::{ChangeHistory, Entity, Summary, Writing};
 use collective_import::Inventory;
-use collective_nodes::attributes::{self, Assignment, EVERYTHING, Owner};
+use collective_nodes::attributes::{self, Assignment, EVERYTHING, Owner, PRESENT};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};

@@ -16,6 +16,7 @@ use crate::fitness::Fitness;
 /// The live members that are not fit, as an input of elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Impairments {
+    /// The fitness of each of them.
     pub members: BTreeMap<MemberId, Fitness>,
     /// Those of them that refuse writes, and so work with outdated data.
     pub not_storing: BTreeSet<MemberId>,
@@ -26,6 +27,7 @@ pub struct Impairments {
 }
 
 impl Impairments {
+    /// Returns how well a member can manage nodes.
     pub fn fitness(&self, id: MemberId) -> Fitness {
         self.members.get(&id).copied().unwrap_or_default()
     }

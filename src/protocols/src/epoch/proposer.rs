@@ -39,7 +39,6 @@ pub enum ProposerOut {
 
 /// The reason why a proposal failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProposeError {
     /// Another proposal is in progress here. Nothing was sent.
     #[error("another membership change is in progress")]

@@ -14,10 +14,6 @@ use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
 use ring::signature::{ED25519, UnparsedPublicKey};
 
-/// Maximum size in bytes of a joiner's message, which limits what is read before the joiner has proven anything.
-pub const JOIN_BYTES_MAX: usize = 4_096;
-/// Maximum size in bytes of an answer to a joiner: the largest roster with its addresses.
-pub const WELCOME_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of addresses per member in a message.
 pub const ADDRESSES_MAX: usize = 8;
 
@@ -208,7 +204,6 @@ impl From<JoinRefusal> for JoinAnswer {
 
 /// The reason why a joiner is refused. Nothing was changed, except possibly after [`Self::Undecided`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum JoinRefusal {
     /// The secret is wrong, or the invitation is unknown, revoked, burnt or for another name. All have the same text.
     #[error("Invalid token")]

@@ -167,7 +167,6 @@ pub struct Created {
 
 /// The reason why an invitation cannot be created. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InviteError {
     /// The time is too short or too long.
     #[error("the lifetime of an invitation must be between 1 second and 24 hours")]

@@ -122,7 +122,7 @@ fn take_higher(held: &mut Vector, reported: &Vector) {
 
 #[cfg(test)]
 mod tests {
-    use collective_db::Actor;
+    use collective_types::identity::Actor;
 
     use super::*;
 

@@ -28,7 +28,6 @@ const _: () = assert!(CHANGE_BYTES_MAX + 4 <= BODY_BYTES_MAX && SENT_BYTES <= BO
 
 /// A malformed frame. Nothing was changed, and the link should be closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SyncError {
     /// The body cannot be decompressed, or exceeds the limit when it is.
     #[error("a sync frame cannot be decompressed within the size limit")]
@@ -321,7 +320,7 @@ fn inflate(bytes: &[u8]) -> Result<Vec<u8>, SyncError> {
 
 #[cfg(test)]
 mod tests {
-    use collective_db::Actor;
+    use collective_types::identity::Actor;
 
     use super::*;
 

@@ -4,7 +4,8 @@ mod guards;
 
 use std::collections::VecDeque;
 
-use collective_db::{Entity, Missing, PRESENT, Put, Vector};
+use collective_db::{Entity, Missing, Put, Vector};
+use collective_nodes::attributes::PRESENT;
 use collective_types::identity::{MemberId, SessionId};
 use collective_types::name::NodeName;
 use collective_types::time::{Instant, WallTime};

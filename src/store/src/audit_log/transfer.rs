@@ -25,7 +25,6 @@ const MEMORY_PER_LINE: usize = 200;
 /// The file that names the state of the collective for which the whole log was copied.
 const COMPLETE: &str = "complete";
 
-#[doc(hidden)]
 impl AuditLog {
     /// Lists the files that have records.
     pub fn listing(&self) -> io::Result<Vec<ListedAuditFile>> {

@@ -213,7 +213,6 @@ impl Change {
 
 /// Why a change cannot be made to a roster. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RosterError {
     /// The member is not on the roster.
     #[error("member not found")]

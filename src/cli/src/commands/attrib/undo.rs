@@ -1,8 +1,9 @@
 //! `collective attrib undo`: reverts the last change of nodes or of a group, or a change named in the history.
 
 use clap::Args;
-use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, Target, UndoPlan, Undone, call, owner_of};
+use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, Target, UndoPlan, Undone, call};
 use collective_types::name::GroupName;
+use collective_types::person::owner_of;
 
 use super::history::subject;
 use crate::context::clock::Clock;

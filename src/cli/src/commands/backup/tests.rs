@@ -2,8 +2,9 @@
 
 mod directories;
 
-use collective_db::{Actor, Documents, Put, Saved};
+use collective_db::{Documents, Put, Saved};
 use collective_inventory::Replace;
+use collective_types::identity::Actor;
 use collective_types::name::GroupName;
 use collective_types::time::WallTime;
 use snapbox::{assert_data_eq, str};
@@ -35,7 +36,7 @@ fn answer(documents: &Documents, request: &Request) -> Response {
     match request {
         Request::Status => Response::Status(Box::default()),
         Request::Documents { .. } => {
-            let mut past = documents.past(ShardId::all());
+            let mut past = documents.history(ShardId::all());
             let document = |saved: Saved| SavedDocument {
                 document: saved.shard.number(),
                 heads: saved.heads.iter().map(ToString::to_string).collect(),

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, ActionSummary, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call, owner_of};
+use collective_api::{ActionResult, ActionSummary, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
+use collective_types::person::owner_of;
 use serde::Serialize;
 
 use super::{ActionCall, failover, trouble};

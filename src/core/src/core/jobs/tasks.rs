@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use collective_api::revision::JobWrite;
 use collective_api::{ActionResult, ErrorCode, JobAction, Refusal, Request, Response};
-use collective_db::{Entity, PRESENT, Precondition, Requester, Values};
+use collective_db::{Entity, Precondition, Requester, Values};
+use collective_nodes::attributes::PRESENT;
 use collective_planner::jobs::outcome::Outcome;
 use collective_planner::jobs::record::{CANCELLED_JOBS, Failure, Versions};
 use collective_planner::jobs::rollout::reboots::Rebooted;

@@ -11,8 +11,9 @@ use collective_types::identity::Fingerprint;
 use collective_types::name::NodeName;
 use collective_types::time::Now;
 
-use crate::core::Core;
+use crate::core::{Core, Input, Output};
 use crate::event::{Effect, Event, InitialState, Invocation, InvocationId, Ticket, Work};
+use crate::life_cycle::LifeCycle;
 
 /// A member whose clock the test sets. By default, its disk and its planner answer at once.
 pub struct Driver {
@@ -75,9 +76,14 @@ pub struct Driver {
 }
 
 impl Driver {
+    /// Applies an input at the time of the last one, without ending the batch.
+    pub fn apply(&mut self, input: Input) -> Output {
+        self.core.apply(input, self.core.cx.now)
+    }
+
     /// Starts a member.
     pub fn new(initial: InitialState, now: Now) -> Self {
-        let (core, effects) = Core::start(initial, now);
+        let (core, effects) = Core::start_with(initial, LifeCycle::default(), now);
         let mut driver = Self {
             core,
             now,

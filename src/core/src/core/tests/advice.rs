@@ -3,6 +3,8 @@
 use collective_api::EventKind;
 use collective_types::roster::testing::voters;
 
+use crate::core::Input;
+
 use super::*;
 
 impl Lone {
@@ -154,7 +156,7 @@ fn startup_events_report_one_voter_and_no_quorum_loss() {
 #[test]
 fn bulk_work_yields_to_queued_events_for_a_bounded_time() {
     let mut lone = Lone::start();
-    lone.core.others_wait(true);
+    lone.core.apply(Input::Backlog(true), lone.now);
     lone.define("n[1-9]");
     lone.finish_saves();
     lone.set("n[1-9]", "collective.managercandidates=mgt1");
@@ -172,7 +174,7 @@ fn bulk_work_yields_to_queued_events_after_a_slow_chunk() {
     let mut lone = Lone::start();
     lone.define("n[1-2000]");
     lone.finish_saves();
-    lone.core.others_wait(true);
+    lone.core.apply(Input::Backlog(true), lone.now);
     lone.core.cx.changed.all = true;
     let mut elections_after = |milliseconds| {
         let before = lone.core.view().elections();

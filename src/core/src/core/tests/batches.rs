@@ -5,6 +5,8 @@ mod updates;
 
 use collective_api::EventKind;
 
+use crate::core::Input;
+
 use super::*;
 
 fn set(number: u64, assignment: &str) -> Event {
@@ -35,7 +37,7 @@ fn after_turn(assignments: &[String]) -> (Lone, Vec<Effect>) {
     for (number, assignment) in (0..).zip(assignments) {
         let event = set(number, assignment);
         assert!(lone.core.view().may_share_batch(&event));
-        lone.core.take_in(event, now);
+        lone.core.apply(Input::Event(event), now);
     }
     let effects = lone.core.end_batch(now);
     (lone, effects)

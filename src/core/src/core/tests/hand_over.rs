@@ -2,6 +2,8 @@
 
 use collective_api::{Balance, MemberLoad, Ran};
 
+use crate::core::Input;
+
 use super::*;
 
 impl Lone {
@@ -143,7 +145,7 @@ fn a_power_operation_prevents_a_handover_and_a_console_does_not() {
 #[test]
 fn queued_events_delay_each_round_of_elections_for_a_limited_time() {
     let mut lone = prepared();
-    lone.core.others_wait(true);
+    lone.core.apply(Input::Backlog(true), lone.now);
     for node in ["n1", "n2"] {
         let before = lone.core.ownership.elections();
         lone.set(node, "collective.managercandidates=everything");

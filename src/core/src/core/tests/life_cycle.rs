@@ -14,6 +14,7 @@ use collective_types::invite_token::InviteToken;
 use collective_types::roster::testing::{add, member, voters};
 
 use super::*;
+use crate::core::{Input, Output};
 use crate::event::JoinId;
 use crate::life_cycle::{LifeCycle, Milestone, SeedIntent, Stage};
 use crate::membership::restore_proof;
@@ -81,7 +82,9 @@ impl Lone {
 
     /// Returns whether a join has begun, as opposed to having to wait.
     fn try_join(&mut self, replace: bool) -> Result<bool, ErrorCode> {
-        self.core.begin_join(&foreign_token(), replace).map(|permit| permit.is_some()).map_err(|refusal| refusal.code)
+        let input = Input::BeginJoin { token: Box::new(foreign_token()), replace };
+        let Output::Join(permit) = self.apply(input) else { panic!("the core must answer a join") };
+        permit.map(|permit| permit.is_some()).map_err(|refusal| refusal.code)
     }
 
     /// Lets another server join with a token. Returns its entry if it is admitted.
@@ -119,7 +122,7 @@ impl Lone {
     }
 
     fn stage_with(&mut self, seeds: SeedIntent) -> Stage {
-        self.core.set_seed_intent(seeds);
+        self.apply(Input::SeedIntent(seeds));
         self.handle(Event::Wake);
         self.core.view().stage()
     }
@@ -158,7 +161,7 @@ fn joins_and_writes_exclude_each_other() {
     assert_eq!(lone.try_join(false), Ok(true));
     assert_eq!(lone.try_join(false), Ok(false));
     assert_eq!(lone.try_write(), Err(ErrorCode::TryAgain));
-    lone.core.abort_join();
+    lone.apply(Input::JoinFailed);
 
     lone.define("late");
     assert_eq!(lone.try_join(false), Ok(false), "the write is on its way to the disk");
@@ -174,7 +177,7 @@ fn a_joining_server_admits_nobody() {
     assert_eq!(lone.try_join(false), Err(ErrorCode::NeedsForce));
     assert_eq!(lone.try_join(true), Ok(true));
     assert_eq!(lone.admit_with(&token), None);
-    lone.core.abort_join();
+    lone.apply(Input::JoinFailed);
     assert!(lone.admit_with(&token).is_some());
 }
 
@@ -260,7 +263,11 @@ fn a_restore_proof_stops_only_a_sole_voter_that_lacks_the_proven_roster() {
         founder.core.cx.roster.next(&Change::Remove { id: second.id }, founder.now.wall).expect("one voter remains");
     // The frame that another member would send from the same data.
     let direction = Direction::Outgoing(token.inviter);
-    founder.core.set_key_mismatches(vec![KeyMismatch { address: address(), direction, rejected: RejectedKey::Ours }]);
+    founder.apply(Input::KeyMismatches(vec![KeyMismatch {
+        address: address(),
+        direction,
+        rejected: RejectedKey::Ours,
+    }]));
     let frame = founder.core.view().restore_probes()[0].frame(&[0; 32]);
 
     for (mut lone, expected) in [
@@ -270,7 +277,7 @@ fn a_restore_proof_stops_only_a_sole_voter_that_lacks_the_proven_roster() {
         (Lone::start(), Stage::Superseded),
     ] {
         lone.core.cx.life = life();
-        lone.core.on_restore_proof(&frame, &[0; 32], address(), lone.core.cx.now);
+        lone.apply(Input::RestoreProof { frame: frame.clone(), exporter: [0; 32], from: address() });
         assert_eq!(lone.core.view().stage(), expected);
         lone.pass_seconds(5);
         assert_eq!(lone.try_write().is_ok(), expected == Stage::Standalone);
@@ -282,11 +289,11 @@ fn an_unknown_caller_raises_an_alert_and_stops_nothing() {
     let (mut lone, other) = with_nonvoter();
     for (key, expected) in [(other.fingerprints[0], None), (Fingerprint([9; 32]), Some("critical"))] {
         let direction = Direction::Incoming(Some(key));
-        lone.core.set_key_mismatches(vec![KeyMismatch {
+        lone.apply(Input::KeyMismatches(vec![KeyMismatch {
             address: address(),
             direction,
             rejected: RejectedKey::Theirs,
-        }]);
+        }]));
         assert_eq!(lone.severity_of("unknown-peer").as_deref(), expected);
         assert_eq!(lone.try_write(), Ok(()));
     }
@@ -297,7 +304,7 @@ fn an_unused_first_seed_waits_for_init_when_an_unknown_peer_rejects_its_key() {
     let caller = KeyMismatch { address: address(), direction: Direction::Incoming(None), rejected: RejectedKey::Ours };
     let mut lone = Lone::start();
     assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Standalone);
-    lone.core.set_key_mismatches(vec![caller]);
+    lone.apply(Input::KeyMismatches(vec![caller]));
     assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Waiting);
     assert_eq!(lone.severity_of("unknown-peer").as_deref(), Some("warning"));
     assert_eq!(lone.try_write(), Err(ErrorCode::TryAgain));

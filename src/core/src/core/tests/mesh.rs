@@ -23,12 +23,11 @@ mod tour;
 use std::collections::BTreeSet;
 
 use collective_api::Done;
-use collective_db::Actor;
 use collective_protocols::epoch::EpochMessage;
 use collective_protocols::facts::Facts;
 use collective_protocols::lease::Stamp;
 use collective_protocols::message::Message;
-use collective_types::identity::SessionId;
+use collective_types::identity::{Actor, SessionId};
 use collective_types::roster::testing::{add, member, name, voters};
 
 use self::MemberKind::{Learner, Nonvoting, Standby, Voter, Witness};

@@ -3,7 +3,8 @@
 mod scheduling;
 
 use collective_api::{ErrorCode, Response};
-use collective_db::{Entity, MOVED};
+use collective_db::Entity;
+use collective_db::internal_keys::MOVED;
 
 use super::Lone;
 

@@ -31,7 +31,6 @@ impl CoreView<'_> {
 
 impl AddressScan {
     /// Returns the alert that names the nodes with an unfinished BMC password change.
-    #[doc(hidden)]
     pub fn pending_passwords(&self) -> Option<Health> {
         let is_pending =
             |node: &&_| attributes::effective(&self.values, node, PENDING).is_some_and(|it| it.value == "true");

@@ -196,7 +196,6 @@ impl CoreView<'_> {
     }
 
     /// Returns the addresses that the boot service of a member has published, separated by spaces.
-    #[doc(hidden)]
     pub fn boot_addresses(&self, id: MemberId) -> Option<&str> {
         self.data.documents.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{id}"))
     }

@@ -9,8 +9,8 @@ use collective_api::{Check, Health, Severity, SiteState, SiteStatus, Standing, T
 use collective_nodes::schema::{CANDIDATES, MANAGER, SINGLE_MANAGER};
 use collective_nodes::{attributes, noderange};
 use collective_planner::placement::coverage::Allowed;
-use collective_planner::placement::election::Expressions;
 use collective_planner::placement::reach::PartialOutage;
+use collective_protocols::election::Expressions;
 use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};

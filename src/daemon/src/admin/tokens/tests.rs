@@ -11,7 +11,7 @@ use axum::body::Body;
 use axum::http::Response as HttpResponse;
 use collective_api::{ApiToken, ErrorCode, Events, LoggedEvent, Refusal, Request, Response, Tokens};
 use collective_client::transport::USER_HEADER;
-use collective_core::core::Answer;
+use collective_planner::lookups::streaming::Answer;
 use http_body_util::BodyExt;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;

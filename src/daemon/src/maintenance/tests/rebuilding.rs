@@ -103,7 +103,7 @@ async fn only_a_missing_record_is_rebuilt_and_only_once() {
     let mut member = Member::start(1).await;
     (2..=4).for_each(|request| member.write(2, request));
     member.disk.records.audit_writer.append(vec![original(2)]).await.expect("writable");
-    member.disk.records.audit_log.reader().keep_copy(COLLECTIVE, &[original(4)]).expect("writable");
+    member.disk.records.audit_log.reader().store_copies(&[original(4)]).expect("writable");
     assert_eq!(member.rebuilt().await, [3]);
     member.write(1, 5);
     assert_eq!(member.rebuilt().await, [3, 5]);
@@ -161,7 +161,7 @@ async fn a_record_that_a_peer_supplies_is_not_rebuilt() {
     tokio::spawn(async move {
         records.backfill_rounds.pause(Duration::from_secs(3_600)).await;
         let _round = records.backfill_rounds.begin();
-        records.audit_log.reader().keep_copy(COLLECTIVE, &[original(2)]).expect("writable");
+        records.audit_log.reader().store_copies(&[original(2)]).expect("writable");
     });
     assert!(member.rebuilt().await.is_empty());
 }
@@ -173,8 +173,8 @@ async fn a_search_that_matches_only_the_rebuilt_text_finds_nothing_once_the_orig
     assert_eq!(member.rebuilt().await, [2]);
     let filter = LogFilter { words: vec!["custom.request=2".to_owned()], ..LogFilter::default() };
     let query = AuditQuery { collective: Some(COLLECTIVE.to_owned()), last: 9, filter, ..AuditQuery::default() };
-    let mut log = member.disk.records.audit_log.reader();
+    let log = member.disk.records.audit_log.reader();
     assert_eq!(log.read(&query).expect("readable").len(), 1);
-    log.keep_copy(COLLECTIVE, &[original(2)]).expect("writable");
+    log.store_copies(&[original(2)]).expect("writable");
     assert!(log.read(&query).expect("readable").is_empty());
 }

@@ -1,7 +1,8 @@
 //! Which changes a shard writes, accepts from a peer, and loads from the disk.
 
 use super::*;
-use crate::PRESENT;
+use collective_nodes::attributes::PRESENT;
+
 use crate::decode::{CHANGE_BYTES_MAX, OPS_MAX};
 use crate::load::Opened;
 

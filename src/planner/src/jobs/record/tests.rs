@@ -1,6 +1,7 @@
 //! Tests of the stored form of a job.
 
-use collective_db::{Actor, Documents, VALUE_BYTES_MAX};
+use collective_db::{Documents, VALUE_BYTES_MAX};
+use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
 use super::*;

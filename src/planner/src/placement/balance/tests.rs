@@ -1,12 +1,12 @@
 //! Tests of the rebalancing algorithm, including a comparison with an exhaustive search.
 
+use collective_protocols::election::Candidate;
 use collective_types::identity::MemberId;
 use collective_types::roster::Role;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::*;
-use crate::placement::election::Candidate;
 
 fn member(number: usize) -> MemberName {
     MemberName::new(&format!("mgt{number}")).expect("a name")

@@ -1,12 +1,12 @@
 //! Tests of which members may manage the nodes of a site and of the collective.
 
+use collective_protocols::election::{Candidate, Candidates, Expressions};
 use collective_types::identity::MemberId;
 use collective_types::roster::testing::{name, site, voters};
 use collective_types::roster::{Change, Role};
 use collective_types::time::WallTime;
 
 use super::*;
-use crate::placement::election::{Candidate, Candidates, Expressions};
 
 /// Returns the voter m1, the witness m2, the site north of m3 and m4, and the site south of m5.
 fn roster() -> Roster {

@@ -3,6 +3,8 @@
 use collective_api::{AuditRecord, Outcome};
 use collective_db::Requester;
 
+use crate::core::Input;
+
 use super::*;
 
 #[test]
@@ -11,7 +13,7 @@ fn a_write_is_not_confirmed_if_the_quorum_expires_before_its_batch_ends() {
         let (mut lone, effects) = after_turn(&["custom.v=1".to_owned()]);
         lone.perform(effects);
         let tickets = lone.saves.drain(..).map(|(ticket, _)| ticket).collect();
-        lone.core.take_in(Event::Saved { tickets }, lone.now);
+        lone.core.apply(Input::Event(Event::Saved { tickets }), lone.now);
         lone.now.boot = lone.now.boot + delay;
         let effects = lone.core.end_batch(lone.now);
         lone.perform(effects);

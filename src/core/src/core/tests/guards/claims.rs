@@ -1,6 +1,6 @@
 //! When a member claims a node, under which term, and when it begins to act for it (R5, R10).
 
-use collective_db::PRESENT;
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::CANDIDATES;
 use collective_protocols::facts::Facts;
 use collective_protocols::fitness::Fault;

@@ -1,7 +1,7 @@
 //! When a data key is created and replaced, and who seals which secrets again.
 
-use collective_db::PRESENT;
 use collective_db::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::secrets::sealed_with;
 use collective_protocols::facts::Facts;
 

@@ -1,6 +1,7 @@
 //! For how long a manager may act for a node, and what it may start in that time (R5, R19).
 
-use collective_db::{NAME, PRESENT};
+use collective_db::internal_keys::NAME;
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
 use collective_types::manager_record::{FencingToken, ManagerRecord};

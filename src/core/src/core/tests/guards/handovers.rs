@@ -1,7 +1,7 @@
 //! When a live manager hands a node over: to its preferred manager, or because it is unfit.
 
-use collective_db::PRESENT;
 use collective_db::internal_keys::SERVICE_FAILURES;
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_planner::placement::manager_records::record_of;
 use collective_protocols::facts::Facts;

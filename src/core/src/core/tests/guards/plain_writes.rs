@@ -1,8 +1,7 @@
 //! Which writes need no write lock, and when their outcome is in doubt (R18).
 
 use collective_api::{Done, Person};
-use collective_db::NAME;
-use collective_db::internal_keys::REMOVING;
+use collective_db::internal_keys::{NAME, REMOVING};
 use collective_planner::planner::capacity::CHUNK_PUTS;
 use serde_json::json;
 

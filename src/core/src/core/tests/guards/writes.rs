@@ -5,9 +5,10 @@ mod barriers;
 mod progress;
 mod replication;
 
-use collective_db::{Actor, ChangeId, NewChange, ShardId};
+use collective_db::{ChangeId, NewChange, ShardId};
 use collective_protocols::facts::Facts;
 use collective_protocols::sync::{self, SyncMessage, Tips};
+use collective_types::identity::Actor;
 
 use super::write_locks::{held, holding_nodes};
 use super::*;

@@ -1,7 +1,7 @@
 //! Tests of what a join must not discard or interrupt, and of the tokens that a server does not use.
 
-use collective_db::PRESENT;
 use collective_db::internal_keys::{IDEAL_VOTERS, INVITE_PREFIX, MOVED, STANDBY_PREFIX, TOKEN_PREFIX};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::CANDIDATES;
 use collective_protocols::lease::OldDisk;
 use collective_types::roster::testing::site;

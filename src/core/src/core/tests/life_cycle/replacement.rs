@@ -132,7 +132,11 @@ fn a_replacement_names_the_open_invitations_of_its_predecessor() {
         let me = member.id;
         let change = Change::Add { member, invite, expires: token.expires, uses_max: 1 };
         let stored = initial_state(roster.next(&change, WallTime(0)).expect("a new member"), documents.clone(), 2);
-        let (core, _) = Core::start(InitialState { me, ..stored }, Now { boot: predecessor.now.boot, wall });
+        let (core, _) = Core::start_with(
+            InitialState { me, ..stored },
+            LifeCycle::default(),
+            Now { boot: predecessor.now.boot, wall },
+        );
         assert_eq!(core.view().invitations_of_predecessor(), expected, "{name} {invite} {wall:?}");
     }
 }

@@ -2,6 +2,8 @@
 
 use collective_api::Needs;
 
+use crate::core::Input;
+
 use super::*;
 
 impl Lone {
@@ -122,7 +124,7 @@ fn init_is_recommended_only_without_a_sign_of_an_existing_collective() {
         (SeedIntent::Join, vec![], false),
     ] {
         for mut lone in [Lone::start(), with_data(Milestone::Created)] {
-            lone.core.set_key_mismatches(callers.clone());
+            lone.apply(Input::KeyMismatches(callers.clone()));
             let hint = lone.with_seeds(seeds).health_check("not-joined").expect("an alert").hint;
             assert_eq!(hint.contains("if this is the first server"), is_recommended, "{hint}");
         }
@@ -159,7 +161,7 @@ fn an_invitation_founds_no_collective_on_a_reinstalled_member() {
     let caller = KeyMismatch { address: address(), direction: Direction::Incoming(None), rejected: RejectedKey::Ours };
     for (callers, milestone) in [(vec![], Milestone::Founded), (vec![caller], Milestone::Created)] {
         let mut lone = Lone::start().with_seeds(SeedIntent::AwaitToken);
-        lone.core.set_key_mismatches(callers);
+        lone.apply(Input::KeyMismatches(callers));
         lone.request(Request::Invite {
             name: "m2".parse().expect("a name"),
             role: Role::Voter,

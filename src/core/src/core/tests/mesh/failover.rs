@@ -1,6 +1,8 @@
 //! Tests of actions and assignments during and after a failover.
 
 use super::*;
+use collective_types::manager_record::ManagerRecord;
+
 use crate::calls::encoding::{RemoteCall, claim_first};
 
 impl Mesh {
@@ -114,7 +116,7 @@ fn a_confirmed_claim_is_not_recorded_if_it_was_given_up_meanwhile() {
         }
         ownership.record_confirmed(cx, leases, data);
         mesh.pass(TICK);
-        assert_eq!(mesh.view(1).documents().get(&n1(), election::ManagerRecord::ATTRIBUTE).is_none(), is_given_up);
+        assert_eq!(mesh.view(1).documents().get(&n1(), ManagerRecord::ATTRIBUTE).is_none(), is_given_up);
     }
 }
 

@@ -2,6 +2,8 @@
 
 use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 
+use crate::core::Input;
+
 use super::*;
 
 /// A dial of a member, which an unknown key has answered at the address of the host `at`.
@@ -28,7 +30,7 @@ fn a_mismatch_is_reported_once_and_only_for_an_address_without_a_working_member(
         (vec![call(9, RejectedKey::Ours)], None, None),
     ] {
         let m1 = mesh.member(1);
-        m1.core.set_key_mismatches(mismatches.clone());
+        m1.apply(Input::KeyMismatches(mismatches.clone()));
         assert_eq!(m1.severity_of("key-mismatch").as_deref(), key_mismatch, "{mismatches:?}");
         assert_eq!(m1.severity_of("unknown-peer").as_deref(), unknown_peer, "{mismatches:?}");
     }
@@ -38,7 +40,7 @@ fn a_mismatch_is_reported_once_and_only_for_an_address_without_a_working_member(
 fn a_member_that_is_only_suspected_raises_no_alert_yet() {
     let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting], &[]);
     mesh.crash(3);
-    mesh.member(2).core.set_key_mismatches(vec![dial(3, 3)]);
+    mesh.member(2).apply(Input::KeyMismatches(vec![dial(3, 3)]));
     mesh.until(|mesh| !mesh.view(2).is_live(id(3)));
     assert_eq!(mesh.alert(2, "key-mismatch"), None);
     mesh.until(|mesh| mesh.alert(2, "key-mismatch").is_some());
@@ -50,7 +52,7 @@ fn a_server_that_was_just_admitted_may_still_answer_with_its_previous_key() {
     mesh.stop(2);
     let m1 = mesh.member(1);
     m1.core.membership.newcomers.insert(id(2), m1.now.boot);
-    m1.core.set_key_mismatches(vec![dial(2, 2)]);
+    m1.apply(Input::KeyMismatches(vec![dial(2, 2)]));
     assert_eq!(mesh.until(|mesh| mesh.alert(1, "key-mismatch").is_some()), Duration::from_secs(5));
 }
 
@@ -58,7 +60,7 @@ fn a_server_that_was_just_admitted_may_still_answer_with_its_previous_key() {
 fn an_unknown_caller_is_critical_for_the_sole_voter_and_without_quorum() {
     let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
     for (number, expected) in [(1, "critical"), (2, "warning")] {
-        mesh.member(number).core.set_key_mismatches(vec![call(9, RejectedKey::Theirs)]);
+        mesh.member(number).apply(Input::KeyMismatches(vec![call(9, RejectedKey::Theirs)]));
         assert_eq!(mesh.member(number).severity_of("unknown-peer").as_deref(), Some(expected));
     }
     mesh.stop(1);
@@ -79,7 +81,7 @@ fn a_member_without_quorum_is_advised_to_rejoin_only_after_a_mismatch() {
         (vec![KeyMismatch { rejected: RejectedKey::Ours, ..dial(2, 2) }], "join --replace"),
         (vec![call(9, RejectedKey::Theirs)], "join --replace"),
     ] {
-        lone.core.set_key_mismatches(mismatches);
+        lone.apply(Input::KeyMismatches(mismatches));
         let hint = lone.health_check("no-quorum").expect("an alert").hint;
         assert!(hint.contains(advice), "{hint}");
         assert_eq!(hint.contains("--replace"), advice.contains("--replace"), "{hint}");

@@ -6,6 +6,7 @@ use collective_types::roster::{REMOVED_MAX, Removed};
 
 use super::key_mismatches::dial;
 use super::*;
+use crate::core::{Input, Output};
 use crate::life_cycle::{LifeCycle, Milestone, SeedIntent, Stage};
 
 fn life(milestone: Milestone) -> LifeCycle {
@@ -73,7 +74,7 @@ fn a_missing_proof_is_written_again_but_a_later_one_is_never_replaced() {
 fn a_proof_is_presented_only_where_no_member_responds() {
     let mut mesh = Mesh::with_author(&[Voter, Nonvoting, Nonvoting], 3, Milestone::Founded);
     // m2 has no proof.
-    mesh.member(1).core.set_key_mismatches(vec![dial(3, 1), dial(3, 2), dial(3, 3), dial(2, 9)]);
+    mesh.member(1).apply(Input::KeyMismatches(vec![dial(3, 1), dial(3, 2), dial(3, 3), dial(2, 9)]));
     assert_eq!(mesh.probed_by(1), []);
     // The links to a restored server stay open until they time out.
     mesh.running.remove(&3);
@@ -107,12 +108,13 @@ fn only_the_three_members_that_were_deleted_last_are_probed() {
 #[test]
 fn a_proof_stops_a_restored_server_once_and_durably() {
     let mut mesh = Mesh::with_author(&[Voter, Voter], 1, Milestone::Founded);
-    mesh.member(2).core.set_key_mismatches(vec![dial(1, 9)]);
+    mesh.member(2).apply(Input::KeyMismatches(vec![dial(1, 9)]));
     let frame = mesh.view(2).restore_probes()[0].frame(&[0; 32]);
     let mut restored = Lone::start();
     restored.core.cx.life = life(Milestone::Founded);
     for is_first in [true, false] {
-        assert_eq!(restored.core.on_restore_proof(&frame, &[0; 32], address(2), restored.core.cx.now), is_first);
+        let output = restored.apply(Input::RestoreProof { frame: frame.clone(), exporter: [0; 32], from: address(2) });
+        assert_eq!(matches!(output, Output::Superseded), is_first);
     }
     restored.handle(Event::Wake);
     assert_eq!(restored.core.view().stage(), Stage::Superseded);
@@ -122,7 +124,7 @@ fn a_proof_stops_a_restored_server_once_and_durably() {
 #[test]
 fn a_sole_voter_whose_roster_may_have_forgotten_the_proven_member_continues() {
     let mut mesh = Mesh::with_author(&[Voter, Voter], 1, Milestone::Founded);
-    mesh.member(2).core.set_key_mismatches(vec![dial(1, 9)]);
+    mesh.member(2).apply(Input::KeyMismatches(vec![dial(1, 9)]));
     let frame = mesh.view(2).restore_probes()[0].frame(&[0; 32]);
     let secret = life(Milestone::Founded).proof_key.expect("a key");
     for (removed, must_stop) in [(REMOVED_MAX - 1, true), (REMOVED_MAX, false)] {

@@ -1,6 +1,8 @@
 //! Tests of actions that are requested on m1 and run on other members. None may start twice, or without a requester.
 
 use super::*;
+use collective_types::manager_record::ManagerRecord;
+
 use crate::calls::encoding::{ActionRequest, RemoteCall};
 use crate::core::tests::guards::actions::{on_nodes, order};
 
@@ -142,7 +144,7 @@ fn a_relayed_call_is_given_up_only_if_its_response_was_lost() {
     let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting], &[(2, 3)]);
     mesh.define("n1", &["collective.manager=m2"]);
     mesh.until(|mesh| mesh.managed_by(2) == 1 && mesh.view(3).is_live(id(2)));
-    mesh.until(|mesh| mesh.view(3).documents().get(&n1(), election::ManagerRecord::ATTRIBUTE).is_some());
+    mesh.until(|mesh| mesh.view(3).documents().get(&n1(), ManagerRecord::ATTRIBUTE).is_some());
     mesh.member(3).begin_order(order("tick"));
     mesh.pass(LEASE + TICK);
     assert_eq!(mesh.member(3).replies, []);

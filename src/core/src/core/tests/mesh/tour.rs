@@ -101,7 +101,7 @@ fn crash(mesh: &mut Recorder) -> String {
 
 fn elect(mesh: &mut Recorder) -> String {
     let cluster = mesh.mesh.view(2).roster().cluster;
-    let scores = [1, 2, 3].map(|number| election::score(cluster, &node(), &name(number)));
+    let scores = [1, 2, 3].map(|number| collective_protocols::election::score(cluster, &node(), &name(number)));
     assert!(scores.is_sorted_by(|first, second| first > second), "the tour says that n1 ranks m1, m2, m3");
 
     mesh.continue_recording(&[Claims, Writes, Topic::Liveness]);

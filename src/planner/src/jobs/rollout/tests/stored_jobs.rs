@@ -1,6 +1,8 @@
 //! What newer orders, other users and older releases find in a stored job.
 
-use collective_db::{Actor, Documents, Entity, PRESENT, Put, Values};
+use collective_db::{Documents, Entity, Put, Values};
+use collective_nodes::attributes::PRESENT;
+use collective_types::identity::Actor;
 use collective_types::name::NodeName;
 use serde_json::{Value, json};
 

@@ -1,9 +1,12 @@
 //! Which changes of other members are accepted and acknowledged, and what follows when they become visible.
 
 use collective_api::EventKind;
-use collective_db::{JOB_PREFIX, PRESENT, REQUESTER, WriteOptions};
+use collective_db::internal_keys::REQUESTER;
+use collective_db::{JOB_PREFIX, WriteOptions};
+use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::{CANDIDATES, CONTROLLER};
 use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
+use collective_types::manager_record::ManagerRecord;
 
 use super::*;
 use crate::context::Changed;
@@ -126,7 +129,7 @@ fn placement_is_reviewed_only_for_the_attributes_that_it_depends_on() {
         assert_eq!(changed.all, on_group, "{attribute}");
     }
     assert!(reviewed_after(&mut core, Put::setting("custom.a", Some("1".into()))).all);
-    let record = Put { value: Some("m1 auto 0.9.4".into()), ..put_on_n1(election::ManagerRecord::ATTRIBUTE) };
+    let record = Put { value: Some("m1 auto 0.9.4".into()), ..put_on_n1(ManagerRecord::ATTRIBUTE) };
     assert_eq!(reviewed_after(&mut core, record).records, [node("n1")].into());
     assert_eq!(reviewed_after(&mut core, Put { value: None, ..put_on_n1(PRESENT) }).vacated, [node("n1")].into());
 }
