@@ -64,9 +64,9 @@ impl Inventory {
                 let is_known = match attribute.as_str() {
                     _ if value.is_empty() => true,
                     MANAGER => MemberName::new(value).is_ok_and(|name| members.contains(&name)),
-                    CANDIDATES => *fits.entry(value.clone()).or_insert_with(|| {
-                        noderange::parse(value).and_then(|parsed| noderange::expand_lenient(&parsed, members)).is_ok()
-                    }),
+                    CANDIDATES => {
+                        *fits.entry(value.clone()).or_insert_with(|| noderange::select_members(value, members).is_ok())
+                    }
                     _ => true,
                 };
                 if !is_known {

@@ -108,12 +108,9 @@ impl Placement for BTreeSet<MemberName> {
     }
 
     fn managers(&self, _: &NodeName, manager: &str, candidates: &str) -> Managers {
-        let found = noderange::parse(candidates).and_then(|parsed| noderange::expand_lenient(&parsed, self));
-        let mut names = BTreeSet::from_iter(found.map(|found| found.names).unwrap_or_default());
-        if self.iter().any(|member| member.as_str() == manager) {
-            names.insert(manager.to_owned());
-        }
-        Managers(Arc::new(names))
+        let mut members = noderange::select_members(candidates, self).unwrap_or_default().members;
+        members.extend(self.iter().find(|member| member.as_str() == manager).cloned());
+        Managers::of(&members)
     }
 }
 
@@ -210,7 +207,19 @@ impl<'a, S: Source> AddressReader<'a, S> {
 
     /// Returns the addresses of a node. Malformed values and placeholders such as `0.0.0.0` are skipped.
     pub fn addresses_of(&self, node: &'a NodeName) -> Vec<Usage<'a>> {
-        let values = self.resolver.values(node, is_indexed);
+        self.addresses_in(node, is_indexed)
+    }
+
+    /// Returns the virtual IPs of a node. It evaluates no expression, so the event loop can call it for many nodes.
+    pub fn virtual_ips_of(&self, node: &'a NodeName) -> Vec<Usage<'a>> {
+        let mut usages =
+            self.addresses_in(node, |name| name.starts_with(SERVICE) || [MANAGER, CANDIDATES].contains(&name));
+        usages.retain(|usage| usage.role == Role::VirtualIp);
+        usages
+    }
+
+    fn addresses_in(&self, node: &'a NodeName, is_wanted: fn(&str) -> bool) -> Vec<Usage<'a>> {
+        let values = self.resolver.values(node, is_wanted);
         let value = |name: &str| values.get(name).map_or("", Shown::text).trim();
         let site = self.site(node, value(MANAGER), value(CANDIDATES));
         let usage = |attribute, address, role| Usage {

@@ -21,7 +21,7 @@ use minicbor::{Decode, Encode};
 
 use super::schema;
 pub use cycles::find_cycle;
-pub use derived::{Shown, all_of, shown, values_of};
+pub use derived::{Shown, all_of, shown, values_of, values_within};
 pub use inheritance::{Effective, Lineage, Origin, effective, effective_all, groups_of};
 pub use inheritance::{list_text, listed};
 pub use nodes::Nodes;

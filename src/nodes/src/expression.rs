@@ -22,9 +22,14 @@ use format::Format;
 use super::parsing::Excerpt;
 
 pub use evaluate::Failure;
+pub(crate) use evaluate::{WORK_BYTES_MAX, Work};
 
 /// Maximum number of terms between two braces.
 const TERMS_MAX: usize = 64;
+/// Maximum number of function calls and substrings between two braces. Each one nests the term one level deeper.
+const SUFFIXES_MAX: usize = 64;
+/// Maximum number of terms, function calls and substrings in one value.
+const VALUE_TERMS_MAX: usize = 1_024;
 /// Maximum nesting of parentheses and brackets.
 const DEPTH_MAX: usize = 16;
 
@@ -113,11 +118,7 @@ impl Expression {
 
     /// Like [`Self::literal`], but the result is also valid as a typed value.
     pub fn escape(text: String) -> String {
-        if is_plain(&text) {
-            return text;
-        }
-        // Double braces before a space would pass for a template of Ansible, and stay double.
-        text.replace('{', "{{").replace('}', "}}").replace("{{ ", "{{{' '}")
+        if is_plain(&text) { text } else { double_braces(&text) }
     }
 
     /// Returns the text if it is the same for every node; none when there is something to compute.
@@ -177,6 +178,11 @@ impl Term {
             }
         }
     }
+}
+
+fn double_braces(text: &str) -> String {
+    // Double braces before a space would pass for a template of Ansible, and stay double.
+    text.replace('{', "{{").replace('}', "}}").replace("{{ ", "{{{' '}")
 }
 
 /// Returns whether a value is plain text in spite of its braces.

@@ -19,13 +19,14 @@ mod confluent;
 mod evaluate;
 pub mod exclusions;
 mod fold;
+mod members;
 mod name_ranges;
 mod parse;
 mod syntax_hints;
 
 use std::collections::BTreeSet;
 
-use collective_types::name::MemberName;
+use collective_types::name::{MemberName, NODE_NAME_BYTES_MAX};
 
 use super::parsing::Excerpt;
 use super::schema;
@@ -33,14 +34,17 @@ pub use condition::Comparison;
 use condition::Pattern;
 pub use evaluate::{Expansion, Meaning, Several, expand, expand_lenient, expand_names, few, places, resolve, select};
 pub use fold::{fold, fold_blocks, with_dashes};
+pub use members::{SelectedMembers, select_members, spelled_members};
 use name_ranges::Piece;
-pub use parse::parse;
+pub use parse::{parse, parse_restricted};
 pub use syntax_hints::meant_as_range;
 
 /// Maximum number of names in a result.
 pub const NAMES_MAX: usize = 100_000;
 /// Maximum number of names that one expression may process. Brackets are counted before they are expanded.
 const WORK_MAX: usize = 10 * NAMES_MAX;
+/// Maximum total length of the names that are written in one expression, in bytes.
+const NAME_BYTES_TOTAL_MAX: usize = 32 << 20;
 /// Maximum length of an expression in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of dynamic groups in a chain in which each refers to the next.
@@ -274,6 +278,12 @@ pub enum NoderangeProblem {
     /// The expression selects too many names.
     #[error("too many names: the limit is {NAMES_MAX}")]
     TooMany,
+    /// The brackets or the range would produce a name that no node can have.
+    #[error("the names of this range would be longer than {NODE_NAME_BYTES_MAX} bytes")]
+    NameTooLong,
+    /// The names that are written are too long in total.
+    #[error("the names of this noderange would take more than {} MiB", NAME_BYTES_TOTAL_MAX >> 20)]
+    NamesTooLarge,
     /// Dynamic groups depend on each other in a circle.
     #[error("circular reference between dynamic groups: {}", .0.join(" -> "))]
     Loop(Vec<String>),

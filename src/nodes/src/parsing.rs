@@ -15,6 +15,14 @@ pub(super) struct Usage {
     pub(super) parts: usize,
     /// Number of names and numbers that were generated or compared.
     pub(super) names: usize,
+    /// Total length of those names in bytes.
+    pub(super) name_bytes: usize,
+    /// Number of terms in the whole text.
+    pub(super) terms: usize,
+    /// Number of function calls and substrings between the present braces.
+    pub(super) suffixes: usize,
+    /// Whether the lower limits for a list of members apply.
+    pub(super) is_restricted: bool,
 }
 
 /// The position at which a parser stopped.

@@ -213,6 +213,8 @@ pub struct Expressions {
     /// The results of [`Self::for_owner`] by site and text, and the roster for which they hold.
     narrowed: BTreeMap<(Option<SiteName>, String), Option<String>>,
     narrowed_under: Option<RosterHash>,
+    /// The size of the entries that were added since both maps were last cleared.
+    bytes: usize,
 }
 
 /// Returns members as a list of candidates; none if there are none.
@@ -230,8 +232,10 @@ struct ExpandedCandidates {
     error: Option<String>,
 }
 
-/// The capacity of the cache; it is cleared when full.
-const EXPRESSIONS_MAX: usize = 4_096;
+/// The capacity of the cache in bytes; it is cleared when full.
+const CACHE_BYTES_MAX: usize = 8 << 20;
+/// The size of an entry of the cache apart from its text, in bytes.
+const ENTRY_BYTES: usize = 1 << 10;
 
 impl Expressions {
     /// Returns the candidates of an expression that can manage nodes now, and are fit to get more.
@@ -250,7 +254,7 @@ impl Expressions {
         roster: &Roster,
         owner: Option<&Site>,
     ) -> Option<String> {
-        if self.narrowed_under.replace(roster.hash()) != Some(roster.hash()) || self.narrowed.len() == EXPRESSIONS_MAX {
+        if self.narrowed_under.replace(roster.hash()) != Some(roster.hash()) {
             self.narrowed.clear();
         }
         let key = (owner.map(|site| site.name.clone()), text.to_owned());
@@ -262,8 +266,19 @@ impl Expressions {
         // The original text also shows unknown names and errors.
         let narrowed =
             if owner.is_none() && members == selected.members { Some(text.to_owned()) } else { list_of(&members) };
+        self.make_room(text);
         self.narrowed.insert(key, narrowed.clone());
         narrowed
+    }
+
+    /// Accounts for a new entry, and clears the cache if it is full.
+    fn make_room(&mut self, text: &str) {
+        if self.bytes > CACHE_BYTES_MAX {
+            self.expanded.clear();
+            self.narrowed.clear();
+            self.bytes = 0;
+        }
+        self.bytes += text.len() + ENTRY_BYTES;
     }
 
     /// Returns the expansion of a candidate expression, from the cache if possible.
@@ -280,12 +295,10 @@ impl Expressions {
         }
 
         // An error is cached too: thousands of nodes may share an invalid expression.
-        let expansion =
-            noderange::parse(text).and_then(|parsed| noderange::expand_lenient(&parsed, electorate.names()));
-        let candidates = Arc::new(match expansion {
-            Ok(expansion) => ExpandedCandidates {
-                members: expansion.names.iter().filter_map(|name| MemberName::new(name).ok()).collect(),
-                unknown: expansion.unknown,
+        let candidates = Arc::new(match noderange::select_members(text, electorate.names()) {
+            Ok(selected) => ExpandedCandidates {
+                members: selected.members,
+                unknown: selected.unknown,
                 error: None,
                 text: text.into(),
             },
@@ -296,9 +309,7 @@ impl Expressions {
             },
         });
 
-        if self.expanded.len() == EXPRESSIONS_MAX {
-            self.expanded.clear();
-        }
+        self.make_room(text);
         self.expanded.insert(text.to_owned(), Arc::clone(&candidates));
         candidates
     }

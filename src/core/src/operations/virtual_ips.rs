@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use collective_db::Values;
-use collective_nodes::addresses::{Address, AddressReader, Managers, Role};
+use collective_nodes::addresses::{Address, AddressReader, Managers};
 use collective_nodes::attributes::Source;
 use collective_nodes::schema::SERVICE;
 use collective_planner::attributes::state_records::family;
@@ -98,8 +98,8 @@ fn vips_of(values: &Values, roster: &Roster, node: &NodeName) -> Vec<Vip> {
         return Vec::new();
     }
     let placement = RosterPlacement::new(roster);
-    let usages = AddressReader::new(values, &placement).addresses_of(node);
-    let vips = usages.into_iter().filter(|usage| usage.role == Role::VirtualIp).map(|usage| Vip {
+    let usages = AddressReader::new(values, &placement).virtual_ips_of(node);
+    let vips = usages.into_iter().map(|usage| Vip {
         service: usage.attribute.trim_start_matches(SERVICE).to_owned(),
         since: configured_at(values, node, usage.attribute),
         address: usage.address,

@@ -53,7 +53,7 @@ impl CoreView<'_> {
         if expression.len() > NODERANGE_BYTES_MAX || expression.contains(['/', '~']) {
             return None;
         }
-        let names = noderange::few(&noderange::parse(expression).ok()?, &attributes::Nodes::new(values))?;
+        let names = noderange::few(&noderange::parse_restricted(expression).ok()?, &attributes::Nodes::new(values))?;
         names.iter().map(|name| NodeName::new(name).ok()).collect()
     }
 

@@ -9,11 +9,13 @@ use collective_types::name::NodeName;
 
 use super::inheritance::{Effective, Lineage, Origin, all_typed, is_inherited};
 use super::{GROUPS, NODERANGE, Owner, Source};
-use crate::expression::{Expression, Failure, has_braces};
+use crate::expression::{Expression, Failure, WORK_BYTES_MAX, Work, has_braces};
 use crate::schema::{self, Values};
 
 /// Maximum number of attributes that depend on each other.
 const DEPTH_MAX: usize = 16;
+/// Maximum total length of the expressions that stay parsed, in bytes. Parsed, they take up to 40 times as much.
+const PARSED_BYTES_MAX: usize = 256 << 10;
 
 /// A value as users read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,10 +72,26 @@ pub fn all_of<'a>(source: &'a impl Source, node: &'a NodeName) -> BTreeMap<&'a s
 
 /// Returns some values of a node as users read them, blank where it has none.
 pub fn values_of(lineage: &Lineage<'_, impl Source>, node: &NodeName, names: &[&str]) -> Vec<String> {
+    values_within(lineage, node, names, WORK_BYTES_MAX)
+}
+
+/// Like [`values_of`], for the event loop: a value is blank if the expressions would process more than `work_bytes`.
+pub fn values_within(
+    lineage: &Lineage<'_, impl Source>,
+    node: &NodeName,
+    names: &[&str],
+    work_bytes: usize,
+) -> Vec<String> {
     let raw = |name: &str| lineage.get(name).map(|found| found.value);
     let texts = Texts::default();
     let mut derivation = Derivation::new(node.as_str(), &raw, &texts);
-    names.iter().map(|name| derivation.attribute(name).ok().flatten().unwrap_or_default().into_owned()).collect()
+    derivation.work = Rc::new(Work::new(work_bytes));
+    let value = |name: &&str| {
+        // Parsing is work, too.
+        let text = raw(name).filter(|text| text.len() <= work_bytes)?;
+        derivation.value(name, text).ok().map(Cow::into_owned)
+    };
+    names.iter().map(value).map(Option::unwrap_or_default).collect()
 }
 
 /// Evaluates selected attributes of many nodes. It parses each expression only once.
@@ -149,12 +167,24 @@ pub fn may_be_derived(attribute: &str) -> bool {
 /// Parsed expressions, because many nodes share the same ones. The entry is none for a text that is not an expression,
 /// which an older member may have written.
 #[derive(Default)]
-pub(super) struct Texts<'a>(RefCell<BTreeMap<&'a str, Option<Rc<Expression>>>>);
+pub(super) struct Texts<'a> {
+    parsed: RefCell<BTreeMap<&'a str, Option<Rc<Expression>>>>,
+    /// The total length of the texts in `parsed`.
+    bytes: Cell<usize>,
+}
 
 impl<'a> Texts<'a> {
     fn read(&self, text: &'a str) -> Option<Rc<Expression>> {
-        let read = || Expression::parse(text).ok().flatten().map(Rc::new);
-        self.0.borrow_mut().entry(text).or_insert_with(read).clone()
+        let mut parsed = self.parsed.borrow_mut();
+        if self.bytes.get() > PARSED_BYTES_MAX {
+            parsed.clear();
+            self.bytes.set(0);
+        }
+        let read = || {
+            self.bytes.set(self.bytes.get() + text.len());
+            Expression::parse(text).ok().flatten().map(Rc::new)
+        };
+        parsed.entry(text).or_insert_with(read).clone()
     }
 }
 
@@ -168,11 +198,19 @@ pub(super) struct Derivation<'d, 'a> {
     under_way: Vec<String>,
     /// Values that were needed by others. Each one is evaluated once.
     known: BTreeMap<String, Result<Cow<'a, str>, Failure>>,
+    work: Rc<Work>,
 }
 
 impl<'d, 'a> Derivation<'d, 'a> {
     pub(super) fn new(node: &'d str, raw: &'d dyn Fn(&str) -> Option<&'a str>, texts: &'d Texts<'a>) -> Self {
-        Self { node, raw, texts, under_way: Vec::new(), known: BTreeMap::new() }
+        Self {
+            node,
+            raw,
+            texts,
+            under_way: Vec::new(),
+            known: BTreeMap::new(),
+            work: Rc::new(Work::new(WORK_BYTES_MAX)),
+        }
     }
 
     /// Returns the value of an attribute that applies; none when there is none.
@@ -189,6 +227,11 @@ impl<'d, 'a> Derivation<'d, 'a> {
         if let Some(known) = self.known.get(name) {
             return known.clone();
         }
+        // A value that another one needs is paid for before it is parsed, because one expression can name very many.
+        let is_input = !self.under_way.is_empty();
+        if is_input {
+            self.work.spend(text.len())?;
+        }
         let Some(expression) = self.texts.read(text) else { return Ok(Cow::Borrowed(text)) };
         if let Some(start) = self.under_way.iter().position(|above| above == name) {
             let circle = self.under_way[start..].iter().cloned().chain([name.to_owned()]);
@@ -199,17 +242,19 @@ impl<'d, 'a> Derivation<'d, 'a> {
         }
         self.under_way.push(name.to_owned());
         let node = self.node;
-        let value = expression.evaluate(node, &mut |other| {
+        let work = Rc::clone(&self.work);
+        let mut lookup = |other: &str| {
             self.attribute(other).map_err(|failure| match failure {
-                Failure::Loop(_) | Failure::TooDeep(_) | Failure::Attribute { .. } => failure,
+                Failure::Loop(_) | Failure::TooDeep(_) | Failure::TooCostly | Failure::Attribute { .. } => failure,
                 _ => Failure::Attribute { attribute: other.to_owned(), failure: Box::new(failure) },
             })
-        });
+        };
+        let value = expression.evaluate_within(node, &mut |other| lookup(other), &work);
         self.under_way.pop();
         let value = value.and_then(|value| fitting(name, value)).map(Cow::Owned);
         // Two results are not cached: cycle errors, which depend on where the cycle was entered, and values that no
         // other value needed.
-        if !self.under_way.is_empty() && !matches!(value, Err(Failure::Loop(_) | Failure::TooDeep(_))) {
+        if is_input && !matches!(value, Err(Failure::Loop(_) | Failure::TooDeep(_))) {
             self.known.insert(name.to_owned(), value.clone());
         }
         value
@@ -333,6 +378,27 @@ mod tests {
 
         assert_eq!(read[0], "custom.row: circular reference: custom.row -> location.rack -> custom.row");
         assert!(read[3].starts_with("hardwaremanagement.manager: circular reference: location.rack -> "), "{read:?}");
+    }
+
+    #[test]
+    fn short_expressions_cannot_multiply_a_long_value_without_limit() {
+        let mut memory = memory();
+        let name = NodeName::new("n7").expect("a name");
+        let own = memory.nodes.get_mut(&name).expect("n7");
+        own.insert("custom.long".to_owned(), "x".repeat(60_000));
+        own.insert("custom.json".to_owned(), r#"{"a": 1}"#.to_owned());
+        own.extend((100..1_000).map(|number| (format!("custom.copy{number}"), "{custom.long}".to_owned())));
+
+        let all = all_of(&memory, &name);
+
+        let copies = all.iter().filter(|(name, shown)| name.starts_with("custom.copy") && shown.value.is_ok());
+        assert_eq!(copies.count(), 17);
+        assert_eq!(all["custom.copy999"].value, Err(Failure::TooCostly));
+        assert_eq!(all["custom.json"].text(), r#"{"a": 1}"#, "plain text costs nothing");
+
+        let lineage = Lineage::new(&memory, &name);
+        assert_eq!(values_of(&lineage, &name, &["custom.copy999"])[0].len(), 60_000);
+        assert_eq!(values_within(&lineage, &name, &["location.rack", "custom.copy999"], 4_096), ["31", ""]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! node. A blank value counts as a value and hides those after it. Inherited values are never stored, so they are never
 //! stale. `Nodes` does the reverse lookup, from a group to its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::{GroupName, NodeName};
 
@@ -120,13 +120,9 @@ pub fn groups_of(source: &impl Source, node: &NodeName) -> Vec<GroupName> {
 
 /// Parses a stored list of groups: names in order, without duplicates and `everything`.
 pub fn listed(value: &str) -> Vec<GroupName> {
-    let mut groups = Vec::new();
-    for group in value.split(',').filter_map(|word| GroupName::new(word.trim()).ok()) {
-        if group.as_str() != EVERYTHING && !groups.contains(&group) {
-            groups.push(group);
-        }
-    }
-    groups
+    let mut seen = BTreeSet::new();
+    let words = value.split(',').map(str::trim).filter(|word| *word != EVERYTHING && seen.insert(*word));
+    words.filter_map(|word| GroupName::new(word).ok()).collect()
 }
 
 /// Returns a list of groups as it is stored; none if it is empty.

@@ -20,6 +20,8 @@ const AT_ONCE: usize = 512;
 /// How often a dynamic group may be left out of another one. Each time, groups are evaluated again, and the number of
 /// ways in which they can include each other grows factorially.
 const SKIPS_MAX: usize = 1_000;
+/// Maximum total number of nodes in the evaluated dynamic groups that are kept for another use.
+const EVALUATED_NODES_MAX: usize = 10_000_000;
 
 /// The nodes and groups that a noderange can select.
 ///
@@ -39,6 +41,8 @@ pub struct Nodes<'a, S: Source + 'a> {
     height: Cell<usize>,
     /// Dynamic groups that were evaluated, each with its height, which counts itself.
     evaluated: RefCell<BTreeMap<GroupName, (Vec<u32>, usize)>>,
+    /// The total number of nodes in `evaluated`.
+    evaluated_nodes: Cell<usize>,
     /// Whether the nodes of a static group were requested.
     has_listed: Cell<bool>,
     /// The nodes of every static group. One scan is faster for a single group, so this is built for the second.
@@ -74,6 +78,7 @@ impl<'a, S: Source> Nodes<'a, S> {
             skips: Cell::new(0),
             height: Cell::new(0),
             evaluated: RefCell::default(),
+            evaluated_nodes: Cell::new(0),
             has_listed: Cell::new(false),
             members: OnceCell::new(),
             texts: Texts::default(),
@@ -151,6 +156,7 @@ impl<'a, S: Source> Nodes<'a, S> {
         if depth == NESTING_MAX {
             return Err(NoderangeProblem::TooDeep);
         }
+        self.make_room(depth)?;
         let has_skipped = self.has_skipped.replace(false);
         let height_of_others = self.height.replace(0);
         self.evaluating.borrow_mut().push(group.clone());
@@ -167,16 +173,26 @@ impl<'a, S: Source> Nodes<'a, S> {
         })?;
         nodes.sort_unstable();
         if !self.has_skipped.get() {
+            self.evaluated_nodes.set(self.evaluated_nodes.get() + nodes.len());
             self.evaluated.borrow_mut().insert(group.clone(), (nodes.clone(), height));
         }
         self.has_skipped.set(has_skipped || self.has_skipped.get());
         Ok(nodes)
     }
 
-    /// Returns the nodes that are in dynamic groups, with these groups, as far as they matter for a comparison of
-    /// groups.
-    fn in_dynamic_groups(&self, comparison: &Comparison) -> Result<BTreeMap<u32, Vec<&'a str>>, NoderangeProblem> {
-        let mut found: BTreeMap<u32, Vec<&'a str>> = BTreeMap::new();
+    /// Limits the memory for evaluated groups before another one is evaluated, at this depth of nesting.
+    fn make_room(&self, depth: usize) -> Result<(), NoderangeProblem> {
+        // Forgetting groups within an outer one could take exponential time, so that gets half of the limit.
+        if depth == 0 && self.evaluated_nodes.get() > EVALUATED_NODES_MAX / 2 {
+            self.evaluated.borrow_mut().clear();
+            self.evaluated_nodes.set(0);
+        }
+        if self.evaluated_nodes.get() > EVALUATED_NODES_MAX { Err(NoderangeProblem::TooMany) } else { Ok(()) }
+    }
+
+    /// Returns the nodes in the dynamic groups that match a comparison of groups, each with one of these groups.
+    fn in_dynamic_groups(&self, comparison: &Comparison) -> Result<BTreeMap<u32, &'a str>, NoderangeProblem> {
+        let mut found = BTreeMap::new();
         for group in self.source.groups() {
             let name = group.as_str();
             let Some(text) = self.source.group_attribute(group, NODERANGE).filter(|text| !text.is_empty()) else {
@@ -186,7 +202,7 @@ impl<'a, S: Source> Nodes<'a, S> {
                 continue;
             }
             match self.dynamic_nodes(group, text) {
-                Ok(nodes) => nodes.into_iter().for_each(|place| found.entry(place).or_default().push(name)),
+                Ok(nodes) => found.extend(nodes.into_iter().map(|place| (place, name))),
                 Err(problem) if comparison.is_exact() => return Err(problem),
                 // The noderange does not name this group, so its errors are ignored, including a cycle with the group
                 // under evaluation.
@@ -364,7 +380,7 @@ impl<S: Source> Universe for Nodes<'_, S> {
             let has: Vec<bool> = lists.groups.iter().map(|groups| accepts(groups, &[])).collect();
             let dynamic = self.in_dynamic_groups(comparison)?;
             let fits = |place: u32, list: usize| match dynamic.get(&place) {
-                Some(more) => accepts(&lists.groups[list], more),
+                Some(more) => accepts(&lists.groups[list], &[more]),
                 None => has[list],
             };
             let places = (0_u32..).zip(&lists.of);

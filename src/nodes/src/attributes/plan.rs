@@ -264,9 +264,8 @@ pub fn check_managers(changes: &[Change], members: &BTreeSet<MemberName>) -> Res
                 return Err(AttributeError::at(entity, attribute, problem));
             }
         } else if &**attribute == CANDIDATES && checked.insert(value) {
-            let expand = || noderange::parse(value).and_then(|parsed| noderange::expand_lenient(&parsed, members));
-            let expansion = expand().map_err(|error| AttributeError::at(entity, attribute, error.into()))?;
-            unknown.extend(expansion.unknown);
+            let selected = noderange::select_members(value, members);
+            unknown.extend(selected.map_err(|error| AttributeError::at(entity, attribute, error.into()))?.unknown);
         }
     }
     Ok(unknown.into_iter().map(|name| format!("collective.managercandidates: {name} is not a member")).collect())
@@ -403,7 +402,8 @@ impl<'a, S: Source> Draft<'a, S> {
                 Ok(())
             }
             CANDIDATES if !value.is_empty() => {
-                noderange::parse(&value).map_err(|error| AttributeError::at(entity, attribute, error.into()))?;
+                noderange::parse_restricted(&value)
+                    .map_err(|error| AttributeError::at(entity, attribute, error.into()))?;
                 self.put(entity, attribute, Some(value));
                 Ok(())
             }

@@ -42,7 +42,7 @@ impl fmt::Display for Expression {
     /// Formats the expression with the full names of attributes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|part| match part {
-            Part::Text(text) => f.write_str(&text.replace('{', "{{").replace('}', "}}")),
+            Part::Text(text) => f.write_str(&super::double_braces(text)),
             Part::Field(term, format) if format.typed.is_empty() => write!(f, "{{{term}}}"),
             Part::Field(term, format) => write!(f, "{{{term}:{}}}", format.typed),
         })

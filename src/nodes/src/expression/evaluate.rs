@@ -1,11 +1,17 @@
 //! Evaluates an expression for one node.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt::Write;
 
 use super::format::Format;
 use super::{Expression, Function, Operator, Part, Term};
 use crate::schema::VALUE_BYTES_MAX;
+
+/// Maximum amount of text that the expressions of one node may process, in bytes.
+pub(crate) const WORK_BYTES_MAX: usize = 1 << 20;
+/// The cost of evaluating a term apart from its text, in bytes.
+const TERM_BYTES: usize = 32;
 
 /// The reason why an expression has no value for a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +58,9 @@ pub enum Failure {
     /// The value is too long.
     #[error("the result is longer than {VALUE_BYTES_MAX} bytes")]
     TooLong,
+    /// The expressions of the node read and produce too much text.
+    #[error("the expressions of this node process more than {} MiB of text", WORK_BYTES_MAX >> 20)]
+    TooCostly,
     /// The attribute does not accept the value.
     #[error("{value:?} {rule}")]
     Unfit {
@@ -79,6 +88,22 @@ pub enum Failure {
 /// Returns an attribute of the node; none if it is not set.
 pub(super) type Lookup<'l, 'a> = dyn FnMut(&str) -> Result<Option<Cow<'a, str>>, Failure> + 'l;
 
+/// How many more bytes of text the expressions of a node may process. A short expression can refer to a long value many
+/// times.
+pub(crate) struct Work(Cell<usize>);
+
+impl Work {
+    pub(crate) const fn new(bytes: usize) -> Self {
+        Self(Cell::new(bytes))
+    }
+
+    pub(crate) fn spend(&self, bytes: usize) -> Result<(), Failure> {
+        let left = self.0.get().checked_sub(bytes);
+        self.0.set(left.unwrap_or_default());
+        left.map(drop).ok_or(Failure::TooCostly)
+    }
+}
+
 #[derive(Debug)]
 enum Value<'a> {
     Number(i128),
@@ -91,17 +116,28 @@ impl Expression {
     /// # Errors
     /// [`Failure`] when it has no value for this node.
     pub fn evaluate<'a>(&'a self, node: &'a str, lookup: &mut Lookup<'_, 'a>) -> Result<String, Failure> {
+        self.evaluate_within(node, lookup, &Work::new(WORK_BYTES_MAX))
+    }
+
+    /// Evaluates the expression with the work that the node's other expressions have left.
+    pub(crate) fn evaluate_within<'a>(
+        &'a self,
+        node: &'a str,
+        lookup: &mut Lookup<'_, 'a>,
+        work: &Work,
+    ) -> Result<String, Failure> {
         let mut text = String::new();
         for part in &self.0 {
             match part {
                 Part::Text(plain) => text.push_str(plain),
                 Part::Field(term, format) => {
-                    let value = match term.evaluate(node, lookup)? {
+                    let value = match term.evaluate(node, lookup, work)? {
                         Value::Text(cut) if term.cuts_out() && format.is_plain() => {
                             cut.trim().parse().map_or(Value::Text(cut), Value::Number)
                         }
                         value => value,
                     };
+                    work.spend(format.padding())?;
                     written(value, format, &mut text)?;
                 }
             }
@@ -138,7 +174,14 @@ impl Term {
         matches!(self, Self::Letter(..) | Self::Slice(..) | Self::Call(Function::Replace, ..))
     }
 
-    fn evaluate<'a>(&'a self, node: &'a str, lookup: &mut Lookup<'_, 'a>) -> Result<Value<'a>, Failure> {
+    fn evaluate<'a>(&'a self, node: &'a str, lookup: &mut Lookup<'_, 'a>, work: &Work) -> Result<Value<'a>, Failure> {
+        let value = self.compute(node, lookup, work)?;
+        let text_bytes = if let Value::Text(text) = &value { text.len() } else { 0 };
+        work.spend(TERM_BYTES + text_bytes)?;
+        Ok(value)
+    }
+
+    fn compute<'a>(&'a self, node: &'a str, lookup: &mut Lookup<'_, 'a>, work: &Work) -> Result<Value<'a>, Failure> {
         Ok(match self {
             Self::Number(number) => Value::Number(*number),
             Self::Text(text) => Value::Text(Cow::Borrowed(text)),
@@ -146,25 +189,27 @@ impl Term {
             Self::NumberOfNode(place) => Value::Number(number_of(node, *place)?),
             Self::Attribute(name) => Value::Text(lookup(name)?.unwrap_or_default()),
             Self::Negative(term) => {
-                Value::Number(term.evaluate(node, lookup)?.number()?.checked_neg().ok_or(Failure::TooLarge)?)
+                Value::Number(term.evaluate(node, lookup, work)?.number()?.checked_neg().ok_or(Failure::TooLarge)?)
             }
             Self::Binary(operator, left, right) => {
-                let (left, right) = (left.evaluate(node, lookup)?.number()?, right.evaluate(node, lookup)?.number()?);
+                let (left, right) =
+                    (left.evaluate(node, lookup, work)?.number()?, right.evaluate(node, lookup, work)?.number()?);
                 Value::Number(operator.apply(left, right)?)
             }
             Self::Letter(text, at) => {
-                let (text, at) = (text.evaluate(node, lookup)?.text()?, at.evaluate(node, lookup)?.number()?);
+                let (text, at) =
+                    (text.evaluate(node, lookup, work)?.text()?, at.evaluate(node, lookup, work)?.number()?);
                 let letter = place(&text, at).and_then(|place| text.chars().nth(place));
                 let cut = || text.chars().take(40).collect();
                 Value::Text(letter.ok_or_else(|| Failure::NoLetter { text: cut(), at })?.to_string().into())
             }
             Self::Slice(text, from, to) => {
-                let text = text.evaluate(node, lookup)?.text()?;
+                let text = text.evaluate(node, lookup, work)?.text()?;
                 let length = text.chars().count();
                 let mut end = |term: &'a Option<Box<Self>>, open: usize| match term {
                     None => Ok(open),
                     Some(term) => {
-                        let number = term.evaluate(node, lookup)?.number()?;
+                        let number = term.evaluate(node, lookup, work)?.number()?;
                         let from_start = if number < 0 { number.saturating_add(length as i128) } else { number };
                         Ok::<_, Failure>(from_start.clamp(0, length as i128) as usize)
                     }
@@ -173,9 +218,9 @@ impl Term {
                 Value::Text(text.chars().skip(from).take(to.saturating_sub(from)).collect::<String>().into())
             }
             Self::Call(function, term, arguments) => {
-                let value = term.evaluate(node, lookup)?;
+                let value = term.evaluate(node, lookup, work)?;
                 let arguments: Vec<_> =
-                    arguments.iter().map(|argument| argument.evaluate(node, lookup)).collect::<Result<_, _>>()?;
+                    arguments.iter().map(|argument| argument.evaluate(node, lookup, work)).collect::<Result<_, _>>()?;
                 function.call(value, arguments)?
             }
         })

@@ -69,6 +69,11 @@ impl Format {
         *self == Self::default()
     }
 
+    /// Returns how many characters it adds to a value at most, apart from signs and separators.
+    pub(super) fn padding(&self) -> usize {
+        self.width + self.precision.unwrap_or_default()
+    }
+
     /// Returns whether the fill character is a brace.
     pub(super) fn has_brace(&self) -> bool {
         matches!(self.fill, Some('{' | '}'))
@@ -132,9 +137,9 @@ impl Format {
         };
         // Leading zeros are grouped like other digits.
         if self.is_padded && self.align.is_none() {
-            while lead.len() + grouped(&digits).len() + end.len() < self.width {
-                digits.insert(0, '0');
-            }
+            let room = self.width.saturating_sub(lead.len() + end.len());
+            let separators = if self.separator.is_some() { room.saturating_sub(1) / (group + 1) } else { 0 };
+            digits = format!("{digits:0>count$}", count = room - separators);
         }
         Ok(self.pad(&lead, &(grouped(&digits) + &end), '>'))
     }

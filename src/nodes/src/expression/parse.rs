@@ -5,7 +5,9 @@ use winnow::prelude::*;
 use winnow::token::{any, one_of, take, take_till, take_while};
 
 use super::format::format;
-use super::{DEPTH_MAX, Excerpt, ExpressionError, Function, Operator, Part, TERMS_MAX, Term};
+use super::{
+    DEPTH_MAX, Excerpt, ExpressionError, Function, Operator, Part, SUFFIXES_MAX, TERMS_MAX, Term, VALUE_TERMS_MAX,
+};
 use crate::parsing::{Fault, Input};
 use crate::schema;
 
@@ -33,13 +35,23 @@ pub(super) fn refuse<T>(input: &Input<'_>, problem: impl Into<String>) -> Read<T
 }
 
 fn part(input: &mut Input<'_>) -> Read<Part> {
-    alt((
-        "{{".map(|_| Part::Text("{".to_owned())),
-        "}}".map(|_| Part::Text("}".to_owned())),
-        take_till(1.., ['{', '}']).map(|text: &str| Part::Text(text.to_owned())),
-        field,
-    ))
-    .parse_next(input)
+    let text = text(input);
+    if text.is_empty() { field(input) } else { Ok(Part::Text(text)) }
+}
+
+/// Parses the text up to the next expression, and removes its escapes.
+fn text(input: &mut Input<'_>) -> String {
+    // The first one is a brace before a space, which is no term although it is written like one.
+    const ESCAPES: [(&str, &str); 3] = [("{{{' '}", "{ "), ("{{", "{"), ("}}", "}")];
+    let mut text = String::new();
+    loop {
+        let (plain, rest) = input.input.split_at(input.input.find(['{', '}']).unwrap_or(input.input.len()));
+        text.push_str(plain);
+        input.input = rest;
+        let Some((escape, meaning)) = ESCAPES.iter().find(|(escape, _)| rest.starts_with(escape)) else { return text };
+        text.push_str(meaning);
+        input.input = &rest[escape.len()..];
+    }
 }
 
 /// Parses `{n1:02d}`.
@@ -54,6 +66,7 @@ fn field(input: &mut Input<'_>) -> Read<Part> {
         return refuse(input, "expected an expression between the braces");
     }
     input.state.parts = 0;
+    input.state.suffixes = 0;
     let term = term(input)?;
     // A conversion to text, as in Python. It has no effect, because results are texts anyway.
     opt("!s").parse_next(input)?;
@@ -122,12 +135,22 @@ fn close(input: &mut Input<'_>, sign: char, what: &str) -> Read<()> {
     }
 }
 
+/// Counts a term toward the limit of the whole value.
+fn count_term(input: &mut Input<'_>) -> Read<()> {
+    input.state.terms += 1;
+    if input.state.terms > VALUE_TERMS_MAX {
+        return refuse(input, format!("the expressions of one value can have at most {VALUE_TERMS_MAX} terms"));
+    }
+    Ok(())
+}
+
 fn operand(input: &mut Input<'_>) -> Read<Term> {
     spaces(input)?;
     input.state.parts += 1;
     if input.state.parts > TERMS_MAX {
         return refuse(input, format!("an expression can have at most {TERMS_MAX} terms"));
     }
+    count_term(input)?;
     match input.input.chars().next() {
         Some('(') => {
             any.parse_next(input)?;
@@ -229,10 +252,13 @@ fn prefix<'a>(input: &mut Input<'a>) -> Read<Prefix<Input<'a>, Term, Fault<Strin
 
 /// Parses the beginning of `[2:4]` or `.upper()`. The function that it returns parses the rest.
 fn postfix<'a>(input: &mut Input<'a>) -> Read<Postfix<Input<'a>, Term, Fault<String>>> {
-    match one_of(['[', '.']).parse_next(input)? {
-        '[' => Ok(Postfix(15, slice)),
-        _ => Ok(Postfix(15, call)),
+    let sign = one_of(['[', '.']).parse_next(input)?;
+    input.state.suffixes += 1;
+    if input.state.suffixes > SUFFIXES_MAX {
+        return refuse(input, format!("an expression can have at most {SUFFIXES_MAX} function calls and substrings"));
     }
+    count_term(input)?;
+    Ok(if sign == '[' { Postfix(15, slice) } else { Postfix(15, call) })
 }
 
 fn slice(input: &mut Input<'_>, text: Term) -> Read<Term> {

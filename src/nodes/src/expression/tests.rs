@@ -181,3 +181,24 @@ proptest! {
         prop_assert_eq!(value(&text), Ok(expected.to_string()));
     }
 }
+
+#[test]
+fn chains_of_calls_and_the_terms_of_a_value_are_limited() {
+    for suffix in [".upper()", "[:]"] {
+        let chain = |count| format!("{{node{}}}", suffix.repeat(count));
+        assert!(value(&chain(64)).is_ok());
+        // A long chain would overflow the stack.
+        assert!(Expression::parse(&chain(65)).is_err() && Expression::parse(&chain(20_000)).is_err());
+    }
+    assert_eq!(value(&"{n1}".repeat(1_024)), Ok("1".repeat(1_024)));
+    assert!(Expression::parse(&"{n1}".repeat(1_025)).is_err());
+
+    let braces = "{ }".repeat(5_000);
+    assert_eq!(value(&Expression::escape(braces.clone())), Ok(braces), "escapes are not terms");
+}
+
+#[test]
+fn leading_zeros_are_grouped_as_in_python() {
+    let padded = [3, 4, 5, 7, 8, 9].map(|width| value(&format!("{{n1:0{width},d}}")).expect("a value"));
+    assert_eq!(padded, ["001", "0,001", "0,001", "000,001", "0,000,001", "0,000,001"]);
+}

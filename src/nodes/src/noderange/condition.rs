@@ -1,6 +1,6 @@
 //! The predicates of a noderange: regular expressions on names, and attribute comparisons such as `location.rack=2`.
 
-use regex::{Regex, RegexBuilder};
+use regex::bytes::{Regex, RegexBuilder};
 
 use super::confluent::is_word;
 use crate::attributes::GROUPS;
@@ -12,6 +12,8 @@ const PATTERN_BYTES_MAX: usize = 1_024;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// The compiled size from which a pattern is large. Compiling one, such as `\w{15}`, takes milliseconds.
 const LARGE_BYTES: usize = 128 << 10;
+/// Maximum size of a compiled ASCII pattern in bytes.
+const ASCII_BYTES_MAX: usize = 16 << 10;
 /// Maximum nesting of groups in a pattern.
 const NESTED_MAX: u32 = 32;
 
@@ -25,33 +27,51 @@ pub(super) struct Pattern {
 impl Pattern {
     /// Parses a regular expression. A slash at the end, as xCAT users write it, is ignored.
     pub(super) fn new(text: &str) -> Result<Self, String> {
-        if text.is_empty() {
-            return Err("expected a pattern, such as ~^n1".to_owned());
-        }
-        if text.len() > PATTERN_BYTES_MAX {
-            return Err(format!("a pattern is limited to {PATTERN_BYTES_MAX} bytes"));
-        }
-        let text = text.strip_suffix('/').unwrap_or(text);
-        let build = |bytes_max| RegexBuilder::new(text).size_limit(bytes_max).nest_limit(NESTED_MAX).build();
-        let built = build(LARGE_BYTES);
+        let mut builder = builder(text)?;
+        let built = builder.size_limit(LARGE_BYTES).build();
         let is_large = matches!(built, Err(regex::Error::CompiledTooBig(_)));
-        let built = if is_large { build(COMPILED_BYTES_MAX) } else { built };
-        built.map(|regex| Self { regex, is_large }).map_err(|error| {
-            let message = error.to_string();
-            let cause = message.rsplit("error: ").next().unwrap_or_default().trim();
-            format!("invalid regular expression: {cause}")
-        })
+        let built = if is_large { builder.size_limit(COMPILED_BYTES_MAX).build() } else { built };
+        built.map(|regex| Self { regex, is_large }).map_err(invalid)
+    }
+
+    /// Parses a small regular expression without Unicode, which names do not contain. Ignoring the letter case of one
+    /// Unicode class takes milliseconds.
+    pub(super) fn ascii(text: &str) -> Result<Self, String> {
+        let mut flags = text.split("(?").skip(1).flat_map(|rest| rest.chars().take_while(char::is_ascii_alphabetic));
+        if flags.any(|flag| flag == 'u') {
+            return Err("a pattern for members cannot have the flag u".to_owned());
+        }
+        let built = builder(text)?.unicode(false).size_limit(ASCII_BYTES_MAX).build();
+        built.map(|regex| Self { regex, is_large: false }).map_err(invalid)
     }
 
     /// Returns whether a text matches.
     pub(super) fn fits(&self, text: &str) -> bool {
-        self.regex.is_match(text)
+        self.regex.is_match(text.as_bytes())
     }
 
     /// Returns the pattern if Confluent parses it as one word.
     pub(super) fn for_confluent(&self) -> Option<&str> {
         Some(self.regex.as_str()).filter(|text| is_word(text))
     }
+}
+
+fn builder(text: &str) -> Result<RegexBuilder, String> {
+    if text.is_empty() {
+        return Err("expected a pattern, such as ~^n1".to_owned());
+    }
+    if text.len() > PATTERN_BYTES_MAX {
+        return Err(format!("a pattern is limited to {PATTERN_BYTES_MAX} bytes"));
+    }
+    let mut builder = RegexBuilder::new(text.strip_suffix('/').unwrap_or(text));
+    builder.nest_limit(NESTED_MAX);
+    Ok(builder)
+}
+
+fn invalid(error: regex::Error) -> String {
+    let message = error.to_string();
+    let cause = message.rsplit("error: ").next().unwrap_or_default().trim();
+    format!("invalid regular expression: {cause}")
 }
 
 /// A comparison of an attribute, such as `location.rack=2`.

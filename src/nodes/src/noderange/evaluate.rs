@@ -2,10 +2,11 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use collective_types::name::natural_cmp;
 
-use super::name_ranges::{count, each, range};
+use super::name_ranges::{Piece, count, each, position, range};
 use super::syntax_hints::meant_as_range;
 use super::{
     Atom, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, Page, Selection, Step, Universe, WORK_MAX,
@@ -19,6 +20,8 @@ pub(super) const EVERYTHING: &str = "everything";
 const FEW: usize = 256;
 /// Maximum number of unknown names that a lenient expansion reports.
 const UNKNOWN_MAX: usize = 100;
+/// Maximum number of ranges that an expansion reports as [`Several`].
+const RANGES_NOTED_MAX: usize = 1_000;
 
 /// The result of an expansion that ignores names which do not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +44,7 @@ pub struct Several {
 }
 
 /// The interpretation of a word that is not itself a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Meaning {
     /// A group, written `@rack1`.
     MarkedGroup,
@@ -106,6 +109,25 @@ pub fn select(expression: &Expression, universe: &dyn Universe) -> Result<Vec<u3
 /// [`NAMES_MAX`] names.
 pub fn expand_names(expression: &Expression) -> Result<Vec<String>, NoderangeError> {
     Evaluation::new(None, false).expansion(expression).map(|expansion| expansion.names)
+}
+
+/// Like [`expand_lenient`], for a small universe. Once a few names have been looked up, the existing names are tested
+/// against each range instead, so the work does not depend on the size of the ranges.
+pub(super) fn test_names(
+    expression: &Expression,
+    universe: &dyn Universe,
+    reading: Reading,
+) -> Result<Expansion, NoderangeError> {
+    Evaluation { lookups_left: Some(FEW), reading, ..Evaluation::new(Some(universe), true) }.expansion(expression)
+}
+
+/// What the words of an expression can refer to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// Names and groups.
+    Full,
+    /// Only names, as in [`expand_names`]. Patterns and conditions are errors.
+    Spelled,
 }
 
 /// Returns the names if there are few and all exist. Most commands concern one node of very many.
@@ -247,7 +269,7 @@ impl<'u> Terms<'u> {
     pub(super) fn is_empty(&mut self, selection: &Selection) -> bool {
         let found = self.0.select(selection, false);
         let has_unknown_names = !std::mem::take(&mut self.0.unknown).is_empty();
-        self.0.several.clear();
+        self.0.take_several();
         // Unknown names have their own report.
         !has_unknown_names && found.is_ok_and(|found| found.is_empty())
     }
@@ -256,7 +278,7 @@ impl<'u> Terms<'u> {
     pub(super) fn evaluate(&mut self, atom: &Atom) -> Result<TermMatches, NoderangeProblem> {
         let found = self.0.find(atom, Operator::Union, &Set::default(), true);
         let unknown = std::mem::take(&mut self.0.unknown);
-        let several = std::mem::take(&mut self.0.several);
+        let several = self.0.take_several();
         Ok(TermMatches { count: found?.len(), unknown, several })
     }
 }
@@ -272,15 +294,20 @@ pub(super) struct TermMatches {
 struct Evaluation<'u> {
     universe: Option<&'u dyn Universe>,
     lenient: bool,
+    reading: Reading,
+    /// How many more names of ranges are looked up one by one; none for all of them.
+    lookups_left: Option<usize>,
     /// Every name of the universe, in natural order.
     names: Names,
     /// The index after the last name that was found, because ranges usually follow the order of the names.
     next: usize,
     /// The names written so far, if there is no universe.
-    spelt: Vec<String>,
-    places: BTreeMap<String, u32>,
+    spelt: Vec<Rc<str>>,
+    places: BTreeMap<Rc<str>, u32>,
     unknown: Vec<String>,
     several: Vec<Several>,
+    /// The words in `several`, which has each of them once.
+    noted: BTreeSet<(String, Meaning)>,
     work: usize,
 }
 
@@ -289,12 +316,15 @@ impl<'u> Evaluation<'u> {
         Self {
             universe,
             lenient,
+            reading: Reading::Full,
+            lookups_left: None,
             names: universe.map(|universe| Names::of(&universe.names())).unwrap_or_default(),
             next: 0,
             spelt: Vec::new(),
             places: BTreeMap::new(),
             unknown: Vec::new(),
             several: Vec::new(),
+            noted: BTreeSet::new(),
             work: 0,
         }
     }
@@ -368,9 +398,18 @@ impl<'u> Evaluation<'u> {
             )
         };
         match atom {
+            Atom::All | Atom::Pattern(_) | Atom::Comparison(_) | Atom::Names { is_group: true, .. }
+                if self.reading == Reading::Spelled =>
+            {
+                Err(needs_universe())
+            }
             Atom::Names { is_group, pieces, .. } => {
-                let mut found = Vec::with_capacity(count(pieces));
-                each(pieces, &mut String::new(), &mut |name| self.look_up(name, *is_group, is_added, &mut found))?;
+                let mut found = Vec::new();
+                let is_complete =
+                    self.visit(pieces, |this, name| this.look_up(name, *is_group, is_added, &mut found))?;
+                if !is_complete && !is_group {
+                    found.extend(self.existing_among(pieces));
+                }
                 Ok(found)
             }
             Atom::All => {
@@ -388,6 +427,35 @@ impl<'u> Evaluation<'u> {
             Atom::Comparison(comparison) => self.universe.ok_or_else(needs_universe)?.compare(comparison, &matters),
             Atom::Parentheses(_) => Ok(Vec::new()),
         }
+    }
+
+    /// Calls `look_up` with the names of a term, as long as lookups are left. Returns whether those were all of them.
+    fn visit(
+        &mut self,
+        pieces: &[Piece],
+        mut look_up: impl FnMut(&mut Self, &str) -> Result<(), NoderangeProblem>,
+    ) -> Result<bool, NoderangeProblem> {
+        // One name costs no more than its text, and may be a group.
+        let is_range = count(pieces) > 1;
+        let outcome = each(pieces, &mut String::new(), &mut |name| {
+            if is_range && let Some(left) = &mut self.lookups_left {
+                *left = left.checked_sub(1).ok_or(None)?;
+            }
+            look_up(self, name).map_err(Some)
+        });
+        match outcome {
+            Ok(()) => Ok(true),
+            Err(None) => Ok(false),
+            Err(Some(problem)) => Err(problem),
+        }
+    }
+
+    /// Returns the existing names that a term produces, in its order, without expanding it.
+    fn existing_among(&self, pieces: &[Piece]) -> Vec<u32> {
+        let places = (0_u32..).zip(self.names.iter());
+        let mut found: Vec<_> = places.filter_map(|(place, name)| Some((position(pieces, name)?, place))).collect();
+        found.sort_unstable();
+        found.into_iter().map(|(_, place)| place).collect()
     }
 
     /// Looks up one name: as an exact name, a group or a range.
@@ -417,7 +485,7 @@ impl<'u> Evaluation<'u> {
         }
         let pieces = match range(name) {
             Ok(Some(pieces)) => pieces,
-            Ok(None) if name == ALL => {
+            Ok(None) if name == ALL && self.reading == Reading::Full => {
                 self.note(is_added, EVERYTHING, Meaning::Group);
                 found.extend(0..self.names.len() as u32);
                 return self.spend(self.names.len());
@@ -426,17 +494,21 @@ impl<'u> Evaluation<'u> {
             Ok(None) | Err(_) => return self.miss(name, universe.kind()),
         };
         self.note(is_added, name, Meaning::Range);
-        each(&pieces, &mut String::new(), &mut |name| {
-            self.spend(1)?;
-            if let Some(place) = self.place(name) {
+        let is_complete = self.visit(&pieces, |this, name| {
+            this.spend(1)?;
+            if let Some(place) = this.place(name) {
                 found.push(place);
                 Ok(())
-            } else if self.take_group(name, found)? {
+            } else if this.take_group(name, found)? {
                 Ok(())
             } else {
-                self.miss(name, universe.kind())
+                this.miss(name, universe.kind())
             }
-        })
+        })?;
+        if !is_complete {
+            found.extend(self.existing_among(&pieces));
+        }
+        Ok(())
     }
 
     /// Adds a name that need not exist.
@@ -446,11 +518,13 @@ impl<'u> Evaluation<'u> {
         }
         let is_address = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
         let pieces = if is_address { None } else { range(name)? };
+        self.spend(pieces.as_deref().map_or(0, count))?;
         let mut take = |name: &str| {
+            let name = Rc::<str>::from(name);
             let new = self.spelt.len() as u32;
-            let place = *self.places.entry(name.to_owned()).or_insert(new);
+            let place = *self.places.entry(Rc::clone(&name)).or_insert(new);
             if place == new {
-                self.spelt.push(name.to_owned());
+                self.spelt.push(name);
             }
             found.push(place);
             // Allow twice the limit, because excluded names are counted too.
@@ -471,6 +545,9 @@ impl<'u> Evaluation<'u> {
 
     /// Adds the nodes of a group. Returns whether the group exists.
     fn take_group(&mut self, name: &str, found: &mut Vec<u32>) -> Result<bool, NoderangeProblem> {
+        if self.reading == Reading::Spelled {
+            return Ok(false);
+        }
         let Some(nodes) = self.universe.map_or(Ok(None), |universe| universe.group(name))? else { return Ok(false) };
         self.spend(nodes.len())?;
         found.extend(nodes);
@@ -479,9 +556,16 @@ impl<'u> Evaluation<'u> {
 
     /// Records that a word adds names other than itself.
     fn note(&mut self, is_added: bool, word: &str, meaning: Meaning) {
-        if is_added {
+        // Brackets can produce any number of ranges, but only as many groups as exist.
+        let has_room = meaning != Meaning::Range || self.several.len() < RANGES_NOTED_MAX;
+        if is_added && has_room && self.noted.insert((word.to_owned(), meaning)) {
             self.several.push(Several { word: word.to_owned(), meaning });
         }
+    }
+
+    fn take_several(&mut self) -> Vec<Several> {
+        self.noted.clear();
+        std::mem::take(&mut self.several)
     }
 
     fn miss(&mut self, name: &str, kind: &'static str) -> Result<(), NoderangeProblem> {

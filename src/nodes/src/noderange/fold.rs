@@ -1,6 +1,9 @@
 //! Folds a set of names into a compact noderange in Confluent's syntax, such as `n[1:3,5]`: the inverse of expansion.
 
-use collective_types::name::natural_cmp;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use collective_types::name::{NODE_NAME_BYTES_MAX, natural_cmp};
 
 use super::name_ranges::{DIGITS_MAX, split_numbers};
 
@@ -17,35 +20,50 @@ pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 pub fn fold_blocks<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let mut parts = runs(names, 2);
     let numbers = parts.iter().map(|part| split_spans(part).len()).max().unwrap_or_default();
-    for place in (0..numbers).rev() {
-        let mut merged: Vec<(Option<String>, Vec<Number>, String)> = Vec::new();
-        for part in parts {
-            let spans = split_spans(&part);
-            let number = spans.get(place).and_then(|(start, end)| Number::of(&part[*start..*end]));
-            let key = spans.get(place).map(|(start, end)| format!("{}*{}", &part[..*start], &part[*end..]));
-            let same = merged.iter_mut().find(|(other, numbers, _)| {
-                key.is_some()
-                    && *other == key
-                    && numbers.last().zip(number).is_some_and(|(last, next)| next.fits(*last))
-            });
-            match (same, number) {
-                (Some((_, numbers, _)), Some(number)) => numbers.push(number),
-                _ => merged.push((key, number.into_iter().collect(), part)),
-            }
-        }
-        parts = merged
-            .into_iter()
-            .map(|(key, numbers, part)| match (key, &numbers[..]) {
-                (Some(key), [first, others @ .., _]) => {
-                    let mut column = Column::new(*first);
-                    others.iter().chain(numbers.last()).for_each(|number| column.push(*number));
-                    key.replacen('*', &column.text(), 1)
-                }
-                _ => part,
-            })
-            .collect();
+    // Each number takes a pass over all names, and no node has more numbers than this in its name.
+    for place in (0..numbers.min(NODE_NAME_BYTES_MAX.div_ceil(2))).rev() {
+        parts = merge_at(parts, place);
     }
     parts.join(",")
+}
+
+/// Folded names that differ only in one number.
+struct Block {
+    /// The first of them.
+    part: String,
+    /// The position of the number in it, and its values.
+    varying: Option<(Range<usize>, Column)>,
+}
+
+/// Combines the folded names that differ only in the number with this index.
+fn merge_at(parts: Vec<String>, place: usize) -> Vec<String> {
+    let mut blocks: Vec<Block> = Vec::new();
+    // The indices of the blocks, by the texts around the number. There are several if its widths differ.
+    let mut similar: BTreeMap<(String, String), Vec<usize>> = BTreeMap::new();
+    for part in parts {
+        let span = split_spans(&part).get(place).map(|(start, end)| *start..*end);
+        let Some((number, span)) = span.and_then(|span| Some((Number::of(&part[span.clone()])?, span))) else {
+            blocks.push(Block { part, varying: None });
+            continue;
+        };
+        let indices = similar.entry((part[..span.start].to_owned(), part[span.end..].to_owned())).or_default();
+        let fits = |block: &Block| block.varying.as_ref().is_some_and(|(_, column)| number.fits(column.last));
+        let index = indices.iter().copied().find(|index| fits(&blocks[*index]));
+        if let Some((_, column)) = index.and_then(|index| blocks[index].varying.as_mut()) {
+            column.push(number);
+        } else {
+            indices.push(blocks.len());
+            blocks.push(Block { part, varying: Some((span, Column::new(number))) });
+        }
+    }
+
+    let text = |Block { mut part, varying }| {
+        if let Some((span, column)) = varying {
+            part.replace_range(span, &column.text());
+        }
+        part
+    };
+    blocks.into_iter().map(text).collect()
 }
 
 /// Returns a noderange in the notation of messages and reports: `n[1:3]` becomes `n[1-3]`, which selects the same
@@ -75,9 +93,10 @@ fn split_spans(part: &str) -> Vec<(usize, usize)> {
     while let Some(found) = part[at..].find(|sign: char| sign == '[' || sign.is_ascii_digit()) {
         let start = at + found;
         let rest = &part[start..];
-        let length = match rest.find(']') {
-            Some(end) if rest.starts_with('[') => end + 1,
-            _ => rest.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(rest.len()).max(1),
+        let length = if rest.starts_with('[') {
+            rest.find(']').map_or(rest.len(), |end| end + 1)
+        } else {
+            rest.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(rest.len())
         };
         spans.push((start, start + length));
         at = start + length;
@@ -94,30 +113,42 @@ fn runs<'a>(names: impl IntoIterator<Item = &'a str>, least: usize) -> Vec<Strin
     names.sort_unstable_by(|a, b| natural_cmp(a, b));
     names.dedup();
     let names: Vec<Named<'_>> = names.into_iter().map(|name| (name, Shape::of(name))).collect();
+
     let mut folded = Vec::new();
-    add_rows(&names, 0, least, &mut folded);
+    let mut done = 0;
+    for row in rows(&names, least) {
+        add_runs(&names[done..row.start], &mut folded);
+        done = row.end;
+        add_runs(&names[row], &mut folded);
+    }
+    add_runs(&names[done..], &mut folded);
     folded
 }
 
-/// Adds the rows of names that differ in the number `back` places before their last one, and those between the rows by
-/// an earlier number.
-fn add_rows(names: &[Named<'_>], back: usize, least: usize, folded: &mut Vec<String>) {
-    if names.len() < least || names.iter().flat_map(|(_, shape)| shape).all(|shape| shape.numbers.len() <= back) {
-        return add_runs(names, folded);
+/// Returns the rows of at least `least` neighbors that differ in one and the same number, in order.
+fn rows(names: &[Named<'_>], least: usize) -> Vec<Range<usize>> {
+    let link = |pair: &[Named<'_>]| pair[0].1.as_ref()?.varying_number(pair[1].1.as_ref()?);
+    let links: Vec<Option<usize>> = names.windows(2).map(link).collect();
+    let mut chains = Vec::new();
+    let mut at = 0;
+    for chain in links.chunk_by(|one, next| one == next) {
+        chains.extend(chain[0].map(|back| (back, at..at + chain.len() + 1)));
+        at += chain.len();
     }
-    let are_in_row = |(_, one): &Named<'_>, (_, next): &Named<'_>| {
-        one.as_ref().zip(next.as_ref()).is_some_and(|(one, next)| one.is_followed_by(next, back))
-    };
-    let (mut done, mut at) = (0, 0);
-    for row in names.chunk_by(are_in_row) {
+
+    // Adjacent chains share a name. It goes to the one that varies in the later number.
+    chains.sort_by_key(|(back, _)| *back);
+    let mut is_taken = vec![false; names.len()];
+    let mut rows = Vec::new();
+    for (_, chain) in chains {
+        let row = chain.start + usize::from(is_taken[chain.start])..chain.end - usize::from(is_taken[chain.end - 1]);
         if row.len() >= least {
-            add_rows(&names[done..at], back + 1, least, folded);
-            add_runs(row, folded);
-            done = at + row.len();
+            is_taken[row.clone()].fill(true);
+            rows.push(row);
         }
-        at += row.len();
     }
-    add_rows(&names[done..], back + 1, least, folded);
+    rows.sort_by_key(|row| row.start);
+    rows
 }
 
 /// Adds names in natural order, as Confluent folds them.
@@ -197,14 +228,16 @@ impl<'a> Shape<'a> {
         (!numbers.is_empty()).then_some(Self { texts, numbers })
     }
 
-    /// Returns whether the next name differs only in the number `back` places before the last, and fits into its
-    /// bracket.
-    fn is_followed_by(&self, next: &Self, back: usize) -> bool {
-        let mut pairs = self.numbers.iter().zip(&next.numbers).rev().enumerate();
-        self.numbers.len() == next.numbers.len()
-            && back < self.numbers.len()
-            && self.texts == next.texts
-            && pairs.all(|(place, (one, next))| if place == back { next.follows(*one) } else { one == next })
+    /// Returns the only number in which the next name differs, counted back from the last one, if it fits into the
+    /// same bracket.
+    fn varying_number(&self, next: &Self) -> Option<usize> {
+        if self.numbers.len() != next.numbers.len() || self.texts != next.texts {
+            return None;
+        }
+        let pairs = self.numbers.iter().zip(&next.numbers).rev().enumerate();
+        let mut differing = pairs.filter(|(_, (one, next))| one != next);
+        let (back, (one, next)) = differing.next()?;
+        (differing.next().is_none() && next.follows(*one)).then_some(back)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Parses and expands name ranges: brackets (`n[1-20]`), two endpoints (`n1-n20`), and a name with a count (`n1+19`).
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use collective_types::name::NODE_NAME_BYTES_MAX;
@@ -80,6 +81,19 @@ impl Numbers {
     fn count(self) -> usize {
         ((self.to - self.from) / self.step) as usize + 1
     }
+
+    /// Returns the length of a number as it is written here.
+    fn length_of(self, number: u64) -> usize {
+        self.width.max(number.checked_ilog10().map_or(1, |log| log as usize + 1))
+    }
+
+    /// Returns the index of the number that is written exactly like this.
+    fn position(self, digits: &str) -> Option<usize> {
+        let number: u64 = digits.parse().ok()?;
+        let offset = number.checked_sub(self.from)?;
+        let is_included = number <= self.to && offset.is_multiple_of(self.step);
+        (is_included && self.length_of(number) == digits.len()).then_some((offset / self.step) as usize)
+    }
 }
 
 impl Choice {
@@ -87,6 +101,30 @@ impl Choice {
         match self {
             Self::Word(_) => 1,
             Self::Numbers(numbers) => numbers.count(),
+        }
+    }
+
+    /// Returns the length of its longest text in bytes.
+    fn longest(&self) -> usize {
+        match self {
+            Self::Word(word) => word.len(),
+            Self::Numbers(numbers) => numbers.length_of(numbers.to),
+        }
+    }
+
+    /// Calls `found` with the length and the index of each of its texts with which `rest` begins.
+    fn each_prefix(&self, rest: &str, mut found: impl FnMut(usize, usize)) {
+        match self {
+            Self::Word(word) if rest.starts_with(word) => found(word.len(), 0),
+            Self::Word(_) => {}
+            Self::Numbers(numbers) => {
+                let digits = rest.bytes().take(self.longest()).take_while(u8::is_ascii_digit).count();
+                for length in 1..=digits {
+                    if let Some(index) = numbers.position(&rest[..length]) {
+                        found(length, index);
+                    }
+                }
+            }
         }
     }
 
@@ -157,6 +195,49 @@ pub(super) fn each<E>(
     Ok(())
 }
 
+/// Returns the index at which [`each`] would first produce a name, without producing any.
+pub(super) fn position(pieces: &[Piece], name: &str) -> Option<usize> {
+    // The lengths of the prefixes of the name that the pieces so far produce, each with its first index.
+    let mut prefixes = BTreeMap::from([(0, 0)]);
+    for piece in pieces {
+        let mut longer = BTreeMap::new();
+        for (length, index) in prefixes {
+            match piece {
+                Piece::Literal(text) if name[length..].starts_with(text) => {
+                    longer.insert(length + text.len(), index);
+                }
+                Piece::Literal(_) => {}
+                Piece::Choice(choices) => {
+                    let mut start = index * count_choices(choices);
+                    for choice in choices {
+                        choice.each_prefix(&name[length..], |more, offset| {
+                            let first = longer.entry(length + more).or_insert(usize::MAX);
+                            *first = (start + offset).min(*first);
+                        });
+                        start += choice.count();
+                    }
+                }
+            }
+        }
+        prefixes = longer;
+    }
+    prefixes.get(&name.len()).copied()
+}
+
+/// Returns the length of the longest name that the pieces produce, in bytes.
+pub(super) fn longest(pieces: &[Piece]) -> usize {
+    let length = |piece: &Piece| match piece {
+        Piece::Literal(text) => text.len(),
+        Piece::Choice(choices) => choices.iter().map(Choice::longest).max().unwrap_or_default(),
+    };
+    pieces.iter().map(length).sum()
+}
+
+/// Refuses a range that would produce a name which no node can have.
+pub(super) fn check_length(pieces: &[Piece]) -> Result<(), NoderangeProblem> {
+    if longest(pieces) > NODE_NAME_BYTES_MAX { Err(NoderangeProblem::NameTooLong) } else { Ok(()) }
+}
+
 /// Returns how many names the pieces produce.
 pub(super) fn count(pieces: &[Piece]) -> usize {
     pieces.iter().fold(1, |product: usize, piece| match piece {
@@ -172,6 +253,9 @@ pub(super) fn count_choices(choices: &[Choice]) -> usize {
 /// Parses one item in brackets: a number, a word, or `1-9`, `1:9`, `1..9`, each with an optional step: `1:9:2` or
 /// `1-9/2`.
 pub(super) fn item(item: &str) -> Result<Choice, NoderangeProblem> {
+    if item.len() > NODE_NAME_BYTES_MAX {
+        return Err(NoderangeProblem::NameTooLong);
+    }
     let plain = item.replace("..", ":").replace(['-', '/'], ":");
     let ends: Vec<&str> = plain.split(':').collect();
     if let [word] = ends[..] {
@@ -199,7 +283,7 @@ fn number(digits: &str) -> Option<u64> {
 ///
 /// # Errors
 /// [`NoderangeProblem::Syntax`] when the ends match but run backwards, or when a colon is left, which no name contains;
-/// [`TooMany`].
+/// [`TooMany`]; [`NoderangeProblem::NameTooLong`].
 pub(super) fn range(name: &str) -> Result<Option<Vec<Piece>>, NoderangeProblem> {
     if name.len() > RANGE_BYTES_MAX {
         return Ok(None);
@@ -234,11 +318,13 @@ fn following(first: &str, more: &str) -> Result<Vec<Piece>, NoderangeProblem> {
     };
     let Some(from) = number(parts[last]) else { return Err(TooMany) };
     let numbers = Numbers::new(from, from + more, 1, parts[last].len())?;
-    Ok(vec![
+    let pieces = vec![
         Piece::Literal(parts[..last].concat()),
         Piece::Choice(vec![Choice::Numbers(numbers)]),
         Piece::Literal(parts[last + 1..].concat() + domain),
-    ])
+    ];
+    check_length(&pieces)?;
+    Ok(pieces)
 }
 
 fn between(left: &str, right: &str) -> Result<Option<Vec<Piece>>, NoderangeProblem> {

@@ -9,12 +9,12 @@ use winnow::prelude::*;
 use winnow::token::{any, take_till, take_while};
 
 use super::condition::{Comparison, Pattern};
-use super::name_ranges::{Choice, Piece, count, count_choices, item};
+use super::name_ranges::{Choice, Piece, check_length, count, count_choices, item, longest};
 use super::{
-    Atom, EXPRESSION_BYTES_MAX, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, PIECES_MAX, Page,
-    Selection, Step, WORK_MAX, syntax_hints,
+    Atom, EXPRESSION_BYTES_MAX, Expression, NAME_BYTES_TOTAL_MAX, NAMES_MAX, NoderangeError, NoderangeProblem,
+    Operator, PIECES_MAX, Page, Selection, Step, WORK_MAX, syntax_hints,
 };
-use crate::parsing::{Fault, Input};
+use crate::parsing::{Fault, Input, Usage};
 
 use NoderangeProblem::TooMany;
 
@@ -24,6 +24,10 @@ const DEPTH_MAX: usize = 16;
 const COSTLY_MAX: usize = 64;
 /// The cost of a large pattern, as a number of such parts.
 const LARGE_PATTERN_COST: usize = 8;
+/// Maximum number of terms in a restricted noderange. It suffices to list the members of the largest collective.
+const RESTRICTED_TERMS_MAX: usize = 1_024;
+/// The cost of a pattern in a restricted noderange, as a number of such terms.
+const RESTRICTED_PATTERN_COST: usize = 128;
 
 type Read<T> = Result<T, Fault<NoderangeProblem>>;
 
@@ -33,10 +37,22 @@ type Read<T> = Result<T, Fault<NoderangeProblem>>;
 /// [`NoderangeError`] with the position: [`NoderangeProblem::Syntax`] for an invalid noderange, and [`TooMany`] for
 /// brackets with too many names, which are not expanded.
 pub fn parse(text: &str) -> Result<Expression, NoderangeError> {
+    parse_with(text, Usage::default())
+}
+
+/// Parses a noderange within the lower limits of a list of members, which keep it fast enough for the event loop.
+///
+/// # Errors
+/// The same as [`parse`], and also at a condition, at a pattern with Unicode classes, and for too many terms.
+pub fn parse_restricted(text: &str) -> Result<Expression, NoderangeError> {
+    parse_with(text, Usage { is_restricted: true, ..Usage::default() })
+}
+
+fn parse_with(text: &str, state: Usage) -> Result<Expression, NoderangeError> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(NoderangeError::new(text, 0, NoderangeProblem::syntax("the noderange is too long")));
     }
-    let mut input = Input { input: text, state: Default::default() };
+    let mut input = Input { input: text, state };
     let read = selection(&mut input, None);
     let selection = read.map_err(|Fault { left, problem }| {
         let problem = problem.unwrap_or_else(|| NoderangeProblem::syntax("unexpected character"));
@@ -71,6 +87,16 @@ fn spend_large(input: &mut Input<'_>) -> Read<()> {
                 {COSTLY_MAX} patterns, conditions and parentheses"
         );
         return refuse(input, format!("{cause}; [a-z0-9] is much smaller than \\w"));
+    }
+    Ok(())
+}
+
+/// Counts terms toward the limit of a restricted noderange.
+fn spend_terms(input: &mut Input<'_>, terms: usize) -> Read<()> {
+    input.state.terms += terms;
+    if input.state.is_restricted && input.state.terms > RESTRICTED_TERMS_MAX {
+        let limit = format!("a list of members is limited to {RESTRICTED_TERMS_MAX} terms");
+        return refuse(input, format!("{limit}; use a group or a range, such as everything or mgt[1-9]"));
     }
     Ok(())
 }
@@ -143,6 +169,7 @@ fn page(input: &mut Input<'_>) -> Read<Option<Page>> {
 }
 
 fn atom(input: &mut Input<'_>, operator: Operator) -> Read<Atom> {
+    spend_terms(input, 1)?;
     let start = *input;
     match input.input.chars().next() {
         Some('(') => {
@@ -159,13 +186,15 @@ fn atom(input: &mut Input<'_>, operator: Operator) -> Read<Atom> {
         }
         Some('~' | '/') => {
             spend(input)?;
+            spend_terms(input, RESTRICTED_PATTERN_COST - 1)?;
             any.parse_next(input)?;
             let at = *input;
             let text = written(input)?;
             if text.contains(char::is_whitespace) {
                 return refuse(&at, "names cannot contain spaces; separate them with commas");
             }
-            let pattern = Pattern::new(text).or_else(|problem| refuse(&at, problem))?;
+            let pattern = if input.state.is_restricted { Pattern::ascii(text) } else { Pattern::new(text) };
+            let pattern = pattern.or_else(|problem| refuse(&at, problem))?;
             if pattern.is_large {
                 spend_large(input)?;
             }
@@ -197,6 +226,9 @@ fn comparison(input: &mut Input<'_>) -> Read<Option<Comparison>> {
             return Ok(None);
         }
     };
+    if input.state.is_restricted {
+        return refuse(&start, "members have no attributes");
+    }
     spend(input)?;
     let at = *input;
     let value = written(input)?;
@@ -272,7 +304,15 @@ fn names(input: &mut Input<'_>) -> Read<Atom> {
             refuse(&start, "an exclusion cannot come first; write NAMES,-NAMES")
         }
         Some(_) => {
+            // One name costs no more than its text, and may be a range between two names.
+            if pieces.iter().any(|piece| matches!(piece, Piece::Choice(_))) {
+                check_length(&pieces).map_err(|problem| Fault::at(&start, problem))?;
+            }
             charge(input, &start, count(&pieces))?;
+            input.state.name_bytes += count(&pieces) * longest(&pieces);
+            if input.state.name_bytes > NAME_BYTES_TOTAL_MAX {
+                return Err(Fault::at(&start, NoderangeProblem::NamesTooLarge));
+            }
             Ok(Atom::Names { is_group, pieces, idle_exclusions })
         }
     }
@@ -316,10 +356,13 @@ fn brackets(input: &mut Input<'_>, idle_exclusions: &mut Vec<String>) -> Read<Ve
         let named = count_choices(std::slice::from_ref(&choice));
         charge(input, &at, named)?;
         if operator == Operator::Union {
+            spend_terms(input, 1)?;
             choices.push(choice);
         } else {
             let count_before = count_choices(&choices);
             charge(input, &at, count_before)?;
+            // Unlike a union, this spells out both sides.
+            spend_terms(input, count_before + named)?;
             let named: BTreeSet<String> = choice.texts().into_iter().collect();
             let stays = |text: &String| named.contains(text) == (operator == Operator::Intersect);
             choices = choices.iter().flat_map(Choice::texts).filter(stays).map(Choice::Word).collect();

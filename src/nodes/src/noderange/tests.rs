@@ -352,6 +352,41 @@ fn too_many_names_are_rejected_before_expansion() {
 }
 
 #[test]
+fn a_range_of_overlong_names_is_rejected_before_expansion() {
+    let letters = |count| "a".repeat(count);
+    assert_eq!(names(&format!("{}[1-100]", letters(250))).expect("253 bytes").len(), 100);
+    assert_eq!(names(&format!("{0}1-{0}9", letters(252))).expect("253 bytes").len(), 9);
+    for text in [
+        format!("{}[1-1000]", letters(250)),
+        format!("[1-9]{}", letters(253)),
+        format!("[{},-1]", letters(254)),
+        format!("{}9+1", letters(252)),
+    ] {
+        assert_eq!(names(&text).expect_err(&text).problem, NoderangeProblem::NameTooLong, "{text}");
+    }
+
+    let longest = format!("{}[1-100000]", letters(247));
+    assert!(parse(&longest).is_ok());
+    assert_eq!(problem(&format!("{longest},-{longest}")), NoderangeProblem::NamesTooLarge);
+}
+
+#[test]
+fn repeated_ranges_count_toward_the_limit_of_new_names() {
+    let repeated = format!("n[{}]+99999", ["1"; 1_000].join(","));
+    assert_eq!(names(&repeated).expect_err("a hundred million names").problem, NoderangeProblem::TooMany);
+}
+
+#[test]
+fn folding_takes_linear_time() {
+    // With quadratic work, neither of these would end within hours.
+    let long: Vec<String> = ["x", "y", "z"].iter().map(|end| "a1".repeat(300_000) + end).collect();
+    assert_eq!(fold(long.iter().map(String::as_str)), long.join(","));
+    let letters = |number: u32| number.to_string().bytes().map(|digit| char::from(digit + 49)).collect::<String>();
+    let unrelated: Vec<String> = (100_000..200_000).map(|number| letters(number) + "1").collect();
+    assert_eq!(fold_blocks(unrelated.iter().map(String::as_str)), unrelated.join(","));
+}
+
+#[test]
 fn candidates_that_are_not_members_are_reported_separately() {
     let members: BTreeSet<MemberName> = ["mgt1", "mgt2"].map(|name| MemberName::new(name).expect("a name")).into();
     let found = expand_lenient(&parse("mgt3,mgt[2-4],mgt1,rack1").expect("a noderange"), &members).expect("names");

@@ -82,8 +82,7 @@ impl ForeignCandidates {
 
 /// An empty value says that a node should not be managed, and one that cannot be parsed has a note of its own.
 fn selects_no_member(value: &str, members: &BTreeSet<MemberName>) -> bool {
-    let selected = noderange::parse(value).and_then(|parsed| noderange::expand_lenient(&parsed, members));
-    !value.is_empty() && selected.is_ok_and(|selected| selected.names.is_empty())
+    !value.is_empty() && noderange::select_members(value, members).is_ok_and(|selected| selected.members.is_empty())
 }
 
 /// Returns the candidates that a node has in an inventory: its own, or those of its first group that has any.

@@ -73,6 +73,10 @@ impl<'a> MemberRename<'a> {
         if range == self.from {
             return result.push_str(&term.replace(range, self.to));
         }
+        // Only a term with the old name is worth expanding.
+        if !noderange::spelled_members(range, &self.old_names).iter().any(|name| name.as_str() == self.from) {
+            return result.push_str(term);
+        }
         let names = noderange::parse(range).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
         if names.len() > SPELLED_OUT_MAX || !names.iter().any(|name| name == self.from) {
             return result.push_str(term);
@@ -88,7 +92,7 @@ impl<'a> MemberRename<'a> {
 
 /// Returns the members that a list selects; none if it is invalid.
 fn expand(list: &str, members: &BTreeSet<MemberName>) -> Option<Vec<String>> {
-    Some(noderange::expand_lenient(&noderange::parse(list).ok()?, members).ok()?.names)
+    Some(noderange::select_members(list, members).ok()?.members.iter().map(ToString::to_string).collect())
 }
 
 #[cfg(test)]

@@ -35,7 +35,8 @@ impl Placement for RosterPlacement {
 
     fn managers(&self, node: &NodeName, manager: &str, candidates: &str) -> addresses::Managers {
         let owner = self.roster.sites().of_name(node);
-        let mut names = narrow(&self.roster, owner, candidates, listed(&self.members, candidates));
+        let selected = noderange::select_members(candidates, &self.members).unwrap_or_default().members;
+        let mut names = narrow(&self.roster, owner, candidates, selected);
         names.extend(MemberName::new(manager).ok().filter(|name| may_be_pinned(&self.roster, owner, name)));
         // A node that nobody manages is still on its owner's network.
         if names.is_empty() {
@@ -43,12 +44,6 @@ impl Placement for RosterPlacement {
         }
         addresses::Managers::of(&names)
     }
-}
-
-/// Returns the members that a list of candidates selects.
-fn listed(members: &BTreeSet<MemberName>, candidates: &str) -> Vec<MemberName> {
-    let found = noderange::parse(candidates).and_then(|parsed| noderange::expand_lenient(&parsed, members));
-    found.iter().flat_map(|found| &found.names).filter_map(|name| MemberName::new(name).ok()).collect()
 }
 
 #[cfg(test)]

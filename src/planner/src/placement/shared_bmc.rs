@@ -3,7 +3,7 @@
 
 use collective_db::{Entity, Values};
 use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM, Endpoint, bmc_key};
-use collective_nodes::attributes::{self, GROUPS, Lineage, Origin, values_of};
+use collective_nodes::attributes::{self, GROUPS, Lineage, Origin, values_within};
 use collective_nodes::schema::CONTROLLER;
 use collective_protocols::election::Grouping;
 use collective_types::manager_record::ManagerRecord;
@@ -11,6 +11,10 @@ use collective_types::name::NodeName;
 use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
+
+/// How much text the expressions in the address of a BMC may process in an election, which runs in the event loop. A
+/// node that needs more is placed by itself.
+const WORK_BYTES_MAX: usize = 4 << 10;
 
 /// Returns a name for the BMC of a node that is one of several systems behind it, and how the node is to be placed.
 pub(crate) fn shared_bmc(
@@ -22,7 +26,8 @@ pub(crate) fn shared_bmc(
     if !lineage.get(CONTROLLER)?.value.contains('/') && lineage.get(BMC_SYSTEM).is_none() {
         return None;
     }
-    let [address, port, system] = values_of(lineage, node, &[CONTROLLER, BMC_PORT, BMC_SYSTEM]).try_into().ok()?;
+    let [address, port, system] =
+        values_within(lineage, node, &[CONTROLLER, BMC_PORT, BMC_SYSTEM], WORK_BYTES_MAX).try_into().ok()?;
     if Endpoint::parse(&address)?.system.is_none() && system.is_empty() {
         return None;
     }

@@ -10,8 +10,8 @@ pub fn narrow(roster: &Roster, owner: Option<&Site>, candidates: &str, selected:
         return selected.into_iter().filter(|name| belongs_to(roster, owner, name)).collect();
     }
     // A site's member manages another node only if the list spells out its name, or offers nobody else.
-    let named = noderange::parse(candidates).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
-    let is_meant = |name: &&MemberName| belongs_to(roster, None, name) || named.iter().any(|it| it == name.as_str());
+    let named = noderange::spelled_members(candidates, &selected.iter().cloned().collect());
+    let is_meant = |name: &&MemberName| belongs_to(roster, None, name) || named.contains(name);
     let meant: Vec<_> = selected.iter().filter(is_meant).cloned().collect();
     let has_manager = meant.iter().any(|name| roster.by_name(name).is_some_and(|member| member.role.manages()));
     if has_manager { meant } else { selected }

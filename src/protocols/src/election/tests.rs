@@ -243,6 +243,16 @@ fn unknown_names_are_reported_and_stop_nothing() {
 }
 
 #[test]
+fn a_stored_list_beyond_the_limits_selects_no_member_but_leaves_the_node_with_its_holder() {
+    let n1 = node("n1");
+    let list = format!("mgt[1-3],-{}[1-99990]", "a".repeat(4_000));
+    let unheld = ElectionInput { candidates: Some(&list), ..contest(&n1) };
+    let verdict = run(&unheld, "123");
+    assert!(verdict.desired.is_none() && matches!(verdict.reason, Reason::Unreadable(_)), "{verdict:?}");
+    assert_eq!(run(&ElectionInput { holder: held_by(2), ..unheld }, "123").desired, Some(name("mgt2")));
+}
+
+#[test]
 fn the_r10_claim_delay_counts_higher_ranked_candidates_except_the_last_holder() {
     let n1 = node("n1");
     let contest = ElectionInput { candidates: Some("mgt[1-5]"), holder: held_by(2), ..contest(&n1) };

@@ -247,6 +247,29 @@ mod tests {
     }
 
     #[test]
+    fn many_large_dynamic_groups_are_listed_but_one_group_cannot_combine_them_all() {
+        let mut memory = Memory::default();
+        let name = |number| collective_types::name::NodeName::new(&format!("n{number}")).expect("a name");
+        memory.nodes.extend((0..10_000).map(|number| (name(number), Default::default())));
+        let mut define = |name: String, range: String| {
+            memory.groups.insert(GroupName::new(&name).expect("a name"), [(NODERANGE.to_owned(), range)].into());
+        };
+        for rack in 1..=22 {
+            (1..=49).for_each(|number| define(format!("r{rack}g{number}"), EVERYTHING.to_owned()));
+            define(format!("rack{rack}"), format!("r{rack}g[1-49]"));
+        }
+        define("some".to_owned(), "rack[1-9]".to_owned());
+        define("most".to_owned(), "rack[1-22]".to_owned());
+
+        let nodes = crate::attributes::Nodes::new(&memory);
+        let count = |text| nodes.select(&noderange::parse(text).expect(text)).map(|found| found.len());
+
+        assert!(count("most").is_err());
+        assert_eq!(count("some"), Ok(10_000));
+        assert_eq!(count("rack[1-22]"), Ok(10_000));
+    }
+
+    #[test]
     fn groups_that_all_match_one_another_fail_quickly() {
         let mut memory = Memory::default();
         set(&mut memory, node("n1"), &[]);
