@@ -7,8 +7,10 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 
 use nix::unistd::Uid;
+use serde_json::{Value, json};
 
 use crate::rights::words;
+use crate::socket_http;
 use crate::test_member::{Plan, TestMember, clean, collective, run};
 
 /// Starts a member with n1 and n2 in rack1, which belong to physics, and n3 in rack2.
@@ -62,13 +64,35 @@ fn config_check_accepts_only_usable_addresses() {
 }
 
 #[test]
-fn a_typed_password_in_a_plain_attribute_gets_a_warning_with_the_safe_name() {
+fn a_typed_password_in_a_plain_attribute_is_refused_with_the_safe_name() {
     let member = start();
-    for command in ["attrib n1", "attrib --group rack1", "node define n7", "group define g"] {
-        let notes = reports(&member, &format!("{command} custom.pduPass=made-up"), 0, "custom.nodesecret.pduPass");
-        assert!(!notes.contains("made-up"), "{notes}");
+    let commands = ["attrib n1 -y", "attrib --group rack1", "node define n7 -y", "group define g", "claim n8"];
+    for command in commands {
+        // When the member stops, its files are searched for this value.
+        let notes = reports(&member, &format!("{command} custom.pduPass=hush-2"), 107, "custom.nodesecret.pduPass");
+        assert!(!notes.contains("hush-2"), "{notes}");
     }
-    reports(&member, "attrib n1 info.note=https://root:made-up@pdu1/", 0, "secret");
+    reports(&member, "attrib n1 info.note=https://root:hush-3@pdu1/", 107, "secret");
+    assert!(!member.ok(&["log"]).contains("hush-"));
+    assert_eq!(selected(&member, "everything"), "n1 n2 n3");
+
+    let send = |route: &str, body: &Value| {
+        socket_http::send(&member.socket(), route, &body.to_string()).expect("the daemon answers").json()
+    };
+    let mut body = json!({ "target": { "nodes": "n2" }, "assignments": ["custom.pduPass=made-up"], "yes": true });
+    assert_eq!(send("POST /v1/requests/set-attributes", &body)["error"]["code"], "needs_force");
+    let edit = json!({ "attributes": { "custom.pduPass": "made-up" } });
+    assert_eq!(send("PATCH /v1/nodes/n2", &edit)["error"]["code"], "needs_force");
+    body["anyway"] = true.into();
+    assert_eq!(send("POST /v1/requests/set-attributes", &body)["error"], Value::Null);
+
+    for command in commands {
+        succeeds_without_warning(&member, &format!("{command} custom.pduPass=made-up --anyway"));
+    }
+    // An undo brings back what was stored.
+    member.ok(&words("attrib n2 -c custom.pduPass"));
+    member.ok(&words("undo n2"));
+    assert_eq!(member.attribute("n2", "custom.pduPass").as_deref(), Some("made-up"));
     succeeds_without_warning(&member, "attrib n1 custom.nodesecret.pduPass=hush-1 custom.pduPass=");
     succeeds_without_warning(&member, "attrib n1 custom.password_policy=long bios.PasswordStatus=Unlocked");
 }
@@ -181,7 +205,7 @@ fn messages_about_common_slips_name_the_next_step() {
         ("power rack1 off --exclude n1", 64, "NODES,-NODE"),
         ("node list n1.cluster.local", 105, "did you mean n1?"),
         ("attrib n3 custom.owner=bio", 0, "did you mean custom.Owner?"),
-        ("-q attrib n3 custom.pduPass=made-up", 0, "custom.nodesecret.pduPass"),
+        ("-q attrib n3 custom.pduPass=made-up", 107, "custom.nodesecret.pduPass"),
         ("undo rack1 custom.Owner", 64, "to clear it: collective attrib rack1 -c custom.Owner"),
     ] {
         reports(&member, line, code, hint);

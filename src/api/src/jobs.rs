@@ -92,6 +92,9 @@ pub struct JobSpec {
     /// or `after`, for a firmware update, and if a paced job waits for boots; otherwise the job never pauses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<usize>,
+    /// Whether to go on although an exclusion in `nodes` is probably mistyped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub yes: bool,
     /// Whether it runs on reserved nodes, too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,

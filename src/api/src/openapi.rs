@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use crate::call::response_schema;
-use crate::{Refused, Request};
+use crate::{Refused, Request, overrides};
 
 const SCHEMAS: &str = "#/components/schemas/";
 const ABOUT: &str = "Nodes, groups and jobs are resources. Everything else is a request, each with its own route below \
@@ -35,6 +35,9 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
     let (mut paths, mut bodies, mut names) = (Map::new(), Map::new(), Vec::new());
     for variant in variants {
         let (name, mut body) = without_tag(variant, generator.definitions());
+        if let Some(Value::Object(properties)) = body.get_mut("properties") {
+            overrides::describe_keys(&name, properties);
+        }
         let variant = camel_case(&name);
         let operation = json!({
             "operationId": name.replace('-', "_"),

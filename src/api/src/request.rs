@@ -448,7 +448,8 @@ pub enum Request {
         /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
-        /// Whether more than 500 nodes may be changed, and an old SSH authority deleted that nodes may still need.
+        /// Whether more than 500 nodes may be changed, an exclusion may look mistyped, and an old SSH authority may be
+        /// deleted that nodes may still need.
         #[serde(default)]
         yes: bool,
     },
@@ -470,7 +471,8 @@ pub enum Request {
         /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
-        /// Whether more than 500 nodes may be changed, and an old SSH authority deleted that nodes may still need.
+        /// Whether more than 500 nodes may be changed, an exclusion may look mistyped, and an old SSH authority may be
+        /// deleted that nodes may still need.
         #[serde(default)]
         yes: bool,
     },
@@ -538,7 +540,7 @@ pub enum Request {
         /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
-        /// Whether the nodes of a group, or more than 500, may be removed.
+        /// Whether the nodes of a group, or more than 500, may be removed, and an exclusion may look mistyped.
         #[serde(default)]
         yes: bool,
     },
@@ -1117,7 +1119,7 @@ pub enum Request {
     CheckExclusions {
         /// The noderange.
         nodes: String,
-        /// Whether to fail if a change of these nodes would be refused because of such a term.
+        /// Whether to fail if such a term forbids a change even with `yes`. Without that key, any warning forbids it.
         #[serde(default)]
         for_change: bool,
     },

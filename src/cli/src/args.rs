@@ -31,10 +31,10 @@ pub(super) fn path_of(words: &ArgMatches) -> Vec<&str> {
     successors(words.subcommand(), |(_, words)| words.subcommand()).map(|(name, _)| name).collect()
 }
 
-/// Returns whether the given command has the option `--yes`, and it is set.
-pub(super) fn has_yes(words: &ArgMatches) -> bool {
+/// Returns whether the given command has a flag such as `yes`, and it is set.
+pub(super) fn has_flag(words: &ArgMatches, name: &str) -> bool {
     let mut commands = successors(Some(words), |words| Some(words.subcommand()?.1));
-    commands.any(|words| matches!(words.try_get_one::<bool>("yes"), Ok(Some(true))))
+    commands.any(|words| matches!(words.try_get_one::<bool>(name), Ok(Some(true))))
 }
 
 /// Returns the name of the given command, such as `node import`.

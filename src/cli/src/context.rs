@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use clap::ValueEnum;
 use collective_api::answers::WithNamedKeys;
 use collective_api::call::{self, Call};
-use collective_api::{Done, ErrorCode, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
+use collective_api::{Done, ErrorCode, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError};
@@ -110,12 +110,14 @@ pub(super) struct Dialer {
     user: Option<String>,
     /// Whether results are printed as text, and not as their JSON.
     prints_text: bool,
+    overrides: Overrides,
 }
 
 impl Dialer {
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
         let mut client = self.destination.connect().await?;
         client.set_command(&self.command);
+        client.set_overrides(self.overrides);
         self.user.iter().for_each(|user| client.set_user(user));
         if self.prints_text {
             client.pack_output();
@@ -151,6 +153,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) typed: Vec<String>,
     /// Whether the command was confirmed in advance with `--yes`.
     pub(super) has_yes: bool,
+    /// Whether the command has `--anyway`.
+    pub(super) has_anyway: bool,
     /// The member to which requests are relayed, as in `collective @mgt2 events`.
     relayed_to: Option<MemberName>,
     /// The change that further requests undo.
@@ -200,6 +204,7 @@ impl<'a, 'io> Context<'a, 'io> {
             command: String::new(),
             typed: Vec::new(),
             has_yes: false,
+            has_anyway: false,
             relayed_to: None,
             undoes: None,
             header: !global.no_header,
@@ -263,7 +268,13 @@ impl<'a, 'io> Context<'a, 'io> {
             destination: self.destination.clone(),
             command: self.command.clone(),
             user,
+            overrides: self.overrides(),
         }
+    }
+
+    /// Returns the checks of the daemon that the user has overridden so far.
+    fn overrides(&self) -> Overrides {
+        Overrides { yes: self.accepts_exclusions(), anyway: self.has_anyway }
     }
 
     /// Returns the name under which the daemon knows the user: `user@member`.
@@ -309,10 +320,12 @@ impl<'a, 'io> Context<'a, 'io> {
             let client = runtime.block_on(self.dialer().connect())?;
             self.session = Some(Session { runtime, client });
         }
+        let overrides = self.overrides();
         let Some(Session { runtime, client }) = &mut self.session else {
             return Err(refuse(ErrorCode::Internal, "the connection to the daemon was not initialized", ""));
         };
         client.set_precondition(precondition);
+        client.set_overrides(overrides);
         if let Some(change) = &self.undoes {
             client.set_undoes(change);
         }

@@ -127,7 +127,8 @@ pub fn run(
         cx.is_confluent = confluents.is_some() && !json;
         cx.command = confluents.unwrap_or_else(|| name_of(&words));
         cx.typed = typed;
-        cx.has_yes = args::has_yes(&words);
+        cx.has_yes = args::has_flag(&words, "yes");
+        cx.has_anyway = args::has_flag(&words, "anyway");
         if let Some(other) = other {
             cx.set_remote_member(&other)?;
             if is_about_this_machine(&cli.command) {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::{Arg, ArgAction, Args, ValueEnum};
 
 /// Flags that every command takes.
 #[derive(Clone, Debug, Args)]
@@ -63,6 +63,18 @@ pub(super) enum Color {
     Always,
     /// Never
     Never,
+}
+
+/// Returns `--yes` for a command that asks no questions of its own. The context reads it.
+pub(super) fn yes_flag() -> Arg {
+    let flag = Arg::new("yes").short('y').long("yes").action(ArgAction::SetTrue);
+    flag.help("Proceed even if an exclusion looks mistyped")
+}
+
+/// Returns `--anyway` for a command with assignments. The context reads it.
+pub(super) fn anyway_flag() -> Arg {
+    let flag = Arg::new("anyway").long("anyway").action(ArgAction::SetTrue);
+    flag.help("Store a value without encryption even if it looks like a secret")
 }
 
 /// Parses a duration such as `5s` or `1h30m`.

@@ -53,7 +53,7 @@ use std::time::Duration;
 use bytes::Bytes;
 /// The requests and responses of the API.
 pub use collective_api as api;
-use collective_api::{CONSOLE_ACTION, ErrorCode, Refusal, Request, Response};
+use collective_api::{CONSOLE_ACTION, ErrorCode, Overrides, Refusal, Request, Response};
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
@@ -67,7 +67,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::liveness::{Probe, SILENT_SECONDS_MAX, unless_silent};
 use crate::remote::Remote;
 use crate::transport::{
-    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
+    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
     SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER, USERS_SOCKET,
 };
 
@@ -228,6 +228,7 @@ pub struct Client {
     user: Option<HeaderValue>,
     precondition: Option<HeaderValue>,
     undoes: Option<HeaderValue>,
+    overrides: Option<HeaderValue>,
     packs_output: bool,
     /// The connection between two requests; `None` after a request that failed or was cancelled.
     connection: Option<Connection>,
@@ -307,6 +308,7 @@ impl Client {
             user: None,
             precondition: None,
             undoes: None,
+            overrides: None,
             packs_output: false,
             connection,
         }
@@ -325,6 +327,11 @@ impl Client {
     /// Sets or clears the precondition of further requests, as an undo plan names it.
     pub fn set_precondition(&mut self, precondition: Option<&str>) {
         self.precondition = precondition.and_then(|text| HeaderValue::from_str(text).ok());
+    }
+
+    /// Sets the checks that further requests override.
+    pub fn set_overrides(&mut self, overrides: Overrides) {
+        self.overrides = overrides.to_header().map(HeaderValue::from_static);
     }
 
     /// Enables packing of long action output, for a caller that reads it only with `ActionResult::lines`.
@@ -388,6 +395,7 @@ impl Client {
             (USER_HEADER, &self.user),
             (PRECONDITION_HEADER, &self.precondition),
             (UNDOES_HEADER, &self.undoes),
+            (OVERRIDE_HEADER, &self.overrides),
         ] {
             headers.extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
         }
@@ -608,6 +616,7 @@ mod tests {
             user: None,
             precondition: None,
             undoes: None,
+            overrides: None,
             packs_output: false,
             connection: None,
             remote: None,

@@ -18,6 +18,7 @@ pub mod names;
 pub mod node_states;
 pub mod overridden;
 pub mod overview;
+pub(crate) mod plain_secrets;
 pub mod rename;
 pub mod replacement;
 pub mod reservations;

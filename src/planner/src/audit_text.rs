@@ -10,6 +10,8 @@ use collective_nodes::attributes::{Assignment, parse_assignment};
 use collective_nodes::{noderange, schema, secrets};
 use collective_types::name::MemberName;
 
+use crate::attributes::plain_secrets::exposes_secret;
+
 /// How much of a node's note is recorded.
 const NOTE_CHARS_MAX: usize = 200;
 
@@ -160,6 +162,10 @@ fn typed(target: &Target) -> String {
 /// Returns an assignment with the full name of its attribute, and without a secret.
 fn shown(text: &str) -> String {
     let (attribute, sign, value) = match parse_assignment(text) {
+        // The request is recorded even if it was refused because of this value.
+        Ok(assignment) if exposes_secret(&assignment) => {
+            return format!("{}={}", assignment.attribute(), secrets::HIDDEN);
+        }
         Ok(Assignment::Set { attribute, value }) => (attribute, "=", value),
         Ok(Assignment::Add { attribute, items }) => (attribute, ",=", items.join(",")),
         Ok(Assignment::Remove { attribute, items }) => (attribute, "^=", items.join(",")),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::change_line::{self, ChangeLine};
-use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait};
+use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait, refuse_mistyped_exclusion};
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::plan::Draft;
@@ -15,12 +15,13 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
 use crate::attributes::advice::{
-    note_on_profile, notes_on_change, notes_on_expressions, notes_on_letter_case, notes_on_plain_secrets,
+    note_on_profile, notes_on_change, notes_on_expressions, notes_on_letter_case,
 };
 use crate::attributes::credentials::Replay;
 use crate::attributes::exclusions::{check_write, notes_on_dynamic_groups};
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use crate::attributes::overridden::notes_on_overrides;
+use crate::attributes::plain_secrets::refuse_plain_secrets;
 use crate::attributes::replacement::note_on_replacement;
 use crate::attributes::restore::called;
 use crate::deployment as boot;
@@ -101,13 +102,25 @@ impl Planner {
             self.keep_credentials(&mut plan, Replay::Undo)?;
         } else {
             self.carry_over_rotations(&mut plan);
-            let assignments = parse_all(request.assignments())?;
-            plan.notes.extend(notes_on_plain_secrets(&assignments));
-            plan.notes.extend(notes_on_letter_case(&self.values, &assignments));
-            plan.notes.extend(check_write(&self.values, request, &assignments)?);
+            plan.notes.extend(self.check_typed(request, dry_run)?);
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
+    }
+
+    /// Refuses the likely mistakes in a write that its sender has not accepted, and returns the notes on the others.
+    fn check_typed(&self, request: &Request, dry_run: bool) -> Result<Vec<String>, Refusal> {
+        let assignments = parse_all(request.assignments())?;
+        if !self.requester.as_ref().is_some_and(|by| by.accepts_plain_secrets) {
+            refuse_plain_secrets(&assignments)?;
+        }
+
+        let exclusions = check_write(&self.values, request, &assignments)?;
+        // A dry run shows what the noderange selects, which is how a user finds out whether it is right.
+        if !dry_run && !self.requester.as_ref().is_some_and(|by| by.accepts_exclusions) {
+            refuse_mistyped_exclusion(&exclusions)?;
+        }
+        Ok([notes_on_letter_case(&self.values, &assignments), exclusions].concat())
     }
 
     /// Adjusts the values that Collective maintains itself: the numbers of nodes and the states of deployments.

@@ -16,6 +16,7 @@ use crate::timeouts::WRITE_TIMEOUT;
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
+#[command(arg = crate::options::anyway_flag())]
 pub(crate) struct ClaimArgs {
     /// Node name
     node: String,

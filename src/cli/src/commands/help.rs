@@ -182,6 +182,8 @@ Flags override environment variables, which override configuration files, which 
   COLLECTIVE_TIMEOUT   a duration such as 5s (--timeout)
   COLLECTIVE_TOKEN     the invitation token for join (-i)
   COLLECTIVE_CONFIG    the configuration file
+  COLLECTIVE_ACCEPT_EXCLUSIONS
+                       if 1, change nodes even if an exclusion looks mistyped (--yes)
   SUDO_USER            when run as root: the user recorded in the audit log and in reservations
   DOAS_USER            the same; without either, it is the user who logged in
 

@@ -60,6 +60,7 @@ enum JobsAction {
         job: String,
     },
     /// Try the failed nodes again, and continue with the waiting ones
+    #[command(arg = crate::options::yes_flag())]
     Retry {
         /// Also repeat the nodes whose outcome is unknown, although they may have been changed
         #[arg(long)]
@@ -70,6 +71,7 @@ enum JobsAction {
         noderange: Option<String>,
     },
     /// Treat the last step of nodes as successful, and continue with their check
+    #[command(arg = crate::options::yes_flag())]
     Continue {
         /// The ID of the job
         job: String,

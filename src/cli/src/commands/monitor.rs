@@ -36,6 +36,7 @@ For `everything` or a static group, the setting follows the group as nodes join 
 
 Any read-only action that needs no arguments can be a monitor. Each state change emits the event
 machine-changed, which hooks can handle.")]
+#[command(arg = crate::options::yes_flag())]
 pub(crate) struct MonitorArgs {
     /// Polling interval, at least 5s [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "noderange")]

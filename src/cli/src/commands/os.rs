@@ -69,6 +69,7 @@ pub(crate) enum OsAction {
     /// Send running nodes their overlay, secrets and host certificate
     Sync(Box<sync::SyncArgs>),
     /// Let nodes get the private files of an image or overlay that their tenant has chosen
+    #[command(arg = crate::options::yes_flag())]
     Allow {
         /// The image or overlay
         profile: String,

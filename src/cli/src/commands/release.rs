@@ -7,6 +7,7 @@ use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]
+#[command(arg = crate::options::yes_flag())]
 pub(crate) struct ReleaseArgs {
     /// Nodes to operate on
     noderange: String,

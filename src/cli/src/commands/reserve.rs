@@ -20,6 +20,7 @@ collective reserve rack7 --for 2h 'water leak, do not power on'
 Until the reservation expires, other users cannot run actions that change these nodes unless they
 add --anyway. With sudo, the reservation belongs to the invoking user. Without a reason, the command
 lists the reservations and the running actions that change nodes.")]
+#[command(arg = crate::options::yes_flag())]
 pub(crate) struct ReserveArgs {
     /// Duration of the reservation, such as 2h or 3d
     #[arg(long = "for", value_name = "TIME", value_parser = duration, requires = "reason")]

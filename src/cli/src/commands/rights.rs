@@ -44,6 +44,7 @@ enum RightsAction {
     /// List the granted rights
     List,
     /// Grant rights to a Unix group or user, on all members
+    #[command(arg = crate::options::yes_flag())]
     Grant {
         /// Unix group, or user:NAME
         #[arg(value_name = "GROUP")]

@@ -17,6 +17,7 @@ use crate::timeouts::WRITE_TIMEOUT;
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenAction {
     /// Create a token and print it; it cannot be shown again
+    #[command(arg = crate::options::yes_flag())]
     Create {
         /// Its name, which the audit log shows as token/NAME
         name: String,

@@ -1,11 +1,12 @@
-//! Reports the exclusions of a typed noderange that match no node, and asks before a change if one is a likely slip.
+//! Reports the exclusions of a typed noderange that match no node, and stops a change if one is a likely slip.
 //!
-//! The warnings are printed as soon as the noderange is first sent. The question comes last, just before the change,
-//! so that any prompt of the command itself can take its place.
+//! The warnings are printed as soon as the noderange is first sent. The question, or for a script the refusal, comes
+//! just before the change, so that any prompt of the command itself can take its place. The daemon refuses such a
+//! change too, but it sees only names if the command has expanded the noderange.
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, Refusal, Request, WARNING_PREFIX, call};
+use collective_api::{ACCEPT_EXCLUSIONS, ErrorCode, Refusal, Request, WARNING_PREFIX, call, refuse_mistyped_exclusion};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
@@ -55,7 +56,7 @@ impl Context<'_, '_> {
         if self.exclusions.checked.contains(noderange) || !self.typed.iter().any(is_typed) {
             return false;
         }
-        // The notes of a write report dynamic groups, which is soon enough if nobody is asked.
+        // The daemon checks the dynamic groups of a write by itself, which is soon enough if nobody is asked.
         !request.is_write() || may_exclude(noderange) || self.may_ask_about_warnings()
     }
 
@@ -109,21 +110,36 @@ impl Context<'_, '_> {
         is_interactive(self) && !self.has_yes && !self.is_confluent
     }
 
-    /// Returns whether [`Self::confirm_exclusions`] would ask.
+    /// Returns whether likely slips are accepted in advance.
+    fn has_accepted_in_advance(&self) -> bool {
+        self.has_yes || self.environment.get(ACCEPT_EXCLUSIONS).is_some_and(|value| value == "1")
+    }
+
+    /// Returns whether the daemon may go on after a likely slip, because the user has accepted its warning.
+    pub(super) fn accepts_exclusions(&self) -> bool {
+        self.has_accepted_in_advance() || self.accepted.iter().any(|line| line.starts_with(WARNING_PREFIX))
+    }
+
+    /// Returns whether [`Self::confirm_exclusions`] would ask or fail.
     pub(crate) fn has_unconfirmed_slip(&self) -> bool {
         self.unconfirmed_slip().is_some()
     }
 
     fn unconfirmed_slip(&self) -> Option<&Slip> {
-        if !self.may_ask_about_warnings() {
+        if self.has_accepted_in_advance() {
             return None;
         }
         self.exclusions.slips.iter().find(|slip| !self.is_accepted(&slip.warning))
     }
 
-    /// Asks whether to go on despite a likely slip, unless the user has confirmed the command since the warning.
+    /// Asks whether to go on despite a likely slip, unless the user has confirmed the command since the warning. Fails
+    /// if nobody can be asked.
     pub(crate) fn confirm_exclusions(&mut self) -> Result<(), Failure> {
         let Some(slip) = self.unconfirmed_slip().cloned() else { return Ok(()) };
+        if !self.may_ask_about_warnings() {
+            return Ok(refuse_mistyped_exclusion([&slip.warning])?);
+        }
+
         let is_confirmed = match &slip.noderange {
             Some(noderange) => self.confirm_selection(noderange)?,
             None => self.confirm("Continue?")?,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::text::abbreviation::{abbreviated, groups_by_size};
 use collective_api::text::template::{Template, value_of};
 use collective_api::{
-    AttributeChanges, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, NodeName, Nodes, Refusal, Request, Target, call,
+    AttributeChanges, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, NodeName, Nodes, Refusal, Request, Target, call, refuse_mistyped_exclusion,
 };
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_nodes::noderange::{self, fold};
@@ -202,7 +202,8 @@ async fn rename(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Repl
     let names = evaluate(backend, scope, text).await?;
     refuse_very_many(names.len())?;
     // The renames name single nodes, so the member would not see a mistyped exclusion.
-    backend.call(call::CheckExclusions { nodes: scope.noderange(), for_change: true }).await?;
+    let checked = backend.call(call::CheckExclusions { nodes: scope.noderange(), for_change: true }).await?;
+    refuse_mistyped_exclusion(&checked.notes)?;
 
     let parse = |name: &str| NodeName::new(name).map_err(|error| Error::bad_request(error.to_string()));
     let mut renames = Vec::new();

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request, token_user};
+use collective_api::{ErrorCode, Grantee, Needs, Overrides, Person, Refusal, Request, token_user};
 use collective_client::people::{Account, login_user};
-use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER};
+use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER};
 use collective_db::{Precondition, Requester};
 use collective_types::time::Instant;
 use nix::unistd::{Uid, User};
@@ -137,6 +137,7 @@ pub(super) struct Caller {
     precondition: Option<String>,
     /// The change that it undoes.
     undoes: Option<String>,
+    pub(super) overrides: Overrides,
     /// The command, as the client names it.
     command: Option<String>,
     /// The user on whose behalf the request is sent. Only root may set this.
@@ -158,6 +159,7 @@ impl Caller {
             waits: deadline.is_some(),
             precondition: header(PRECONDITION_HEADER).map(str::to_owned),
             undoes: header(UNDOES_HEADER).map(plain),
+            overrides: header(OVERRIDE_HEADER).map(Overrides::from_header).unwrap_or_default(),
             deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
         }
@@ -171,6 +173,11 @@ impl Caller {
     /// Returns the same sender with a precondition for its writes.
     pub(super) fn with_precondition(self, precondition: Option<String>) -> Self {
         Self { precondition, ..self }
+    }
+
+    /// Returns the same sender with the overrides from the body of its request, beside those from its header.
+    pub(super) fn with_overrides(self, overrides: Overrides) -> Self {
+        Self { overrides: self.overrides.union(overrides), ..self }
     }
 
     /// R18: lets the web server drop the request if its client gave up while this process was stalled.
@@ -254,7 +261,13 @@ impl Caller {
         let invalid = || Refusal::new(ErrorCode::Usage, format!("invalid header {PRECONDITION_HEADER}"), "");
         let parse = |text| Precondition::parse(text).map(Arc::new).ok_or_else(invalid);
         let precondition = self.precondition.as_deref().map(parse).transpose()?;
-        let mut requester = Requester { limited, precondition, ..Requester::new(user, command) };
+        let mut requester = Requester {
+            limited,
+            precondition,
+            accepts_exclusions: self.overrides.yes,
+            accepts_plain_secrets: self.overrides.anyway,
+            ..Requester::new(user, command)
+        };
         if let Some(change) = &self.undoes {
             requester.set_undoes(change);
         }

@@ -170,7 +170,7 @@ impl Backend for Session {
             connection.change_kind(kind)?;
         }
         let caller = self.caller.until(Instant::now() + timeout);
-        // Confluent's protocol has no place for warnings, so only a refusal matters, and only an action can get one.
+        // Confluent's protocol has no place for warnings, so only a refusal matters. The planner checks the writes.
         if matches!(request, Request::Run { .. }) {
             exclusions::check(&self.api, &caller, &request).await?;
         }

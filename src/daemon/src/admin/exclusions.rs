@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use collective_api::operation::{Operation, PowerCommand};
-use collective_api::{Done, Named, Refusal, Request, Response, only_read};
+use collective_api::{Done, Named, Refusal, Request, Response, only_read, refuse_mistyped_exclusion};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use tokio::time::Instant;
 
@@ -15,7 +15,23 @@ const GROUPS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the warnings about the noderange of a request, or refuses the request.
 pub(super) async fn check(api: &Api, caller: &Caller, request: &Request) -> Result<Vec<String>, Refusal> {
-    let request = request.previewed();
+    let notes = notes_on(api, caller, request.previewed()).await?;
+    if let Err(refusal) = refuse_mistyped_exclusion(&notes)
+        && !may_pass_slips(caller, request)
+        && is_change(api, caller, request).await
+    {
+        return Err(refusal);
+    }
+    Ok(notes)
+}
+
+/// Returns whether a request goes on after a likely slip, because its sender accepts that or only asks for a plan.
+fn may_pass_slips(caller: &Caller, request: &Request) -> bool {
+    let is_accepted = caller.overrides.yes || matches!(request, Request::SubmitJob { job, .. } if job.yes);
+    is_accepted || request.is_dry_run() || matches!(request, Request::PlanUndo { .. })
+}
+
+async fn notes_on(api: &Api, caller: &Caller, request: &Request) -> Result<Vec<String>, Refusal> {
     let Some(nodes) = request.noderange() else { return Ok(Vec::new()) };
     if matches!(request.named(), Named::Range(_)) {
         return Ok(Vec::new());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
-use collective_api::{Request, Response, Target};
+use collective_api::{Overrides, Request, Response, Target};
 use collective_planner::lookups::streaming::Answer;
 use collective_types::name::NodeName;
 use rustix::net::{RecvFlags, recv};
@@ -142,7 +142,9 @@ impl Unanswered {
         if !request.check_keys(body, &[]).is_ok_and(|warnings| warnings.is_empty()) {
             return None;
         }
-        Some(Next::Plain(Box::new(request), Caller::new(Arc::clone(&self.process), header), end))
+        let overrides = Overrides::from_body(&request, body).ok()?;
+        let caller = Caller::new(Arc::clone(&self.process), header).with_overrides(overrides);
+        Some(Next::Plain(Box::new(request), caller, end))
     }
 }
 

@@ -13,7 +13,7 @@ use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use bytes::Bytes;
 use collective_api::answers::NamedKeys;
-use collective_api::{
+use collective_api::{Overrides, 
     ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
@@ -262,7 +262,7 @@ async fn requests(
     } else {
         IMPORT_BYTES_MAX
     };
-    let ParsedRequest { mut request, mut warnings } = match read_request(body, uri, limit).await {
+    let ParsedRequest { mut request, overrides, mut warnings } = match read_request(body, uri, limit).await {
         Ok(parsed) => parsed,
         Err(refusal) => {
             let mut response = answer(refusal);
@@ -271,6 +271,7 @@ async fn requests(
             return response;
         }
     };
+    let caller = caller.with_overrides(overrides);
     if let Err(refusal) = set_idempotency_key(&mut request, &headers) {
         return answer(refusal);
     }
@@ -323,6 +324,7 @@ pub(super) fn set_idempotency_key(request: &mut Request, headers: &HeaderMap) ->
 /// A request, with the warnings about its unknown keys.
 struct ParsedRequest {
     request: Request,
+    overrides: Overrides,
     warnings: Vec<String>,
 }
 
@@ -391,7 +393,8 @@ fn parse_request(mut bytes: Vec<u8>, uri: &Uri) -> Result<ParsedRequest, Refusal
         return Err(too_large(limit));
     }
     let warnings = request.check_keys(&bytes, &query_parameters(uri))?;
-    Ok(ParsedRequest { request, warnings })
+    let overrides = Overrides::from_body(&request, &bytes)?;
+    Ok(ParsedRequest { request, overrides, warnings })
 }
 
 /// Adds the name from the route to a body. Parsing the body as text then also finds keys that occur twice.

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Target, WARNING_PREFIX};
+use collective_api::Target;
 use collective_db::Values;
 use collective_nodes::attributes::{
     Assignment, Change, Changed, GROUPS, Origin, Owner, Source, all_of, effective, groups_of, listed,
 };
 use collective_nodes::expression::has_braces;
 use collective_nodes::noderange::exclusions::sole_other_case;
-use collective_nodes::schema::{self, BIOS, CANDIDATES, CUSTOM_SECRET, MANAGER};
-use collective_nodes::secrets::names::words;
-use collective_nodes::secrets::values::{is_secret, is_secret_value};
+use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::NodeName;
 
 use crate::deployment::{BootData, PROFILE};
@@ -76,42 +74,6 @@ pub(crate) fn notes_on_letter_case(values: &Values, assignments: &[Assignment]) 
         }
     }
     notes
-}
-
-/// Returns a warning for each probable secret that is assigned to an attribute without encryption.
-pub(crate) fn notes_on_plain_secrets(assignments: &[Assignment]) -> Vec<String> {
-    let mut notes = Vec::new();
-    for assignment in assignments {
-        let name = assignment.attribute();
-        let is_exposed = match assignment {
-            Assignment::Set { value, .. } => is_plain_secret(name, value),
-            Assignment::Add { items, .. } => items.iter().any(|item| is_plain_secret(name, item)),
-            Assignment::Remove { .. } | Assignment::Clear { .. } => false,
-        };
-        if is_exposed {
-            let own = name.strip_prefix("custom.").unwrap_or(name);
-            notes.push(format!(
-                "{WARNING_PREFIX}{name} seems to hold a secret, but every local user can read it, and it stays in the \
-                 history; to store a value encrypted, use {CUSTOM_SECRET}{own}"
-            ));
-        }
-    }
-    notes
-}
-
-fn is_plain_secret(name: &str, value: &str) -> bool {
-    if schema::is_sealed(name) {
-        return false;
-    }
-    if name.starts_with(BIOS) {
-        // Many settings only mention a password, such as `PasswordStatus`.
-        return words(name).last().is_some_and(|word| is_secret(word, value));
-    }
-    match name.strip_prefix("custom.") {
-        Some(own) => is_secret(own, value),
-        // Only these hold free text. A noderange such as `n1:n4@rack1` would pass for a login.
-        None => name.starts_with("info.") && is_secret_value(value),
-    }
 }
 
 /// Returns a note for each new expression that has no value for one of its nodes.

@@ -11,6 +11,7 @@ use super::undo::UndoArgs;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(arg = crate::options::anyway_flag())]
 pub(crate) struct AttribArgs {
     #[command(subcommand)]
     pub(crate) action: Option<AttribAction>,
@@ -64,7 +65,7 @@ pub(crate) struct AttribArgs {
     /// Leave out the nodes of unreachable sites, instead of failing
     #[arg(long, conflicts_with = "group")]
     pub(crate) skip_unreachable: bool,
-    /// Change more than 500 nodes without confirmation
+    /// Skip all confirmations, even for more than 500 nodes
     #[arg(short, long)]
     pub(crate) yes: bool,
     /// Ask for confirmation if more than N nodes would change

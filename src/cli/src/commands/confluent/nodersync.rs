@@ -68,6 +68,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &NodersyncArgs) -> Result<u8, 
     confirm_node_limit(cx, args.maxnodes, noderange)?;
     let templates = transfer.sources.iter().chain([&transfer.host, &transfer.destination]);
     let nodes = read_nodes(cx, noderange, templates.flat_map(Template::attributes))?;
+    cx.confirm_exclusions()?;
     let commands: Vec<_> =
         nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: transfer.command(node) }).collect();
 

@@ -46,6 +46,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &NoderunArgs) -> Result<u8, Fa
     confirm_node_limit(cx, args.maxnodes, noderange)?;
 
     let nodes = read_nodes(cx, noderange, templates.iter().flat_map(Template::attributes))?;
+    cx.confirm_exclusions()?;
     let commands: Vec<_> =
         nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: fill(&templates, node) }).collect();
 

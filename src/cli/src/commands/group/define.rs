@@ -9,6 +9,7 @@ use crate::timeouts::WRITE_TIMEOUT;
 use crate::warnings::confirm_warnings;
 
 #[derive(Debug, Args)]
+#[command(arg = crate::options::anyway_flag())]
 pub(crate) struct DefineArgs {
     /// Group names; quote ranges in brackets: 'rack[1-4]'
     groups: String,

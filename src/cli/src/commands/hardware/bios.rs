@@ -245,6 +245,8 @@ fn store_settings(
         let message = "nothing was stored: these settings are read-only or empty, identify a machine, or are passwords";
         return Err(refuse(ErrorCode::NotFound, message, ""));
     }
+    // The BMC has reported these values, and has masked its passwords. A setting may still be named like one.
+    cx.has_anyway = true;
     let code = cx.change(&write(Target::Group(group.clone()), assignments, dry_run), MANY_TIMEOUT)?;
     cx.note(&format!("to watch for drift: collective attrib --group {group} collective.monitor.bios-drift=1h"))?;
     Ok(code)

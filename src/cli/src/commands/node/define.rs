@@ -13,6 +13,7 @@ use crate::warnings::confirm_warnings;
 const MANY_NODES: usize = 1_000;
 
 #[derive(Debug, Args)]
+#[command(arg = crate::options::anyway_flag())]
 pub(crate) struct DefineArgs {
     /// Node names; quote ranges in brackets: 'n[1-20]'
     nodes: String,
