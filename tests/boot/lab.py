@@ -305,6 +305,7 @@ def debian(lab: Lab) -> None:
         "net.ipv4_gateway=10.88.0.250",
         "dns.servers=10.88.0.250",
         "custom.mirror=10.88.0.250",
+        "deployment.storage=sda",
         # The lab has no time server and no mirror of security updates.
         "custom.kernelargs=console=ttyS0 clock-setup/ntp=false apt-setup/services-select= recommends=false",
     ]

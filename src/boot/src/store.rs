@@ -54,6 +54,9 @@ pub struct Status {
     /// Always true. A client of release 0.5 waits for staged files only if it is set.
     #[serde(default)]
     pub knows_versions: bool,
+    /// Whether it answers DHCP itself. A service of release 0.10 does not report that.
+    #[serde(default)]
+    pub serves_dhcp: bool,
     /// Its boot networks.
     #[serde(default)]
     pub networks: Vec<String>,

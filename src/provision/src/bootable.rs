@@ -7,53 +7,106 @@ use collective_api::text::{fold_for_people, shortened};
 use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, Refusal, SECURE_BOOT, call};
 use collective_boot::{Network, Status};
 use collective_image::Architecture;
+use collective_nodes::identity::{POLICY, is_automatic};
 use collective_nodes::interfaces::links::links;
-use collective_nodes::interfaces::{Method, WITHOUT_DHCP, interfaces, login};
+use collective_nodes::interfaces::{Interface, Method, WITHOUT_DHCP, interfaces, login};
 use collective_nodes::schema::boolean;
+use collective_types::name::NodeName;
 
 use crate::Session;
 use crate::availability::poll_servers;
 use crate::readiness::{Problems, architecture_of};
 
+const NO_MAC_ADDRESS: &str = "DHCP cannot recognize the node until a bootable interface has a MAC address; set \
+    net.hwaddr, or use collective discover";
+
 /// Refuses a deployment if a node is known to be unable to boot the profile. A service that is down may know more.
 /// Returns warnings, which matter only if no later check refuses the deployment.
+///
+/// With `anyway`, a node needs no DHCP replies from its boot services.
 pub fn check(
     session: &mut dyn Session,
     profile: &OsProfile,
     nodes: &[NodeSettings],
     uses_pxe: bool,
+    anyway: bool,
 ) -> Result<Vec<String>, Refusal> {
     let profiles = session.call(call::Profiles)?;
     let servers = poll_servers(session, &profiles);
     let mut obstacles = Vec::new();
+    let mut unanswered = Vec::new();
     let mut warnings = Problems::default();
     for node in nodes {
         let own = node.settings.candidates.iter().filter_map(|member| servers.get(member));
         let statuses: Vec<_> = own.filter_map(|answer| Some(&answer.as_ref()?.1)).collect();
         obstacles.extend(obstacle(profile, node, &statuses).map(|why| (&node.node, why)));
         if uses_pxe {
+            unanswered.extend(dhcp_obstacle(node, &statuses).map(|why| (&node.node, why)));
             warnings.add(node, pxe_warnings(node.node.as_str(), &node.settings.attributes, &statuses));
         }
         if profile.is_image() {
             warnings.add(node, login_warning(node, &statuses));
         }
     }
-    let Some((first, why)) = obstacles.first() else { return Ok(warnings.into_warnings()) };
-    let all = shortened(&fold_for_people(obstacles.iter().map(|(node, _)| node.as_str())));
-    let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
-    let message = format!("nothing was deployed: {all} cannot boot{which}: {why}");
-    Err(Refusal::new(ErrorCode::BadData, message, format!("collective node show {first}")))
+
+    if let Some((first, _)) = obstacles.first() {
+        let hint = format!("collective node show {first}");
+        return Err(Refusal::new(ErrorCode::BadData, describe_obstacles(&obstacles), hint));
+    }
+    if !unanswered.is_empty() && !anyway {
+        let hint = "correct that, or boot with --media; if another DHCP server answers the node, add --anyway";
+        let refusal = Refusal::new(ErrorCode::NeedsForce, describe_obstacles(&unanswered), hint);
+        return Err(Refusal { needs_flag: true, ..refusal });
+    }
+    Ok(warnings.into_warnings())
 }
 
-/// Returns why a node would not boot from these services by PXE. These are no reasons to refuse a deployment, because
-/// another DHCP server may know the node and provide its loader.
+/// Names the nodes that cannot boot, and the cause for the first one.
+fn describe_obstacles(obstacles: &[(&NodeName, String)]) -> String {
+    let all = shortened(&fold_for_people(obstacles.iter().map(|(node, _)| node.as_str())));
+    let (first, why) = &obstacles[0];
+    let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
+    format!("nothing was deployed: {all} cannot boot{which}: {why}")
+}
+
+/// Returns why none of these services would answer the DHCP requests of a node, if no other server is meant to.
+fn dhcp_obstacle(node: &NodeSettings, services: &[&Status]) -> Option<String> {
+    if services.is_empty() || services.iter().any(|status| !status.serves_dhcp) {
+        return None;
+    }
+    let attributes = &node.settings.attributes;
+    let found = interfaces(node.node.as_str(), attributes_of(node), &mut Vec::new());
+    let known = Vec::from_iter(found.iter().filter(|it| it.is_bootable() && it.ethernet_addresses().next().is_some()));
+    if known.is_empty() {
+        // Automatic adoption stores the MAC address when the node first asks for a network boot.
+        let is_adopted = attributes.get(POLICY).is_some_and(|policy| is_automatic(policy, false));
+        return if is_adopted { None } else { Some(NO_MAC_ADDRESS.to_owned()) };
+    }
+
+    // One interface that gets replies is enough.
+    let reasons: Option<Vec<_>> = known.iter().map(|interface| without_replies(attributes, &found, interface)).collect();
+    reasons?.into_iter().next()
+}
+
+/// Returns the setting that keeps DHCP from answering an interface. A bond and its ports share it.
+fn without_replies(attributes: &BTreeMap<String, String>, all: &[Interface], interface: &Interface) -> Option<String> {
+    let owner = interface.port_of.as_ref().unwrap_or(&interface.name);
+    all.iter().filter(|it| it.port_of.as_ref().unwrap_or(&it.name) == owner).find_map(|related| {
+        let name = related.attribute("ipv4_method");
+        let method = attributes.get(&name)?;
+        let is_disabled = related.name == *owner && related.ipv4.method == Method::Disabled;
+        (is_disabled || method == WITHOUT_DHCP).then(|| format!("{name} is {method}, so it gets no DHCP replies"))
+    })
+}
+
+/// Returns why a node would not boot from these services by PXE. Another DHCP server may still know the node and provide
+/// its loader.
 pub fn pxe_warnings(node: &str, attributes: &BTreeMap<String, String>, services: &[&Status]) -> Vec<String> {
     let mut warnings = Vec::new();
     let found = links(node, attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())), &mut Vec::new());
     let mut bootable = found.iter().map(|link| &link.interface).filter(|interface| interface.is_bootable());
     if !bootable.any(|interface| interface.ethernet_addresses().next().is_some()) {
-        let remedy = "set net.hwaddr, or use collective discover";
-        warnings.push(format!("DHCP cannot recognize the node until a bootable interface has a MAC address; {remedy}"));
+        warnings.push(NO_MAC_ADDRESS.to_owned());
     }
     for interface in found.iter().map(|link| &link.interface).filter(|it| it.is_bootable() && !it.hwaddrs.is_empty()) {
         let method = interface.attribute("ipv4_method");

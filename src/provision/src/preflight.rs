@@ -21,7 +21,7 @@ use crate::fit::{Findings, image_obstacles, load_record, print_warnings};
 use crate::layers::{self, Layers};
 use crate::preview::{Preview, check_overlay, check_templates, nodes_of_image, nodes_of_overlay, stored_profile};
 use crate::readiness::{
-    nodes_of_another_architecture, require_architecture, require_disk_names, require_encryption, require_image,
+    nodes_of_another_architecture, require_architecture, require_disk_names, require_encryption, require_image, require_plain_http,
     warn_about_settings,
 };
 use crate::templates::node::check_syntax;
@@ -38,6 +38,8 @@ pub enum Preflight {
         profile: String,
         /// How they are booted.
         boot: BootMethod,
+        /// Whether nodes are deployed although the boot services would not answer their DHCP requests.
+        anyway: bool,
     },
     /// A job that has stopped is about to deploy further nodes.
     Resumption {
@@ -45,6 +47,8 @@ pub enum Preflight {
         nodes: BTreeSet<NodeName>,
         /// What the job deploys.
         deployment: JobDeployment,
+        /// Whether the job was submitted with `anyway`.
+        anyway: bool,
     },
     /// This version of a profile or named overlay is about to be stored.
     Version(OsProfile),
@@ -82,13 +86,13 @@ impl Preflight {
     /// Returns what to check before a request or its preview; none if it does not change what nodes boot.
     pub fn for_request(request: &Request) -> Option<Self> {
         match request.previewed() {
-            Request::Deploy { nodes, profile, .. } => {
-                Some(Self::Deployment { nodes: nodes.clone(), profile: profile.clone(), boot: BootMethod::Later })
+            Request::Deploy { nodes, profile, anyway, .. } => {
+                Some(Self::Deployment { nodes: nodes.clone(), profile: profile.clone(), boot: BootMethod::Later, anyway: *anyway })
             }
             Request::SubmitJob { job, .. } => {
                 let deployment = job.deploy.as_ref()?;
                 let profile = deployment.profile.clone();
-                Some(Self::Deployment { nodes: job.nodes.clone(), profile, boot: deployment.into() })
+                Some(Self::Deployment { nodes: job.nodes.clone(), profile, boot: deployment.into(), anyway: job.anyway })
             }
             Request::RollBackProfile { profile, version } if !request.is_dry_run() => {
                 Some(Self::Rollback { profile: profile.clone(), version: version.clone() })
@@ -107,15 +111,15 @@ impl Preflight {
     /// A template that exceeds its limits keeps running, so the process must exit after an error.
     pub fn run(&self, session: &mut dyn Session) -> Result<(), Refusal> {
         match self {
-            Self::Deployment { nodes, profile, boot } => {
+            Self::Deployment { nodes, profile, boot, anyway } => {
                 let mut found = session.call(call::Expand { expression: nodes.clone(), stale: false })?;
                 found.nodes.retain(|node| !found.not_machines.contains(node));
-                check_deployment(session, profile, &found.nodes, *boot)
+                check_deployment(session, profile, &found.nodes, *boot, *anyway)
             }
-            Self::Resumption { nodes, deployment } => {
+            Self::Resumption { nodes, deployment, anyway } => {
                 let mut existing = session.nodes_of(&format!("@{EVERYTHING}"))?;
                 existing.retain(|node| nodes.contains(node));
-                check_deployment(session, &deployment.profile, &existing, deployment.into())
+                check_deployment(session, &deployment.profile, &existing, deployment.into(), *anyway)
             }
             Self::Rollback { profile, version } => {
                 check_files(session, Request::RollBackProfile { profile: profile.clone(), version: version.clone() })
@@ -135,6 +139,7 @@ fn check_deployment(
     name: &str,
     nodes: &[NodeName],
     boot: BootMethod,
+    anyway: bool,
 ) -> Result<(), Refusal> {
     if nodes.is_empty() {
         return Ok(());
@@ -144,7 +149,7 @@ fn check_deployment(
     let mut all = Preview::without_overlay(session, name, Some(&nodes))?;
     let layers = if channel == Channel::Released { select_released(session, &mut all)? } else { Layers::default() };
     let profile = all.profile.clone();
-    check_nodes(session, all, layers, &nodes, boot)?;
+    check_nodes(session, all, layers, &nodes, boot, anyway)?;
     // A diskless node that is rebooted without a boot service stays down.
     if boot != BootMethod::Later {
         require_server(session, &profile, "nothing was deployed")?;
@@ -197,10 +202,12 @@ fn check_nodes(
     mut layers: Layers,
     nodes: &str,
     boot: BootMethod,
+    anyway: bool,
 ) -> Result<(), Refusal> {
     require_encryption(&all)?;
+    require_plain_http(&all)?;
     require_disk_names(&all)?;
-    let warnings = bootable::check(session, &all.profile, &all.nodes, boot != BootMethod::VirtualMedia)?;
+    let warnings = bootable::check(session, &all.profile, &all.nodes, boot != BootMethod::VirtualMedia, anyway)?;
     let record = load_record(session, &all.profile)?;
     // A wipe applies no overlay and no setting.
     if all.profile.mode() == DeployMode::Wipe {

@@ -25,6 +25,8 @@ pub const STORAGE: &str = "deployment.storage";
 pub const WIPE_DISKS: &str = "deployment.wipedisks";
 /// That list shares the 2,048 bytes of the kernel's command line with the other settings.
 const WIPE_DISKS_BYTES_MAX: usize = 1_000;
+/// The attribute that says which phases of a boot may use TFTP and plain HTTP.
+const INSECURE_PROTOCOLS: &str = "deployment.useinsecureprotocols";
 const ARCHITECTURE: &str = "id.architecture";
 
 /// The nodes that each problem concerns.
@@ -60,6 +62,22 @@ pub fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {nodes}: {why}"), hint))
 }
 
+/// Refuses a deployment to nodes that forbid TFTP and plain HTTP. Every boot uses HTTP, even from virtual media.
+pub(crate) fn require_plain_http(preview: &Preview) -> Result<(), Refusal> {
+    let forbids_it = |node: &&NodeSettings| {
+        let phases = node.settings.attributes.get(INSECURE_PROTOCOLS);
+        phases.is_some_and(|phases| phases.split(',').any(|phase| phase.trim() == "never"))
+    };
+    let nodes: Vec<_> = preview.nodes.iter().filter(forbids_it).map(|node| node.node.as_str()).collect();
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    let nodes = shortened(&fold_for_people(nodes));
+    let message = format!("nothing was deployed: {nodes}: {INSECURE_PROTOCOLS} is never, but nodes boot over plain HTTP");
+    let hint = format!("to allow that: collective attrib {} {INSECURE_PROTOCOLS}=", shell_word(&nodes));
+    Err(Refusal::new(ErrorCode::BadData, message, hint))
+}
+
 /// Refuses a list of disks that the boot script of an image cannot pass on. That script is not the user's to correct.
 pub(crate) fn require_disk_names(preview: &Preview) -> Result<(), Refusal> {
     let (attribute, hint) = match preview.profile.mode() {
@@ -81,7 +99,7 @@ pub(crate) fn require_disk_names(preview: &Preview) -> Result<(), Refusal> {
 /// Refuses a deployment that the image or its overlay cannot carry out.
 pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Option<&FullRecord>) -> Result<(), Refusal> {
     if preview.profile.is_image() {
-        require_disks(session, preview, record)?;
+        require_disks(preview, record)?;
     }
     if let Some(record) = record {
         let mut obstacles = image_obstacles(record, &preview.overlay);
@@ -107,7 +125,7 @@ pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Optio
 }
 
 /// Refuses a deployment whose nodes name disks or scratch mounts that cannot work.
-fn require_disks(session: &mut dyn Session, preview: &Preview, record: Option<&FullRecord>) -> Result<(), Refusal> {
+fn require_disks(preview: &Preview, record: Option<&FullRecord>) -> Result<(), Refusal> {
     let mode = preview.profile.mode();
     let has_files = |dir: &str| {
         let prefix = format!("{dir}/");
@@ -126,13 +144,24 @@ fn require_disks(session: &mut dyn Session, preview: &Preview, record: Option<&F
             return Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
         }
     }
+    require_disk_classes(preview)
+}
+
+/// Refuses to let an image choose disks if it cannot tell local ones from shared ones.
+fn require_disk_classes(preview: &Preview) -> Result<(), Refusal> {
     // The first stage is part of the image, and so is as old as its boot script.
-    let classifies_disks = preview.profile.templates.get(BOOT_SCRIPT).is_some_and(|it| it.contains(WIPE_DISKS));
-    if mode != DeployMode::Boot && !classifies_disks {
-        session
-            .note("! an image from before release 0.7 may overlook local disks and erase shared ones; import it again");
+    if preview.profile.templates.get(BOOT_SCRIPT).is_some_and(|script| script.contains(WIPE_DISKS)) {
+        return Ok(());
     }
-    Ok(())
+    let names_disk = |node: &NodeSettings| node.settings.attributes.get(STORAGE).is_some_and(|disk| !disk.is_empty());
+    let hint = match preview.profile.mode() {
+        // Such an image also ignores the list of disks to erase.
+        DeployMode::Wipe => "import it again: collective os import NAME SOURCE".to_owned(),
+        DeployMode::Disk if !preview.nodes.iter().all(names_disk) => format!("import it again, or set {STORAGE}"),
+        DeployMode::Disk | DeployMode::Boot => return Ok(()),
+    };
+    let message = "nothing was deployed: the image is from before release 0.7, and may take shared disks for local ones";
+    Err(Refusal::new(ErrorCode::BadData, message, hint))
 }
 
 fn wipe_obstacle(attributes: &Attributes) -> Option<String> {

@@ -45,6 +45,7 @@ struct Bench {
 struct BootService {
     /// The content for each hash.
     files: BTreeMap<String, Vec<u8>>,
+    serves_dhcp: bool,
 }
 
 /// Returns the record of an image without faults.
@@ -133,7 +134,7 @@ impl Bench {
             if noderange.split(',').any(matches) {
                 selected.push(NodeSettings {
                     node: node.parse().expect("a name"),
-                    settings: BootSettings { attributes: attributes.clone(), ..BootSettings::default() },
+                    settings: BootSettings { attributes: attributes.clone(), candidates: vec!["mgt1".parse().expect("a name")], ..BootSettings::default() },
                     secrets: Vec::new(),
                     trusted_host_key: None,
                     log: String::new(),
@@ -223,6 +224,7 @@ impl Relay for BootService {
             return self.files.get(hash).cloned().ok_or_else(|| io::ErrorKind::NotFound.into());
         }
         let mut status = json!({ "member": "mgt1", "networks": ["10.0.0.0/24"], "files": {} });
+        status["serves_dhcp"] = self.serves_dhcp.into();
         for (hash, content) in &self.files {
             status["files"][&hash[..16]] = json!({ "ready": true, "bytes": content.len() });
         }

@@ -17,7 +17,7 @@ fn example(name: &str, effect: Effect) -> String {
         "deployment.encryptboot" => "deployment.encryptboot=tpm2",
         "deployment.secureboot" => "deployment.secureboot=true",
         "deployment.storage" => "deployment.storage=sdb",
-        "deployment.useinsecureprotocols" => "deployment.useinsecureprotocols=never",
+        "deployment.useinsecureprotocols" => "deployment.useinsecureprotocols=firmware",
         "discovery.passwordrules" => "discovery.passwordrules=reuse=no",
         "deployment.overlays" => "deployment.overlays=extra",
         "disk.NAME.device" => "disk.scratch.device=sdd",

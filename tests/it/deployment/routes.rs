@@ -23,12 +23,13 @@ enum Route {
 use Route::{Cli, Direct, Preview, Request, Resource};
 
 /// Deployments to n1 and n2 that are refused: the attribute of n2, the profile, the exit code, and a part of the cause.
-const REFUSALS: [(&str, &str, i64, &str); 9] = [
+const REFUSALS: [(&str, &str, i64, &str); 10] = [
     ("custom.root=", "live", 65, "undefined"),
     ("location.rack=", "compute", 65, "motd"),
     ("custom.nodesecret.token=", "compute", 65, "token"),
     ("deployment.secureboot=true", "live", 65, "boot.grub"),
     ("deployment.encryptboot=tpm2", "tiny", 65, "would not encrypt"),
+    ("deployment.useinsecureprotocols=never", "live", 65, "plain HTTP"),
     ("id.architecture=aarch64", "compute", 65, "not the architecture of n2"),
     ("deployment.storage=sda,sda", "compute/disk", 65, "two different"),
     ("deployment.lock=locked", "tiny", 107, "locked"),

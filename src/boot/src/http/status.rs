@@ -46,6 +46,7 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     crate::replicate::report_missing_files(service, &catalog, &mut status);
     status.has_signed_loaders = loaders::has_signed();
     status.missing_loaders = loaders::missing(needed_loaders(service));
+    status.serves_dhcp = service.options.dhcp;
     // Otherwise the TFTP server beside the other DHCP server has the loaders.
     if service.options.dhcp {
         status.absent_loaders = loaders::absent();

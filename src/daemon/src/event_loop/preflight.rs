@@ -98,5 +98,5 @@ async fn resumption(delegate: &Delegate, request: &Request) -> Result<Option<Pre
             nodes.insert(found.node);
         }
     }
-    Ok(Some(Preflight::Resumption { nodes, deployment }))
+    Ok(Some(Preflight::Resumption { nodes, deployment, anyway: job.spec.anyway }))
 }

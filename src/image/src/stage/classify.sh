@@ -108,6 +108,15 @@ has_port_groups() { # DISK
     [ $((${flags:-0} & 0x30)) != 0 ]
 }
 
+# Succeeds if a disk is behind a SAS expander, and not known to be blank. Another server may reach that enclosure, too.
+is_used_behind_expander() { # DISK
+    case $(readlink -f "/sys/block/${1##*/}") in */expander-*) ;; *) return 1 ;; esac
+    status=0
+    blkid -p "$1" >/dev/null 2>&1 || status=$?
+    # Only 2 means that there is neither a file system nor a partition table.
+    [ $status != 2 ]
+}
+
 # Prints the other devices with the same ID. They are paths to one disk, unless an enclosure repeats its IDs.
 other_paths() { # DISK
     wwid=$(grep -sE '^(naa|eui)\..*[1-9a-f]' "/sys/block/${1##*/}/device/wwid") || return 0
@@ -173,6 +182,8 @@ classify_attached_disk() { # DISK
         class=protected reason="it has several paths, or the ID of another disk"
     elif has_port_groups "$1"; then
         class=protected reason="it supports ALUA, like a volume of an array"
+    elif is_used_behind_expander "$1"; then
+        class=protected reason="it holds data behind a SAS expander, which other servers may share"
     elif [ "$transport:$removable" = usb:1 ]; then
         # On other buses, the flag only means that the port is hot-pluggable.
         class=protected reason="it is a removable USB medium"

@@ -27,6 +27,11 @@ fn a_doubtful_disk_is_counted_and_fails_a_wipe_until_it_is_named() {
 }
 
 #[test]
+fn behind_a_sas_expander_only_a_blank_disk_is_erased_without_being_named() {
+    run_case("expander");
+}
+
+#[test]
 fn a_wipe_erases_exactly_the_named_disks() {
     run_case("named_wipe");
 }

@@ -43,14 +43,14 @@ attach() { # DEVICE-NAME LOSETUP-ARGUMENT...
     cp -a "${loops[-1]}" "dev/$1"
 }
 
-# Adds a disk of 32 MiB with data, which claims to have 1 GiB.
+# Adds a disk of 32 MiB with data, which claims to have 1 GiB. It is behind a SAS expander if `expander` is set.
 add_disk() { # NAME DRIVER [SYSFS-FILE=VALUE]...
     local host=${#loops[@]} device number setting
     truncate --size 32M "$home/$1"
     poke "$1" $((15 << 20)) data
     attach "$1" "$home/$1"
     number=$(cat "/sys/block/${loops[-1]##*/}/dev")
-    device=devices/host$host/$host:0:0:0
+    device=devices/host$host/${expander:+expander-$host:0/}$host:0:0:0
     mkdir -p "sys/$device/block/$1" sys/bus/scsi/devices
     ln -s "../../../$host:0:0:0" "sys/$device/block/$1/device"
     ln -s "../../../$device" sys/bus/scsi/devices
@@ -132,6 +132,19 @@ case_doubtful_disks() {
     for name in sd{b,d,e,f}; do says "^data remains on .*$name.*deployment.wipedisks"; done
     run 0 disk wipe /dev/local,/dev/sdb,/dev/sdc,/dev/sdd,/dev/sde,/dev/sdf
     for name in sd{b,d,e,f}; do is_erased "$name"; done
+}
+
+case_expander() {
+    add_disk sda mpt3sas
+    for name in sdb sdc sdd; do expander=yes add_disk $name mpt3sas; done
+    for name in sda sdb; do mkfs.ext4 -q "$home/$name"; done
+    # A DOS partition table without partitions.
+    poke sdc 510 '\x55\xaa'
+    run 1 disk wipe all
+    for name in sda sdd; do is_erased $name; done
+    for name in sdb sdc; do is_left $name 'SAS expander'; done
+    run 0 disk wipe /dev/local,/dev/sdb,/dev/sdc
+    for name in sdb sdc; do is_erased $name; done
 }
 
 case_incomplete_wipe() {

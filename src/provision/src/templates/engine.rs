@@ -101,7 +101,10 @@ impl Engine {
             }
             _ => value,
         });
-        environment.add_filter("device", device);
+        environment.add_filter("device", |name: Option<&str>| match name {
+            Some(name) if !name.is_empty() => device(name),
+            _ => Err(Error::new(ErrorKind::InvalidOperation, "no disk is named; set deployment.storage")),
+        });
         for (name, text) in templates {
             if nesting_of(&text) > NESTING_MAX {
                 let message = format!("{name} has more than {NESTING_MAX} operators in one tag, or as many of `elif`");
@@ -128,7 +131,7 @@ impl Engine {
     }
 }
 
-/// The filter that expands `sda` to `/dev/sda`. A path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` is unchanged.
+/// Expands `sda` to `/dev/sda`. A path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` is unchanged.
 pub(crate) fn device(name: &str) -> Result<String, Error> {
     let name = name.trim().trim_start_matches("/dev/");
     let is_path = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-+@".contains(&byte));

@@ -7,7 +7,7 @@ use crate::bootable::login_host;
 use crate::fit::PRINTED_MAX;
 
 fn deployment(profile: &str, boot: BootMethod) -> Preflight {
-    Preflight::Deployment { nodes: "ant,bee".to_owned(), profile: profile.to_owned(), boot }
+    Preflight::Deployment { nodes: "ant,bee".to_owned(), profile: profile.to_owned(), boot, anyway: false }
 }
 
 /// Checks a deployment of both nodes, after setting attributes of the second.
@@ -38,6 +38,7 @@ fn a_resumed_job_checks_only_its_remaining_nodes_that_still_exist() {
     let resumption = |node: &str| Preflight::Resumption {
         nodes: [node.parse().expect("a name")].into(),
         deployment: JobDeployment { profile: "compute".to_owned(), ..JobDeployment::default() },
+        anyway: false,
     };
     let mut bench = Bench::new();
     bench.set("bee", "id.architecture=aarch64");
@@ -72,6 +73,64 @@ fn each_mode_checks_the_disks_that_it_writes_to() {
 fn a_node_that_requires_encryption_may_be_booted_and_wiped_but_not_installed() {
     for (profile, cause) in [("compute", None), ("compute/wipe", None), ("compute/disk", Some("would not encrypt"))] {
         assert_verdict(deploy(Bench::new(), profile, "deployment.encryptboot=tpm2"), cause);
+    }
+}
+
+#[test]
+fn a_node_that_forbids_plain_http_is_not_deployed_in_any_way() {
+    for (value, cause) in [("never", Some("is never")), ("firmware", None), ("always", None), ("", None)] {
+        for profile in ["compute", "compute/disk", "compute/wipe"] {
+            for boot in [BootMethod::Later, BootMethod::Pxe, BootMethod::VirtualMedia] {
+                let mut bench = Bench::new();
+                bench.set("bee", &format!("deployment.useinsecureprotocols={value}"));
+                assert_verdict(bench.check(&deployment(profile, boot)), cause);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_node_that_gets_no_dhcp_reply_is_deployed_only_if_something_else_boots_it() {
+    let is_refused = |attributes: &str, serves_dhcp, boot, anyway| {
+        let mut bench = Bench::new();
+        bench.service.serves_dhcp = serves_dhcp;
+        bench.set("bee", attributes);
+        let preflight = Preflight::Deployment { nodes: "ant,bee".into(), profile: "compute".into(), boot, anyway };
+        let refusal = bench.check(&preflight).err();
+        refusal.inspect(|it| assert!(it.code == ErrorCode::NeedsForce && it.message.contains("bee"), "{it}")).is_some()
+    };
+    let second_nic = "net.eth1.hwaddr=02:00:00:00:01:02 net.eth1.ipv4_address=10.0.0.9 net.eth1.bootable=true";
+    for (attributes, is_unanswered) in [
+        ("", false),
+        ("net.hwaddr=", true),
+        ("net.hwaddr= discovery.policy=manual", true),
+        ("net.hwaddr= discovery.policy=pxe", false),
+        ("net.bootable=false", true),
+        ("net.ipv4_method=firmwarenone", true),
+        ("net.ipv4_method=firmwarenone discovery.policy=pxe", true),
+        (&format!("net.ipv4_address=10.0.0.8 net.ipv4_method=firmwarenone {second_nic}"), false),
+    ] {
+        assert_eq!(is_refused(attributes, true, BootMethod::Pxe, false), is_unanswered, "{attributes}");
+        assert_eq!(is_refused(attributes, true, BootMethod::Later, false), is_unanswered, "{attributes}");
+        assert!(!is_refused(attributes, true, BootMethod::VirtualMedia, false), "{attributes}");
+        assert!(!is_refused(attributes, false, BootMethod::Pxe, false), "{attributes}");
+        assert!(!is_refused(attributes, true, BootMethod::Pxe, true), "{attributes}");
+    }
+}
+
+#[test]
+fn an_image_that_cannot_classify_disks_writes_only_to_a_named_system_disk() {
+    for (profile, attributes, is_refused) in [
+        ("compute", "", false),
+        ("compute/disk", "deployment.storage=sda", false),
+        ("compute/disk", "deployment.storage=", true),
+        ("compute/wipe", "", true),
+        ("compute/wipe", "deployment.wipedisks=sda", true),
+    ] {
+        let mut bench = Bench::new();
+        bench.image().templates.insert(BOOT_SCRIPT.to_owned(), "# of release 0.6".to_owned());
+        bench.set("ant", "deployment.storage=sda");
+        assert_verdict(deploy(bench, profile, attributes), is_refused.then_some("shared disks"));
     }
 }
 
