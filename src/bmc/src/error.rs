@@ -58,6 +58,9 @@ pub(crate) enum CommandError {
     /// The command was not sent, because it would interrupt this firmware update.
     #[error("nothing was sent: the BMC is updating firmware ({0}); only `power NODE off --anyway` interrupts that")]
     Updating(String),
+    /// The command was not sent, because the BMC is too busy to show whether it is updating firmware.
+    #[error("nothing was sent: the BMC answers 503 for its tasks, so it may be updating firmware; wait, or add --anyway")]
+    Busy,
     /// The BMC shows this evidence that it has got the wrong firmware.
     #[error("the file is not the baseline: {0}")]
     WrongFile(String),
@@ -103,7 +106,7 @@ impl CommandError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Unanswered(_) => ExitStatus::Unanswered as u8,
-            Self::Updating(_) => ExitStatus::Updating as u8,
+            Self::Updating(_) | Self::Busy => ExitStatus::Updating as u8,
             Self::WrongFile(_) => ExitStatus::WrongFile as u8,
             _ => BmcError::from(self.clone()).exit_code(),
         }
@@ -113,7 +116,7 @@ impl CommandError {
 impl From<CommandError> for BmcError {
     fn from(error: CommandError) -> Self {
         match error {
-            CommandError::Refused(_) | CommandError::Updating(_) | CommandError::WrongFile(_) => {
+            CommandError::Refused(_) | CommandError::Updating(_) | CommandError::Busy | CommandError::WrongFile(_) => {
                 Self::Refused(error.to_string())
             }
             CommandError::Unreachable(why) | CommandError::Unanswered(why) => Self::Silent(why),

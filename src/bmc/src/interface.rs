@@ -101,9 +101,10 @@ pub(super) trait Controller {
     fn reports_transitions(&self) -> bool;
     /// Sends a power command. The power state may change later.
     fn switch(&mut self, power: Power) -> Result<(), CommandError>;
-    /// Returns evidence of a running firmware update; `None` if there is none or the BMC does not report it.
-    fn running_update(&mut self) -> Option<String> {
-        None
+    /// Fails with [`CommandError::Updating`] if the BMC shows a running firmware update, and with
+    /// [`CommandError::Busy`] if it is too busy to tell.
+    fn require_no_update(&mut self) -> Result<(), CommandError> {
+        Ok(())
     }
     /// Returns the updates that wait for the next boot.
     fn scheduled_updates(&mut self) -> Vec<Firmware> {

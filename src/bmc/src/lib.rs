@@ -21,6 +21,7 @@
 //! | `BMC_DESIRED` | the desired BIOS settings or firmware versions, as a JSON object of texts |
 //! | `BMC_IMAGE`, `BMC_IMAGE_NAME` | the path and the name of the file that `update` uploads |
 //! | `BMC_DURING_UPDATE` | `refuse` or `proceed`; by default, only `power off` interrupts a firmware update |
+//! | `BMC_IF_BUSY` | `proceed` to reset although the BMC is too busy to list its updates |
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
 //! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
@@ -150,6 +151,8 @@ struct Access {
     image: Option<PathBuf>,
     image_name: Option<String>,
     during_update: DuringUpdate,
+    /// Whether a reset is sent although the BMC is too busy to list its updates.
+    ignores_busy: bool,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -198,6 +201,7 @@ impl Access {
             image: text("BMC_IMAGE").map(PathBuf::from),
             image_name: text("BMC_IMAGE_NAME"),
             during_update: DuringUpdate::parse(text(collective_types::bmc::DURING_UPDATE).as_deref())?,
+            ignores_busy: text(collective_types::bmc::IF_BUSY).as_deref() == Some(collective_types::bmc::PROCEED),
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })
@@ -254,7 +258,7 @@ pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
     let interrupt = Arc::<Interrupt>::default();
     Arc::clone(&interrupt).watch();
     match run_with(arguments, |name| std::env::var(name).ok(), interrupt) {
-        Err(error @ (CommandError::Unanswered(_) | CommandError::Updating(_) | CommandError::WrongFile(_))) => {
+        Err(error @ (CommandError::Unanswered(_) | CommandError::Updating(_) | CommandError::Busy | CommandError::WrongFile(_))) => {
             eprintln!("{error}");
             Ok((String::new(), error.exit_code()))
         }

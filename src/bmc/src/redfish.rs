@@ -242,8 +242,8 @@ impl Controller for Machine<'_> {
         power::switch(self, power)
     }
 
-    fn running_update(&mut self) -> Option<String> {
-        tasks::running_update(self)
+    fn require_no_update(&mut self) -> Result<(), CommandError> {
+        tasks::require_no_update(self)
     }
 
     fn scheduled_updates(&mut self) -> Vec<Firmware> {

@@ -117,13 +117,16 @@ impl Task {
             Self::Switch(_) | Self::Boot | Self::Cycle | Self::Restart => access.during_update != DuringUpdate::Proceed,
             _ => false,
         };
-        if is_guarded
-            && let Some(update) = controller.running_update()
-            && (*self == Self::Restart || controller.power_state()? != PowerState::Off)
-        {
-            return Err(CommandError::Updating(update));
+        if !is_guarded {
+            return Ok(());
         }
-        Ok(())
+
+        match controller.require_no_update() {
+            Err(CommandError::Busy) if access.ignores_busy => Ok(()),
+            // A power command cannot interrupt anything on a node that is off.
+            Err(error) if *self == Self::Restart || controller.power_state()? != PowerState::Off => Err(error),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn perform(

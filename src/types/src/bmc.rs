@@ -9,6 +9,9 @@ pub const REFUSE: &str = "refuse";
 /// Every command may interrupt an update.
 pub const PROCEED: &str = "proceed";
 
+/// The variable that is [`PROCEED`] if a reset is sent although the BMC is too busy to list its updates.
+pub const IF_BUSY: &str = "BMC_IF_BUSY";
+
 /// The exit status of a verification that has failed for good. With 1, the node may still reach its desired state.
 pub const CHANGE_REJECTED: u8 = 2;
 

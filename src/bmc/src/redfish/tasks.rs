@@ -6,6 +6,7 @@ use super::Machine;
 use super::document::{Fields as _, id_of, link_of, plain};
 use super::tree::Tree;
 use super::update::Activity;
+use crate::CommandError;
 
 /// How many of the latest tasks are read. An iDRAC keeps hundreds.
 const TASKS_MAX: usize = 48;
@@ -69,14 +70,16 @@ pub(super) fn hpe_activity(update_service: &Value) -> Option<String> {
     HPE_BUSY.contains(&state.as_str()).then_some(state)
 }
 
-/// Returns evidence of a running firmware update, if the BMC reports it promptly.
-pub(super) fn running_update(machine: &mut Machine<'_>) -> Option<String> {
+/// Fails if the BMC promptly reports a running firmware update, or is too busy to list its tasks.
+pub(super) fn require_no_update(machine: &mut Machine<'_>) -> Result<(), CommandError> {
     machine.gather_briefly(|tree| {
-        let service = tree.find(tree.root()?.link("/UpdateService"));
-        let mut tasks = read(tree).into_iter().flatten();
-        match tasks.find(|task| task.activity == Activity::Working && task.is_update()) {
-            Some(task) => Some(task.name()),
-            None => hpe_activity(service?.json),
+        let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService")));
+        let (tasks, gaps) = tree.apart(|| read(tree));
+        let update = tasks.into_iter().flatten().find(|task| task.activity == Activity::Working && task.is_update());
+        if let Some(evidence) = update.map(|task| task.name()).or_else(|| hpe_activity(service?.json)) {
+            return Err(CommandError::Updating(evidence));
         }
+        // Other errors usually mean that the BMC or the account has no task list, which must not block every reset.
+        if gaps.iter().any(|gap| gap.error == Some(CommandError::Busy)) { Err(CommandError::Busy) } else { Ok(()) }
     })
 }

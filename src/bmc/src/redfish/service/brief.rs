@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use super::{Found, Pace, Resource, Service};
+use crate::CommandError;
 use crate::redfish::auth::cache_file;
 
 /// For how long a resource that has timed out gets only a short timeout.
@@ -42,7 +43,8 @@ impl Service<'_> {
         };
     }
 
-    /// Reads the first few of some documents, each with one attempt. One that cannot be read counts as missing.
+    /// Reads the first few of some documents, each with one attempt. One that cannot be read counts as missing, unless the
+    /// BMC is busy.
     pub(in crate::redfish) fn read_briefly<'p>(
         &mut self,
         paths: &[&'p str],
@@ -82,7 +84,12 @@ impl Service<'_> {
             if is_hopeless {
                 time.until = Instant::now();
             }
-            read.push((*path, Ok(outcome.and_then(Result::ok).and_then(|answer| Resource::of(path, &answer)))));
+            let found = match outcome {
+                Some(Ok(answer)) if answer.status == 503 => Err(CommandError::Busy),
+                Some(Ok(answer)) => Ok(Resource::of(path, &answer)),
+                Some(Err(_)) | None => Ok(None),
+            };
+            read.push((*path, found));
         }
         read
     }

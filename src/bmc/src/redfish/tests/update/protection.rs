@@ -22,6 +22,8 @@ fn only_fencing_interrupts_a_running_update() {
         assert!(matches!(ask(&fake, line), Err(CommandError::Updating(_))), "{line}");
     }
     assert_eq!(ask_with(DuringUpdate::Refuse, "power off").map_err(|error| error.exit_code()), Err(75));
+    let anyway = Access { ignores_busy: true, ..access(&fake) };
+    assert!(matches!(ask_as(&anyway, "power reset"), Err(CommandError::Updating(_))));
     assert_eq!(ask_with(DuringUpdate::Refuse, "power on"), success("on"));
     assert!(fake.state().got.is_empty());
     assert_eq!(ask_with(DuringUpdate::Proceed, "restart"), success("restarting"));
@@ -45,12 +47,26 @@ fn tasks_other_than_updates_do_not_block_a_reset() {
 
 #[test]
 fn a_bmc_that_cannot_list_its_tasks_is_asked_once_and_then_reset() {
-    for code in [0, 401, 403, 500, 503] {
+    for code in [0, 401, 403, 500] {
         let fake = Fake::start(move |request, _| if request.path == "/tasks" { status(code) } else { None });
         let fake = node_with_task("Firmware Update", "Running", fake);
         assert_eq!(ask(&fake, "power reset"), success("on->reset"), "{code}");
         assert_eq!(fake.state().read.iter().filter(|path| *path == "/tasks").count(), 1, "{code}");
     }
+}
+
+#[test]
+fn a_bmc_that_is_too_busy_for_its_tasks_is_reset_only_on_request() {
+    let fake = Fake::start(|request, _| if request.path == "/tasks" { status(503) } else { None });
+    let fake = node_with_task("Firmware Update", "Running", fake);
+    let guarded = || Access { during_update: DuringUpdate::Refuse, ..access(&fake) };
+    for line in ["power reset", "power cycle", "power boot", "power shutdown", "power off", "restart"] {
+        assert_eq!(ask_as(&guarded(), line), Err(CommandError::Busy), "{line}");
+    }
+    assert_eq!(ask_as(&guarded(), "power on"), success("on"));
+    assert!(fake.state().got.is_empty());
+    assert_eq!(ask_as(&Access { ignores_busy: true, ..guarded() }, "power reset"), success("on->reset"));
+    assert_eq!(ask(&fake, "power off"), success("off"));
 }
 
 #[test]
