@@ -1,5 +1,5 @@
-//! Intercepts `--help` and `--dry-run` among an action's trailing arguments, so that a user who only wanted help or a
-//! preview does not run the action.
+//! Intercepts our own options among an action's trailing arguments, so that a user who wanted help, a preview or a slow
+//! pace does not run the action on all nodes at once.
 
 use collective_api::ErrorCode;
 
@@ -9,8 +9,9 @@ use crate::prompts::is_interactive;
 
 const HELP: &str = "--help";
 const DRY_RUN: &str = "--dry-run";
-/// Options that are more likely meant for this command than for the nodes.
-const OWN_OPTIONS: [&str; 5] = [DRY_RUN, "--at-once", "--canary", "--max-failures", "--fold"];
+const FOLD: &str = "--fold";
+/// The options that limit how many nodes a command reaches at a time.
+const PACING: [&str; 4] = ["--at-once", "--every", "--canary", "--max-failures"];
 /// The separator after which such an option is passed to the action.
 const PASS_ON: &str = "--";
 
@@ -32,7 +33,12 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
         let hint = "for a preview, put it before the noderange; to pass it to the nodes, put -- before the command";
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
-    for option in OWN_OPTIONS.into_iter().filter(|option| is_asked(option)) {
+    if let Some(option) = PACING.into_iter().find(|option| is_asked(option)) {
+        let message = format!("nothing was done: in this position, {option} would be passed to all nodes at once");
+        let hint = "to pace the command, put it before the noderange; to pass it to the nodes, put -- before the command";
+        return Err(refuse(ErrorCode::Usage, message, hint));
+    }
+    for option in [DRY_RUN, FOLD].into_iter().filter(|option| is_asked(option)) {
         cx.note(&format!(
             "! {option} is passed to the nodes; to apply it to this command, put it before the noderange"
         ))?;
@@ -42,12 +48,14 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
 
 /// Returns whether an option is among the last words of a command line, without `--` before it.
 fn is_trailing(option: &str, typed: &[String], words: &[String]) -> bool {
-    words.iter().any(|word| word == option)
-        && typed.iter().find(|word| *word == option || *word == PASS_ON).is_some_and(|word| word == option)
+    let is_option = |word: &&String| word.split_once('=').map_or(word.as_str(), |(name, _)| name) == option;
+    // The same option may also stand before the noderange, where it is ours.
+    let passed_on = typed.iter().skip_while(|word| *word != PASS_ON).filter(is_option).count();
+    typed.iter().any(|word| is_option(&word)) && words.iter().filter(is_option).count() > passed_on
 }
 
 /// Returns whether the arguments of an action contain an option that was probably meant for this command.
 pub(super) fn has_misplaced_option(typed: &[String], arguments: &[String]) -> bool {
     let words: Vec<_> = arguments.iter().flat_map(|argument| argument.split(' ')).map(str::to_owned).collect();
-    OWN_OPTIONS.iter().any(|option| is_trailing(option, typed, &words))
+    [DRY_RUN, FOLD].iter().any(|option| is_trailing(option, typed, &words))
 }
