@@ -48,7 +48,7 @@ impl Action {
         let step = JobStep::of(&invocation.work);
         let command = Command::of(&invocation.work);
         let token = (step.is_some() || command.is_some()).then(|| invocation.token.clone());
-        let is_fencing = command == Some(Command::Off) && invocation.may_fence();
+        let is_fencing = command == Some(Command::Off) && invocation.may_fence;
         Self {
             member,
             node: invocation.node.clone(),
@@ -80,7 +80,7 @@ impl Run {
     /// I10, I14: checks an action that starts now against what was acknowledged before its request. Its arguments are
     /// the time of the request and, in a round, the name that the request used and its own arguments.
     pub(crate) fn check_action_data(&mut self, time: u64, member: usize, invocation: &Invocation) {
-        let Invocation { node, work: Work::Run { arguments, .. }, token, attributes } = invocation else { return };
+        let Invocation { node, work: Work::Run { arguments, .. }, token, attributes, .. } = invocation else { return };
         let Some(requested) = arguments.first().and_then(|time| time.parse().ok()) else { return };
         if let Some(target) = arguments.get(1) {
             if let Some(token) = token_of(token) {

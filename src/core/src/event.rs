@@ -490,31 +490,24 @@ pub struct Invocation {
     pub token: String,
     /// The node's effective attributes, including secrets.
     pub attributes: BTreeMap<String, String>,
+    /// Whether the command or its job has `--anyway`.
+    pub anyway: bool,
+    /// Whether its `power off` may interrupt a firmware update.
+    pub may_fence: bool,
+    /// For a check or an `after` action: whether its job has rebooted the node.
+    pub rebooted: Option<Rebooted>,
 }
 
 impl Invocation {
-    /// This type is released and cannot gain a field, so the flag has a key that no attribute of a node can have.
-    const MAY_FENCE: &str = "!may-fence";
-    const REBOOTED: &str = "!rebooted";
-
-    /// Lets its `power off` interrupt a firmware update.
-    pub(crate) fn allow_fencing(&mut self) {
-        self.attributes.insert(Self::MAY_FENCE.to_owned(), String::new());
-    }
-
-    /// Returns whether its `power off` may interrupt a firmware update.
-    pub fn may_fence(&self) -> bool {
-        self.attributes.contains_key(Self::MAY_FENCE)
-    }
-
-    pub(crate) fn set_rebooted(&mut self, rebooted: Rebooted) {
-        self.attributes.insert(Self::REBOOTED.to_owned(), rebooted.to_string());
+    /// Creates an invocation that overrides nothing, and is no part of a job.
+    pub const fn new(node: NodeName, work: Work, token: String, attributes: BTreeMap<String, String>) -> Self {
+        Self { node, work, token, attributes, anyway: false, may_fence: false, rebooted: None }
     }
 
     /// Returns the environment variables that tell a check or an `after` action whether its job has rebooted the node.
     pub fn reboot_variables(&self) -> BTreeMap<String, String> {
         let mut variables = BTreeMap::new();
-        if let Some(rebooted) = self.attributes.get(Self::REBOOTED).and_then(|text| Rebooted::parse(text)) {
+        if let Some(rebooted) = self.rebooted {
             variables.insert("COLLECTIVE_REBOOTED".to_owned(), (rebooted != Rebooted::No).to_string());
             if let Rebooted::At(seconds) = rebooted {
                 variables.insert("COLLECTIVE_REBOOT_TIME".to_owned(), seconds.to_string());
@@ -525,13 +518,13 @@ impl Invocation {
 
     /// Creates an invocation that concerns a member itself.
     pub fn of_member(member: &MemberName, work: Work) -> Self {
-        Self { node: member.as_node(), work, token: String::new(), attributes: BTreeMap::new() }
+        Self::new(member.as_node(), work, String::new(), BTreeMap::new())
     }
 }
 
 impl fmt::Debug for Invocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, work, token, attributes } = self;
+        let Self { node, work, token, attributes, .. } = self;
         let attributes: BTreeMap<_, _> =
             attributes.iter().map(|(name, value)| (name, secrets::shown(name, value))).collect();
         f.debug_struct("Invocation")

@@ -21,7 +21,7 @@ use collective_core::hooks::Source;
 use collective_nodes::schema;
 use collective_protocols::fitness::Fault;
 use collective_store::latency;
-use collective_types::bmc::{DURING_UPDATE, REFUSE};
+use collective_types::bmc::{DURING_UPDATE, IF_BUSY, PROCEED, REFUSE};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, millis};
@@ -273,8 +273,11 @@ impl Invoker for Commands {
             return done(result_of(invocation, member));
         }
         command.is_urgent &= !is_monitor;
-        if command.device.is_some() && !invocation.may_fence() {
+        if command.device.is_some() && !invocation.may_fence {
             command.env.entry(DURING_UPDATE.to_owned()).or_insert_with(|| REFUSE.to_owned());
+        }
+        if command.device.is_some() && invocation.anyway {
+            command.env.insert(IF_BUSY.to_owned(), PROCEED.to_owned());
         }
         command.env.extend(invocation.reboot_variables());
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.to_string_lossy().into_owned());
@@ -633,12 +636,8 @@ mod tests {
     }
 
     fn refusal(error: ActionError) -> Refusal {
-        let invocation = Invocation {
-            node: NodeName::new("n1").expect("a name"),
-            work: Work::Run { action: "where".to_owned(), arguments: Vec::new() },
-            token: String::new(),
-            attributes: BTreeMap::new(),
-        };
+        let work = Work::Run { action: "where".to_owned(), arguments: Vec::new() };
+        let invocation = Invocation::new(NodeName::new("n1").expect("a name"), work, String::new(), BTreeMap::new());
         refused(invocation, member(), &error).error.expect("it is refused")
     }
 

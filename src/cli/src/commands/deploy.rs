@@ -191,8 +191,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         Ok(stored) => stored,
         Err(_) => {
             // It cannot name virtual media, so it must not insist on DHCP. The deployment is checked again below.
-            let (nodes, profile) = (noderange.clone(), selection.clone());
-            cx.call(call::Deploy { nodes, profile, anyway: true, dry_run: true }, MANY_TIMEOUT)?;
+            let wait =
+                call::Deploy { nodes: noderange.clone(), profile: selection.clone(), anyway: true, dry_run: true };
+            cx.call(wait, MANY_TIMEOUT)?;
             stored_profile(cx, &profile, None)?
         }
     };

@@ -175,7 +175,7 @@ impl Driver {
                 return Some(Event::JobDone { id, result: self.run_internal_work(job) });
             }
             Effect::Run { id, job, .. } => {
-                self.may_fence = job.may_fence();
+                self.may_fence = job.may_fence;
                 self.ran.push(job.node.clone());
                 self.jobs.push(id);
                 self.invocations.push((id, job));

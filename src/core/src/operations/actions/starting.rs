@@ -274,14 +274,13 @@ impl Actions {
         {
             self.resets.insert(id, reset);
         }
-        let mut invocation = Invocation { token, attributes, node: node.clone(), work };
-        // The power-off within a job's reboot does not count as fencing, even with `--anyway`.
-        if by.anyway && by.attempt.is_none() {
-            invocation.allow_fencing();
-        }
-        if let Some(rebooted) = by.rebooted {
-            invocation.set_rebooted(rebooted);
-        }
+        let invocation = Invocation {
+            anyway: by.anyway,
+            // The power-off within a job's reboot does not count as fencing, even with `--anyway`.
+            may_fence: by.anyway && by.attempt.is_none(),
+            rebooted: by.rebooted,
+            ..Invocation::new(node.clone(), work, token, attributes)
+        };
         let attempt = by.attempt.map(|attempt| (attempt, inputs.data.documents.values().node_id(&node).clone()));
         if let Some(attempt) = &attempt {
             self.attempts.on_start(attempt.clone());
