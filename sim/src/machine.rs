@@ -12,7 +12,7 @@ use collective_core::event::Work;
 use crate::fault::{MS, SECOND};
 use crate::mix::{Mix, Purpose};
 
-/// The action that succeeds while the OS runs.
+/// The action that pings a machine. It succeeds while the OS runs.
 pub(crate) const CHECK: &str = "alive";
 /// An action that prepares a machine, and leaves it running.
 pub(crate) const DRAIN: &str = "drain";
@@ -89,6 +89,7 @@ pub(crate) struct Machine {
     mix: Mix,
     draws: u64,
     evidence: Evidence,
+    pub(crate) answers_ping: bool,
     pub(crate) defect: Option<Defect>,
     pub(crate) state: State,
     /// The number of the present boot.
@@ -155,6 +156,7 @@ impl Machine {
             mix,
             draws: 0,
             evidence,
+            answers_ping: true,
             defect,
             state: State::Running,
             boot: 0,
@@ -274,7 +276,7 @@ impl Machine {
             }
             Command::BootId | Command::BootProgress => Reply::new(takes, 1, "not available"),
             Command::Invalid => Reply::new(takes, 2, "invalid argument"),
-            Command::Check => Reply::new(takes, i32::from(!is_running), ""),
+            Command::Check => Reply::new(takes, i32::from(!(is_running && self.answers_ping)), ""),
             Command::Drain => Reply::new(takes + self.draw_time(0, 2_000), 0, ""),
         }
     }

@@ -72,11 +72,33 @@ fn a_check_is_told_about_the_reboot_also_after_a_failover_and_a_retry() {
 }
 
 #[test]
-fn a_canary_without_a_check_causes_a_warning() {
+fn a_pace_without_a_check_causes_a_warning() {
     let (member, _machines) = one_member();
     let warns = |line| member.run(&words(line)).stderr.contains("add: --check alive");
-    assert!(warns("power n[1-3] reboot --canary 1 --dry-run"));
-    assert!(!warns("power n[1-3] reboot --canary 1 --check check --dry-run"));
+    assert!(warns("power n[1-3] reboot --at-once 1 --dry-run"));
+    assert!(!warns("power n[1-3] reboot --at-once 1 --check check --dry-run"));
+    assert!(!warns("power n[1-3] reboot --canary 1 --dry-run"));
+}
+
+#[test]
+fn a_canary_without_a_login_must_answer_ping_before_and_after_its_reboot() {
+    let (member, machines) = one_member();
+    let replace = |program: &str, text: &str| crate::actions::script(&member.home().join("bin").join(program), text);
+    replace("ssh", "exit 255");
+    replace("ping", "exit 1");
+    let id = detach(&member, "power n[1-3] reboot --canary 1 --boot-timeout 3s");
+    assert_eq!(outcome(&member, &id), "paused: waiting waiting waiting");
+    assert!(member.ok(&["jobs", "show", &id]).contains("neither SSH nor ping"));
+    assert_eq!(machines.calls(), [""; 0]);
+
+    replace("ping", &format!("[ ! -e \"{}/machines/reset $COLLECTIVE_NODE\" ]", member.home().display()));
+    member.ok(&["jobs", "resume", &id]);
+    assert_eq!(outcome(&member, &id), "paused: failed waiting waiting");
+    assert_eq!(machines.calls(), ["n1 power shutdown", "n1 power on"]);
+
+    replace("ping", "exit 0");
+    member.ok(&["jobs", "retry", &id]);
+    assert_eq!(outcome(&member, &id), "done: done done done");
 }
 
 #[test]

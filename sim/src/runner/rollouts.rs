@@ -114,6 +114,11 @@ impl Plan {
         }
     }
 
+    /// Returns whether the job has a check. A job that must end at its canaries has to do so without one, too.
+    fn has_check(&self) -> bool {
+        !self.is_broken || self.change == Change::Deploy || self.mix.chance(Purpose::Client, 14, 300)
+    }
+
     fn nodes(&self) -> Vec<NodeName> {
         (0..MACHINES).map(|index| NodeName::new(&format!("r{}n{index}", self.turn)).expect("a valid name")).collect()
     }
@@ -132,7 +137,7 @@ impl Plan {
     fn machine(&self, index: usize) -> Machine {
         let mix = self.mix.fork(Purpose::Machine, index as u64);
         let draw = |index, of: u64| mix.bits(Purpose::Client, index) % of;
-        let evidence = match draw(1, 6) {
+        let evidence = match draw(1, if self.has_check() { 6 } else { 3 }) {
             0 => Evidence::None,
             1 => Evidence::BootProgress,
             _ => Evidence::BootId,
@@ -146,6 +151,7 @@ impl Plan {
             _ => None,
         };
         let mut machine = Machine::new(mix, evidence, defect);
+        machine.answers_ping = self.has_check() || draw(4, 3) > 0;
         // The others run from their disks until the job sets their boot device.
         machine.boots_from_network = self.change == Change::Deploy && draw(3, 4) > 0;
         machine
@@ -182,7 +188,7 @@ impl Plan {
         let mut job = JobSpec {
             nodes: nodes.join(","),
             before: self.mix.chance(Purpose::Client, 7, 300).then(|| JobAction::new(DRAIN, &[])),
-            check: Some(JobAction::new(CHECK, &[])),
+            check: self.has_check().then(|| JobAction::new(CHECK, &[])),
             check_timeout_ms: Some(BOOT_WITHIN_MS),
             canary: NonZeroUsize::new(self.canaries),
             at_once: NonZeroUsize::new(self.at_once),

@@ -121,7 +121,10 @@ pub fn refuse_mistyped_exclusion<'a>(notes: impl IntoIterator<Item = &'a String>
         "correct the exclusion, or accept it with --yes, with {ACCEPT_EXCLUSIONS}=1, or in the API with \"yes\": true"
     );
     // No caller may take this for a refusal that another question can overcome.
-    Err(Refusal { needs_flag: true, ..Refusal::new(ErrorCode::NeedsForce, format!("nothing was changed: {cause}"), hint) })
+    Err(Refusal {
+        needs_flag: true,
+        ..Refusal::new(ErrorCode::NeedsForce, format!("nothing was changed: {cause}"), hint)
+    })
 }
 
 #[cfg(test)]

@@ -59,7 +59,9 @@ pub(crate) enum CommandError {
     #[error("nothing was sent: the BMC is updating firmware ({0}); only `power NODE off --anyway` interrupts that")]
     Updating(String),
     /// The command was not sent, because the BMC is too busy to show whether it is updating firmware.
-    #[error("nothing was sent: the BMC answers 503 for its tasks, so it may be updating firmware; wait, or add --anyway")]
+    #[error(
+        "nothing was sent: the BMC answers 503 for its tasks, so it may be updating firmware; wait, or add --anyway"
+    )]
     Busy,
     /// The BMC shows this evidence that it has got the wrong firmware.
     #[error("the file is not the baseline: {0}")]

@@ -258,7 +258,12 @@ pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
     let interrupt = Arc::<Interrupt>::default();
     Arc::clone(&interrupt).watch();
     match run_with(arguments, |name| std::env::var(name).ok(), interrupt) {
-        Err(error @ (CommandError::Unanswered(_) | CommandError::Updating(_) | CommandError::Busy | CommandError::WrongFile(_))) => {
+        Err(
+            error @ (CommandError::Unanswered(_)
+            | CommandError::Updating(_)
+            | CommandError::Busy
+            | CommandError::WrongFile(_)),
+        ) => {
             eprintln!("{error}");
             Ok((String::new(), error.exit_code()))
         }

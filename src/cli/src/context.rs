@@ -13,7 +13,9 @@ use std::time::{Duration, SystemTime};
 use clap::ValueEnum;
 use collective_api::answers::WithNamedKeys;
 use collective_api::call::{self, Call};
-use collective_api::{Done, ErrorCode, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
+use collective_api::{
+    Done, ErrorCode, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX,
+};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError};

@@ -67,8 +67,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::liveness::{Probe, SILENT_SECONDS_MAX, unless_silent};
 use crate::remote::Remote;
 use crate::transport::{
-    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
-    SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER, USERS_SOCKET,
+    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER,
+    RESTORE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER, USERS_SOCKET,
 };
 
 /// How far the logical clocks of two members may differ: T/8 of `wan`, the timing profile with the longest lease.

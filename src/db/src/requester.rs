@@ -45,7 +45,16 @@ impl Requester {
     pub fn new(user: impl Into<String>, command: impl Into<String>) -> Self {
         let command = command.into();
         let undoes = command.strip_prefix(UNDO_COMMAND).map(str::to_owned);
-        Self { user: user.into(), command, request: None, limited: None, precondition: None, undoes, accepts_exclusions: false, accepts_plain_secrets: false }
+        Self {
+            user: user.into(),
+            command,
+            request: None,
+            limited: None,
+            precondition: None,
+            undoes,
+            accepts_exclusions: false,
+            accepts_plain_secrets: false,
+        }
     }
 
     /// Marks the request as an undo of a change, so that the next undo goes further back.

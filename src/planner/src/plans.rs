@@ -14,9 +14,7 @@ use collective_types::count::count;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
-use crate::attributes::advice::{
-    note_on_profile, notes_on_change, notes_on_expressions, notes_on_letter_case,
-};
+use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions, notes_on_letter_case};
 use crate::attributes::credentials::Replay;
 use crate::attributes::exclusions::{check_write, notes_on_dynamic_groups};
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};

@@ -84,7 +84,8 @@ fn dhcp_obstacle(node: &NodeSettings, services: &[&Status]) -> Option<String> {
     }
 
     // One interface that gets replies is enough.
-    let reasons: Option<Vec<_>> = known.iter().map(|interface| without_replies(attributes, &found, interface)).collect();
+    let reasons: Option<Vec<_>> =
+        known.iter().map(|interface| without_replies(attributes, &found, interface)).collect();
     reasons?.into_iter().next()
 }
 

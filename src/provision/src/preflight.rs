@@ -21,8 +21,8 @@ use crate::fit::{Findings, image_obstacles, load_record, print_warnings};
 use crate::layers::{self, Layers};
 use crate::preview::{Preview, check_overlay, check_templates, nodes_of_image, nodes_of_overlay, stored_profile};
 use crate::readiness::{
-    nodes_of_another_architecture, require_architecture, require_disk_names, require_encryption, require_image, require_plain_http,
-    warn_about_settings,
+    nodes_of_another_architecture, require_architecture, require_disk_names, require_encryption, require_image,
+    require_plain_http, warn_about_settings,
 };
 use crate::templates::node::check_syntax;
 use crate::{Session, bootable};
@@ -86,13 +86,21 @@ impl Preflight {
     /// Returns what to check before a request or its preview; none if it does not change what nodes boot.
     pub fn for_request(request: &Request) -> Option<Self> {
         match request.previewed() {
-            Request::Deploy { nodes, profile, anyway, .. } => {
-                Some(Self::Deployment { nodes: nodes.clone(), profile: profile.clone(), boot: BootMethod::Later, anyway: *anyway })
-            }
+            Request::Deploy { nodes, profile, anyway, .. } => Some(Self::Deployment {
+                nodes: nodes.clone(),
+                profile: profile.clone(),
+                boot: BootMethod::Later,
+                anyway: *anyway,
+            }),
             Request::SubmitJob { job, .. } => {
                 let deployment = job.deploy.as_ref()?;
                 let profile = deployment.profile.clone();
-                Some(Self::Deployment { nodes: job.nodes.clone(), profile, boot: deployment.into(), anyway: job.anyway })
+                Some(Self::Deployment {
+                    nodes: job.nodes.clone(),
+                    profile,
+                    boot: deployment.into(),
+                    anyway: job.anyway,
+                })
             }
             Request::RollBackProfile { profile, version } if !request.is_dry_run() => {
                 Some(Self::Rollback { profile: profile.clone(), version: version.clone() })

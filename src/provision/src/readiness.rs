@@ -73,7 +73,8 @@ pub(crate) fn require_plain_http(preview: &Preview) -> Result<(), Refusal> {
         return Ok(());
     }
     let nodes = shortened(&fold_for_people(nodes));
-    let message = format!("nothing was deployed: {nodes}: {INSECURE_PROTOCOLS} is never, but nodes boot over plain HTTP");
+    let message =
+        format!("nothing was deployed: {nodes}: {INSECURE_PROTOCOLS} is never, but nodes boot over plain HTTP");
     let hint = format!("to allow that: collective attrib {} {INSECURE_PROTOCOLS}=", shell_word(&nodes));
     Err(Refusal::new(ErrorCode::BadData, message, hint))
 }
@@ -160,7 +161,8 @@ fn require_disk_classes(preview: &Preview) -> Result<(), Refusal> {
         DeployMode::Disk if !preview.nodes.iter().all(names_disk) => format!("import it again, or set {STORAGE}"),
         DeployMode::Disk | DeployMode::Boot => return Ok(()),
     };
-    let message = "nothing was deployed: the image is from before release 0.7, and may take shared disks for local ones";
+    let message =
+        "nothing was deployed: the image is from before release 0.7, and may take shared disks for local ones";
     Err(Refusal::new(ErrorCode::BadData, message, hint))
 }
 

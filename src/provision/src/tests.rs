@@ -134,7 +134,11 @@ impl Bench {
             if noderange.split(',').any(matches) {
                 selected.push(NodeSettings {
                     node: node.parse().expect("a name"),
-                    settings: BootSettings { attributes: attributes.clone(), candidates: vec!["mgt1".parse().expect("a name")], ..BootSettings::default() },
+                    settings: BootSettings {
+                        attributes: attributes.clone(),
+                        candidates: vec!["mgt1".parse().expect("a name")],
+                        ..BootSettings::default()
+                    },
                     secrets: Vec::new(),
                     trusted_host_key: None,
                     log: String::new(),

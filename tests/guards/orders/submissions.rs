@@ -109,7 +109,7 @@ fn a_preview_says_when_a_job_continues_without_evidence_of_a_boot() {
     let mut bench = deployable();
     for (operation, options, when) in [
         ("power reset", json!({"max_failures": 1}), "after 20 s"),
-        ("power reboot", json!({"canary": 1}), "once they are powered on"),
+        ("power reboot", json!({"at_once": 1}), "once they are powered on"),
     ] {
         let shown = preview(&mut bench, job(operation, options), &["power"]);
         assert!(shown.contains(when), "{shown}");

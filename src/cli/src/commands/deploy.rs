@@ -184,7 +184,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     check_permission(cx, dry_run.clone())?;
     if !has_preflight(cx)? {
         cx.request(&dry_run, MANY_TIMEOUT)?;
-        Preflight::Deployment { nodes: noderange.clone(), profile: profile.clone(), boot, anyway: run_options.anyway }.run(cx)?;
+        Preflight::Deployment { nodes: noderange.clone(), profile: profile.clone(), boot, anyway: run_options.anyway }
+            .run(cx)?;
     }
     // A profile that was just added may not have reached this member. The dry run waits for it, so retry after that.
     let stored = match stored_profile(cx, &profile, None) {

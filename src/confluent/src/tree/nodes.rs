@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use collective_api::text::abbreviation::{abbreviated, groups_by_size};
 use collective_api::text::template::{Template, value_of};
 use collective_api::{
-    AttributeChanges, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, NodeName, Nodes, Refusal, Request, Target, call, refuse_mistyped_exclusion,
+    AttributeChanges, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, NodeName, Nodes, Refusal, Request, Target, call,
+    refuse_mistyped_exclusion,
 };
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_nodes::noderange::{self, fold};

@@ -9,7 +9,9 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use collective_api::{ErrorCode, Grantee, Needs, Overrides, Person, Refusal, Request, token_user};
 use collective_client::people::{Account, login_user};
-use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER};
+use collective_client::transport::{
+    COMMAND_HEADER, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER,
+};
 use collective_db::{Precondition, Requester};
 use collective_types::time::Instant;
 use nix::unistd::{Uid, User};

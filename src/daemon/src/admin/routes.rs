@@ -13,8 +13,8 @@ use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use bytes::Bytes;
 use collective_api::answers::NamedKeys;
-use collective_api::{Overrides, 
-    ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
+use collective_api::{
+    ErrorCode, EventKind, LoggedEvent, Overrides, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_nodes::schema::nearest;

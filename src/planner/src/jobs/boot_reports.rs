@@ -1,7 +1,10 @@
 //! Decides from the stored reports of a node whether its reboot or deployment has succeeded.
 
+use collective_api::revision::Channel;
 use collective_api::text::shell_word;
-use collective_api::{Deployment, DeploymentState, JobSpec, Phase, WARNING_PREFIX, is_same_system, overlay_names};
+use collective_api::{
+    Deployment, DeploymentState, JobSpec, Phase, ProfileKind, WARNING_PREFIX, is_same_system, overlay_names,
+};
 use collective_db::internal_keys::BOOT_ENDED;
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
@@ -102,6 +105,13 @@ impl BootData<'_> {
     /// The node may reboot by itself while that waits in a queue, which only its manager can tell.
     fn precedes_reset(self, name: &NodeName, boot: &BootRecord, noted: Option<&BootMark>) -> bool {
         noted == Some(&mark_of(boot)) || self.values.node_attribute(name, BOOT_ENDED) == Some(boot.ticket.as_str())
+    }
+
+    /// Returns whether a job deploys a diskless profile that sends no reports. Its nodes count as done as soon as they
+    /// have fetched it.
+    pub fn deploys_silent_profile(self, spec: &JobSpec) -> bool {
+        let profile = spec.deploy.as_ref().and_then(|deployment| self.profile(Channel::split(&deployment.profile).0));
+        profile.is_some_and(|profile| profile.kind == ProfileKind::Diskless && !profile.reports())
     }
 
     /// Returns what a node reports of the boot after this one.

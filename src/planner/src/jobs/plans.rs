@@ -390,7 +390,13 @@ fn take_channel(spec: &mut JobSpec) -> Channel {
 
 /// Returns a spec without the parts that grow with the number of nodes, or that concern only its submission.
 fn stored_form(spec: &JobSpec) -> JobSpec {
-    JobSpec { nodes: one_line(&spec.nodes), named_at: None, node_arguments: Default::default(), yes: false, ..spec.clone() }
+    JobSpec {
+        nodes: one_line(&spec.nodes),
+        named_at: None,
+        node_arguments: Default::default(),
+        yes: false,
+        ..spec.clone()
+    }
 }
 
 /// Returns whether a job waits for nodes that another one has in progress. A single command is refused there instead.

@@ -343,6 +343,9 @@ pub struct NodeFacts {
     /// Whether its OS has identified a boot. From then on, only the OS can show that the node is back.
     #[serde(rename = "os", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) shows_boots: bool,
+    /// Set if it has answered ping as a canary without better evidence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ping: Option<Ping>,
     /// Whether it is a canary in place of one that could give no evidence.
     #[serde(rename = "canary", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_canary: bool,
@@ -368,6 +371,16 @@ pub struct NodeFacts {
     pub(crate) received: Vec<usize>,
     #[serde(rename = "state", skip_serializing_if = "Convergence::is_blank")]
     pub convergence: Convergence,
+}
+
+/// What a job has seen of a canary that proves its new boot by ping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Ping {
+    /// Its old system may still be the one that answers.
+    Up,
+    /// It was silent or restarting after its reboot began.
+    Down,
 }
 
 /// The progress of nodes, and the facts about each of them.

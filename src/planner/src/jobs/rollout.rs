@@ -15,6 +15,7 @@ pub mod exits;
 pub mod inspections;
 pub mod orders;
 pub mod outcomes;
+pub mod probes;
 pub mod reboots;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ use crate::jobs::record::{
     BootMark, Definition, Failure, NO_ATTEMPT, NodeFacts, NodeStates, PAGE_NODES, Progress, RunningStep, Status,
 };
 use crate::jobs::rollout::canaries::Successes;
+use crate::jobs::rollout::probes::Probe;
 use crate::jobs::steps::{BootSource, Role, Step};
 
 /// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It
@@ -103,6 +105,9 @@ struct Attempt {
     blocked_since: Option<Instant>,
     /// When this driver first found that the node is not up yet.
     polled_since: Option<Instant>,
+    /// The query that takes the place of its step for now, and whether those before a reboot are done.
+    probe: Option<Probe>,
+    is_probed: bool,
     repeats: u32,
     /// How long to wait once it is stored.
     delay: Duration,

@@ -35,7 +35,8 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
     }
     if let Some(option) = PACING.into_iter().find(|option| is_asked(option)) {
         let message = format!("nothing was done: in this position, {option} would be passed to all nodes at once");
-        let hint = "to pace the command, put it before the noderange; to pass it to the nodes, put -- before the command";
+        let hint =
+            "to pace the command, put it before the noderange; to pass it to the nodes, put -- before the command";
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
     for option in [DRY_RUN, FOLD].into_iter().filter(|option| is_asked(option)) {

@@ -59,6 +59,7 @@ enum Work {
     /// An action that only reads the present boot.
     Query {
         action: String,
+        arguments: Vec<String>,
     },
     Inquire {
         attempt: u64,
@@ -142,6 +143,21 @@ impl Core {
             self.on_skipped(driver, task, name.clone(), refusal, withdrawal != Withdrawal::PowerOff);
             return None;
         }
+        let query = |JobAction { action, arguments }| Work::Query { action, arguments };
+        if task.kind == TaskKind::Perform && !driver.rollout.steps[task.step].is_wait() {
+            if let Some(probe) = driver.rollout.probe(task.node) {
+                return Some(query(probe.action()));
+            }
+            if matches!(driver.rollout.steps[task.step], Step::Arm(_))
+                && driver.definition.spec.canary.is_some()
+                && driver.rollout.steps.iter().any(Step::is_wait)
+                && self.view().boot_data().deploys_silent_profile(&driver.definition.spec)
+                && driver.rollout.begin_probes(task.node, self.cx.now)
+            {
+                return None;
+            }
+        }
+
         let (step, attempt) = (&driver.rollout.steps[task.step], task.attempt);
         let passes_reservations = task.kind == TaskKind::PowerOn || step.completes_reboot();
         let rebooted = driver.rollout.rebooted(task.node);
@@ -160,7 +176,7 @@ impl Core {
                 self.view().prepare_action(driver, task, name, action).map(run)
             }
             (_, Step::NoteBoot(_) | Step::AwaitBoot { .. } | Step::Install(_)) => {
-                self.observe_boot(driver, task, name).map(|query| Work::Query { action: query.action })
+                self.observe_boot(driver, task, name).map(query)
             }
         }
     }
@@ -180,7 +196,7 @@ impl Core {
                 by.anyway |= passes_reservations;
                 encoding::Task::Run { action, arguments }
             }
-            Work::Query { action } => encoding::Task::Run { action, arguments: Vec::new() },
+            Work::Query { action, arguments } => encoding::Task::Run { action, arguments },
             Work::Inquire { attempt } => encoding::Task::Outcome { attempt },
             Work::Withdraw { attempt } => {
                 self.recall(driver, attempt);
@@ -264,7 +280,11 @@ impl Core {
         if task.kind != TaskKind::Withdraw && driver.name_of(self.data.documents.values(), task.node).is_none() {
             return self.on_target_removed(driver, task.node);
         }
-        if matches!(driver.rollout.steps[task.step], Step::NoteBoot(_) | Step::AwaitBoot { .. }) {
+        // The only actions of these steps are queries.
+        if matches!(
+            driver.rollout.steps[task.step],
+            Step::NoteBoot(_) | Step::AwaitBoot { .. } | Step::Arm(_) | Step::Install(_)
+        ) {
             return self.on_boot_queried(driver, task, result);
         }
         let token = driver.rollout.running_step(task.node).and_then(|running| running.token.as_deref());

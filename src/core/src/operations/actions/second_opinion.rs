@@ -173,8 +173,7 @@ impl Actions {
         let BmcPing { node, action, arguments } = ping;
         let id = InvocationId(cx.next_number());
         let attributes = attributes_for_invocation(data.documents.values(), &node, || data.keyring(cx.me));
-        let invocation =
-            Invocation::new(node, Work::PingBmc { action, arguments }, String::new(), attributes);
+        let invocation = Invocation::new(node, Work::PingBmc { action, arguments }, String::new(), attributes);
         self.duties.insert(id, duty);
         cx.out.push(Effect::Run { id, job: invocation, until: cx.now.boot + PING_WITHIN });
     }

@@ -111,7 +111,8 @@ impl Planner {
         } else {
             "once they are powered on".to_owned()
         };
-        if awaits_boot && !has_check && (spec.canary.is_some() || spec.is_paced() || is_timed) {
+        // A canary must prove its boot, so after it only the pace can depend on a guess.
+        if awaits_boot && !has_check && (spec.is_paced() || (is_timed && spec.canary.is_none())) {
             notes.push(format!(
                 "{WARNING_PREFIX}Collective may be unable to tell whether these nodes have booted, and then continues \
                  {when}. To wait for each one, add: --check alive --check-timeout 10m"

@@ -23,6 +23,7 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
     let facts = NodeFacts {
         rebooted_at: Some(u32::MAX.into()),
         shows_boots: true,
+        ping: Some(Ping::Down),
         is_canary: true,
         is_retried: true,
         is_skipped: true,

@@ -67,6 +67,7 @@ impl Rollout {
     /// Returns whether the job would notice if the node did not survive the operation.
     fn can_verify(&self, node: usize) -> bool {
         self.facts[node].shows_boots
+            || self.facts[node].ping.is_some()
             || !self.steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }))
             || self.has_check
     }

@@ -75,15 +75,17 @@ impl Rollout {
             Step::AwaitBoot { within, was_off } => (within, was_off),
             _ => unreachable!("only waits are polled"),
         };
+        let awaits_ping = self.awaits_ping(node);
         // Nothing can show that such a node is up, so the wait ends when its old system is certainly gone.
         let blind_wait = match (&self.steps[running.step], &running.old_boot) {
+            _ if awaits_ping => None,
             (Step::Install(_), _) | (_, Some(BootMark::Report(_) | BootMark::Id(_))) => None,
             (_, Some(BootMark::Bmc(_))) => Some(BOOT_PROGRESS_WITHIN),
             (_, None) if was_off => Some(Duration::ZERO),
             (_, None) => Some(RESET_WITHIN),
         };
         // The clock of a former driver may have been behind, so only this driver's own time counts.
-        let waited = now.boot.since(*self.attempt(node).polled_since.get_or_insert(now.boot));
+        let waited = self.waited(node, now);
         let is_blind_wait_over = blind_wait.is_some_and(|wait| waited >= wait);
         let has_timed_out = blind_wait.is_none() && has_expired(&running, within, now);
         let is_unexplained = match state {
@@ -98,6 +100,8 @@ impl Rollout {
             self.enter(node, running.step + 1, now);
         } else if has_timed_out {
             let message = match (state, &running.old_boot) {
+                (BootState::OldBootRuns, _) if awaits_ping => "the node did not reboot: it has answered every ping",
+                _ if awaits_ping => "the node did not answer ping in time",
                 (BootState::OldBootRuns, _) => "the node did not reboot: it still has the same boot ID",
                 (_, Some(BootMark::Id(_))) => "the node did not answer over SSH in time",
                 _ => "the node did not report in time",
@@ -106,6 +110,9 @@ impl Rollout {
         } else {
             // A poll that runs an action costs far more than one that reads a report.
             let interval = match running.old_boot {
+                // The silence of a quick reboot must not be missed.
+                _ if awaits_ping && !self.was_seen_down(node) && waited < RESET_WITHIN => RETRY_PAUSE,
+                _ if awaits_ping => CHECK_INTERVAL,
                 Some(BootMark::Id(_) | BootMark::Bmc(_)) => {
                     CHECK_INTERVAL.max(Duration::from_millis(20) * self.booting as u32)
                 }
@@ -271,7 +278,7 @@ impl Rollout {
         let Some(cause) = running.interrupted else { return };
         // The new boot shows whether the node was rebooted.
         let is_observable = match self.steps.get(running.step + 1) {
-            Some(Step::AwaitBoot { .. }) => running.old_boot.is_some(),
+            Some(Step::AwaitBoot { .. }) => running.old_boot.is_some() || self.awaits_ping(node),
             next => matches!(next, Some(Step::Install(_))),
         };
         if is_observable {

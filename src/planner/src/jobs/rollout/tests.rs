@@ -4,6 +4,7 @@ mod convergence;
 mod evidence;
 mod exits;
 mod failures;
+mod probes;
 mod stops;
 mod stored_jobs;
 
