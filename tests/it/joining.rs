@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use collective_types::invite_token::InviteToken;
+
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, collective, run, settle, three, wait_until};
 
 #[test]
@@ -22,6 +24,25 @@ fn the_man_page_command_joins_three_members_that_list_each_other() {
         assert_eq!(show["offline"], serde_json::json!([]));
         assert_eq!(show["nonvoting"], serde_json::json!([]));
     }
+}
+
+#[test]
+fn join_tries_every_address_of_its_token() {
+    let members = ["mgt1", "mgt2"].map(TestMember::on_loopback);
+    assemble(&members);
+    let (joiner, stranger) = (TestMember::on_loopback("mgt3"), TestMember::on_loopback("other"));
+    let mut token = InviteToken::parse(members[0].ok(&["invite", "mgt3"]).trim()).expect("a token");
+    settle(&[&members[0], &members[1]]);
+    let mut leading_to = |servers: [&TestMember; 2]| {
+        token.addresses = servers.map(|server| server.address().parse().expect("an address")).to_vec();
+        token.reveal()
+    };
+
+    let text = joiner.refuses(&["join", "-i", &leading_to([&joiner, &stranger])], 104);
+    assert!(text.contains(&joiner.address()) && text.contains(&stranger.address()), "{text}");
+
+    joiner.ok(&["join", "-i", &leading_to([&joiner, &members[1]])]);
+    members[0].shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3\n");
 }
 
 #[test]

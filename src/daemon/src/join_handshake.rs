@@ -13,10 +13,10 @@ use collective_protocols::facts::{PORT, PeerRecord, host_port};
 use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_protocols::restore_proof::RestoreProbe;
-use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::identity::{ClusterId, Fingerprint, MemberId};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::MemberName;
-use collective_types::roster::Roster;
+use collective_types::roster::{Role, Roster};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -108,6 +108,13 @@ pub(super) struct Enrolled {
     pub(super) peers: BTreeMap<MemberId, PeerRecord>,
 }
 
+/// A connection to a member that has shown that it knows the invitation.
+struct Challenged {
+    client: JoinClient,
+    cluster: ClusterId,
+    role: Role,
+}
+
 /// Parses a token. Only the clock of the contacted member decides whether the invitation is still valid.
 ///
 /// # Errors
@@ -155,8 +162,8 @@ impl JoinPlan {
     }
 
     /// Returns the refusal for a failed connection. If a port was given that the token lacks, that is the likely cause.
-    fn explain(&self, error: &JoinError) -> Refusal {
-        let mut refusal = refuse(error, &self.places);
+    fn explain(&self, error: &JoinError, places: &[String]) -> Refusal {
+        let mut refusal = refuse(error, places);
         let has_port_of =
             |address: &SocketAddr| self.places.iter().any(|place| place.ends_with(&format!(":{}", address.port())));
         if let (JoinError::Unreachable(_), Some(inviter)) = (error, self.token.addresses.first())
@@ -203,9 +210,8 @@ impl JoinPlan {
                 Err(refusal) => refusal,
             };
             // The same key and token are admitted only once, so it is safe to ask again.
-            let may_pass = matches!(refusal.code, ErrorCode::TryAgain | ErrorCode::TimedOut | ErrorCode::Indeterminate);
             let next = Instant::now() + pause.mul_f64(0.5 + share / 2.0);
-            if !may_pass || next >= until {
+            if !may_pass(&refusal) || next >= until {
                 return Err(refusal);
             }
             tracing::debug!("not admitted yet: {}", refusal.message);
@@ -214,16 +220,53 @@ impl JoinPlan {
         }
     }
 
-    /// Connects to the server that was named. Among the addresses in the token, the inviter is preferred: it is sure
-    /// to know the invitation.
-    async fn connect(&self, net: &Net, identity: &Identity) -> Result<JoinClient, JoinError> {
+    /// Finds a member that knows the invitation. Among the addresses in the token, the inviter is preferred, because it
+    /// is sure to know it.
+    async fn find_member(&self, net: &Net, identity: &Identity) -> Result<Challenged, Refusal> {
         if self.are_of_token {
             match net.join(&self.places, Some(self.token.inviter), identity).await {
+                Ok(client) => return self.greet(client).await,
                 Err(JoinError::OtherKey(_)) => {}
-                reached => return reached,
+                Err(error) => return Err(self.explain(&error, &self.places)),
             }
         }
-        net.join(&self.places, None, identity).await
+
+        // An address may lead to a reinstalled server, or to this one, so a refusal ends only the attempt there.
+        let mut places = self.places.clone();
+        let mut failure = None;
+        loop {
+            let client = match net.join(&places, None, identity).await {
+                Ok(client) => client,
+                Err(error) => return Err(combine(failure, self.explain(&error, &places))),
+            };
+            places = client.alternatives().iter().map(ToString::to_string).collect();
+            match self.greet(client).await {
+                Ok(challenged) => return Ok(challenged),
+                Err(refusal) if places.is_empty() => return Err(combine(failure, refusal)),
+                Err(refusal) => failure = Some(combine(failure, refusal)),
+            }
+        }
+    }
+
+    /// Names the invitation to a server, which must show that it knows it. This changes nothing on either side.
+    async fn greet(&self, mut client: JoinClient) -> Result<Challenged, Refusal> {
+        let address = client.address();
+        let refused = |error: JoinError| refuse(&error, &[address.to_string()]);
+        let invited = Some(self.token.name.clone());
+        let hello =
+            JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: self.token.id, name: self.own.clone(), invited };
+        client.send(&minicbor::to_vec(&hello).unwrap_or_default()).await.map_err(refused)?;
+
+        match read(&client.recv(CHALLENGE_PATIENCE).await.map_err(refused)?)? {
+            JoinAnswer::Challenge { cluster, role, voucher, .. }
+                if self.token.trusts(cluster, client.server(), voucher) =>
+            {
+                Ok(Challenged { client, cluster, role })
+            }
+            JoinAnswer::Challenge { .. } => Err(not_trusted(address)),
+            JoinAnswer::Refused { code, message } => Err(join_refusal(code, message)),
+            JoinAnswer::Welcome { .. } => Err(nonsense()),
+        }
     }
 
     async fn request_enrolment(
@@ -232,27 +275,14 @@ impl JoinPlan {
         identity: &Identity,
         permit: &JoinPermit,
     ) -> Result<Enrolled, Refusal> {
-        let refused = |error: JoinError| self.explain(&error);
-        let mut client = self.connect(net, identity).await.map_err(refused)?;
-        let (name, invited) = (self.own.clone(), Some(self.token.name.clone()));
-        let hello =
-            JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: self.token.id, name: name.clone(), invited };
-        client.send(&minicbor::to_vec(&hello).unwrap_or_default()).await.map_err(refused)?;
-        let (cluster, role) = match read(&client.recv(CHALLENGE_PATIENCE).await.map_err(refused)?)? {
-            JoinAnswer::Challenge { cluster, role, voucher, .. } => {
-                if !self.token.trusts(cluster, client.server(), voucher) {
-                    return Err(not_trusted(&self.places));
-                }
-                permit.check(cluster)?;
-                (cluster, role)
-            }
-            JoinAnswer::Refused { code, message } => return Err(join_refusal(code, message)),
-            JoinAnswer::Welcome { .. } => return Err(nonsense()),
-        };
+        let Challenged { mut client, cluster, role } = self.find_member(net, identity).await?;
+        permit.check(cluster)?;
+
+        let refused = |error: JoinError| self.explain(&error, &self.places);
         let transcript = Transcript {
             cluster,
             invite: self.token.id,
-            name,
+            name: self.own.clone(),
             role,
             exporter: client.exporter(),
             server: client.server(),
@@ -299,16 +329,38 @@ impl JoinPlan {
     }
 }
 
+/// Returns whether a later attempt may succeed without anybody's help.
+fn may_pass(refusal: &Refusal) -> bool {
+    matches!(refusal.code, ErrorCode::TryAgain | ErrorCode::TimedOut | ErrorCode::Indeterminate)
+}
+
+/// Combines the failures at several addresses. The one that says most about the invitation provides the code and hint.
+fn combine(earlier: Option<Refusal>, later: Refusal) -> Refusal {
+    let Some(earlier) = earlier else { return later };
+    let weight = |refusal: &Refusal| match refusal.code {
+        _ if may_pass(refusal) => 3,
+        // No server has answered.
+        ErrorCode::Failure => 0,
+        // Any server of another collective says this.
+        ErrorCode::ProofFailed => 1,
+        _ => 2,
+    };
+    let (mut main, other) = if weight(&later) > weight(&earlier) { (later, earlier) } else { (earlier, later) };
+    if !main.message.contains(&other.message) {
+        main.message = format!("{}; {}", main.message, other.message);
+    }
+    main
+}
+
 fn read(frame: &[u8]) -> Result<JoinAnswer, Refusal> {
     minicbor::decode(frame).map_err(|_| nonsense())
 }
 
 /// Returns the refusal for a server that is not the inviter and has not shown that it knows the invitation.
-fn not_trusted(places: &[String]) -> Refusal {
+fn not_trusted(address: SocketAddr) -> Refusal {
     let message = format!(
-        "the server at {} does not know this invitation: it is not in the collective that created it, or the \
-         invitation was revoked or is from an older release",
-        places.join(" or ")
+        "the server at {address} does not know this invitation: it is not in the collective that created it, or the \
+         invitation was revoked or is from an older release"
     );
     let hint = "join through the member that created the token, or create a token on the other one: collective invite \
          NAME";

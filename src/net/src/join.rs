@@ -207,11 +207,23 @@ async fn end_in_time(connection: Connection, mut deadline: watch::Receiver<Insta
 #[debug("JoinClient({server:?})")]
 pub struct JoinClient {
     server: Fingerprint,
+    address: SocketAddr,
+    alternatives: Vec<SocketAddr>,
     exporter: [u8; 32],
     line: Line,
 }
 
 impl JoinClient {
+    /// Returns the address at which the server has answered.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the other addresses of the places that were dialled. Different servers may answer there.
+    pub fn alternatives(&self) -> &[SocketAddr] {
+        &self.alternatives
+    }
+
     /// Returns the server's key. The handshake has proved that the server owns it.
     pub fn server(&self) -> Fingerprint {
         self.server
@@ -261,12 +273,15 @@ pub(crate) async fn join(
 
     // The first address that answers with an acceptable key is used.
     let mut dials: FuturesUnordered<_> =
-        (0u32..).zip(addresses).map(|(position, address)| dial_address(inner, &client, position, address)).collect();
+        (0u32..).zip(&addresses).map(|(position, address)| dial_address(inner, &client, position, *address)).collect();
     let mut other_key = false;
     let mut too_busy = false;
     while let Some((address, result)) = dials.next().await {
         match result {
-            Ok(connection) => return open(connection).await,
+            Ok(connection) => {
+                let alternatives = addresses.iter().copied().filter(|other| *other != address).collect();
+                return open(connection, address, alternatives).await;
+            }
             Err(ConnectFailure { reason, rejected }) => {
                 other_key |= rejected == Some(RejectedKey::Theirs);
                 too_busy |= reason == TOO_BUSY;
@@ -284,7 +299,11 @@ pub(crate) async fn join(
     })
 }
 
-async fn open(connection: Connection) -> Result<JoinClient, JoinError> {
+async fn open(
+    connection: Connection,
+    address: SocketAddr,
+    alternatives: Vec<SocketAddr>,
+) -> Result<JoinClient, JoinError> {
     let (server, _) = peer_of(&connection)
         .ok_or_else(|| JoinError::Closed { reason: "the peer presented no key".into(), code: None })?;
     let exporter = exporter(&connection)
@@ -292,6 +311,8 @@ async fn open(connection: Connection) -> Result<JoinClient, JoinError> {
     let (send, recv) = connection.open_bi().await.map_err(|error| closed(&error))?;
     Ok(JoinClient {
         server,
+        address,
+        alternatives,
         exporter,
         line: Line { connection, send, recv, bytes_max: (JOIN_FRAME_BYTES_MAX, JOIN_ANSWER_BYTES_MAX) },
     })

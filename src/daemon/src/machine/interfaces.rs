@@ -18,15 +18,16 @@ pub struct Interface {
     pub is_inner: bool,
 }
 
-/// Lists the addresses of this host, without virtual IPs. An interface whose cable is pulled keeps its own.
+/// Lists the addresses of this host, without virtual IPs and temporary IPv6 addresses. An interface whose cable is
+/// pulled keeps its own.
 pub(super) fn of_this_machine() -> Vec<Interface> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
         tracing::debug!(%error, "cannot list the addresses of this host");
         Vec::new()
     });
-    // List the virtual IPs after the interfaces, so that one added in between is still excluded.
-    let virtual_ips = super::virtual_ips::list().unwrap_or_else(|error| {
-        tracing::debug!(%error, "cannot list the virtual IPs of this host");
+    // List these after the interfaces, so that one added in between is still excluded.
+    let transient = super::virtual_ips::list_transient().unwrap_or_else(|error| {
+        tracing::debug!(%error, "cannot list the transient addresses of this host");
         Vec::new()
     });
     let is_up =
@@ -38,7 +39,7 @@ pub(super) fn of_this_machine() -> Vec<Interface> {
         };
         Interface { ip: found.ip(), prefix_bits, is_inner: is_inner(&found.name) }
     };
-    interfaces.into_iter().filter(is_up).map(describe).filter(|found| !virtual_ips.contains(&found.ip)).collect()
+    interfaces.into_iter().filter(is_up).map(describe).filter(|found| !transient.contains(&found.ip)).collect()
 }
 
 fn is_inner(interface: &str) -> bool {
