@@ -10,6 +10,7 @@ use clap::Args;
 use collective_api::ErrorCode;
 use collective_api::text::abbreviation::{Groups, abbreviated, groups_by_size};
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
+use collective_nodes::noderange::NAMES_MAX;
 use collective_types::name::natural_cmp;
 use similar::{Algorithm, ChangeTag};
 
@@ -22,6 +23,8 @@ const UNKNOWN: &str = "UNKNOWN";
 const CLEAR_SCREEN: &str = "\x1b[2J\x1b[H";
 /// The maximum size of the input that is held in memory.
 const INPUT_BYTES_MAX: usize = 512 << 20;
+/// The maximum number of nodes in the input. Each takes several hundred bytes, however short its output is.
+const NODES_MAX: usize = NAMES_MAX;
 /// The number of unchanged lines that are shown around a difference.
 const CONTEXT_LINES: usize = 3;
 /// After this time, a comparison of two outputs accepts a result that is not minimal.
@@ -70,7 +73,9 @@ struct Outputs {
 struct Block<'a> {
     nodes: Vec<&'a str>,
     heading: String,
-    lines: Vec<&'a str>,
+    output: &'a str,
+    /// The number of blanks to remove from each line.
+    padding: usize,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Failure> {
@@ -93,7 +98,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Fa
             append_to_logs(pattern, &text)?;
         } else {
             held_bytes += text.len();
-            outputs.add(&text);
+            outputs.add(&text)?;
         }
         if held_bytes + unfinished.len() > INPUT_BYTES_MAX {
             let message = format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20);
@@ -153,12 +158,17 @@ fn append_to_logs(pattern: &str, text: &str) -> Result<(), Failure> {
 }
 
 impl Outputs {
-    fn add(&mut self, text: &str) {
+    fn add(&mut self, text: &str) -> Result<(), Failure> {
         for (node, line) in named_lines(text) {
             let blanks = line.len() - line.trim_ascii_start().len();
             self.padding = Some(self.padding.map_or(blanks, |padding| padding.min(blanks)));
             self.by_node.entry(node.to_owned()).or_default().extend([&line, "\n"]);
+            if self.by_node.len() > NODES_MAX {
+                let message = format!("the input has lines of more than {NODES_MAX} nodes");
+                return Err(refuse(ErrorCode::BadData, message, "check that each line has the form NODE: TEXT"));
+            }
         }
+        Ok(())
     }
 
     /// Returns the distinct outputs, the most common one first.
@@ -172,8 +182,7 @@ impl Outputs {
         for (output, mut nodes) in nodes_by_output {
             nodes.sort_by(|left, right| compare_names(left, right));
             let heading = groups.map_or_else(|| nodes.join(","), |groups| abbreviated(&nodes, groups));
-            let lines = output.split_terminator('\n').map(|line| &line[self.padding.unwrap_or_default()..]).collect();
-            blocks.push(Block { nodes, heading, lines });
+            blocks.push(Block { nodes, heading, output, padding: self.padding.unwrap_or_default() });
         }
         blocks.sort_by(|left, right| compare_names(&left.heading, &right.heading));
         blocks.sort_by_key(|block| Reverse(block.nodes.len()));
@@ -189,29 +198,33 @@ impl Outputs {
         let mut base = None;
         if args.diff {
             blocks.sort_by_key(|block| !args.base.as_deref().is_some_and(|base| block.nodes.contains(&base)));
-            base = blocks.first().map(|block| block.lines.clone());
+            base = blocks.first().map(|block| block.lines().collect::<Vec<_>>());
         } else if args.reverse {
             // Outputs that are equally common stay in the order of their nodes.
             blocks.reverse();
             blocks.sort_by_key(|block| Reverse(block.nodes.len()));
         }
 
-        let shown = blocks.iter().skip(usize::from(args.skipcommon));
-        let mut texts: Vec<_> = shown.map(|block| block.text(base.as_deref(), args.count)).collect();
+        let mut shown: Vec<_> = blocks.iter().skip(usize::from(args.skipcommon)).collect();
         if args.reverse {
-            texts.reverse();
+            shown.reverse();
         }
-        texts.concat()
+        shown.into_iter().map(|block| block.text(base.as_deref(), args.count)).collect()
     }
 }
 
-impl Block<'_> {
+impl<'a> Block<'a> {
+    fn lines(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let padding = self.padding;
+        self.output.split_terminator('\n').map(move |line| &line[padding..])
+    }
+
     /// Returns the heading, and the output or its differences from `base`.
     fn text(&self, base: Option<&[&str]>, has_count: bool) -> String {
         let count = if has_count { format!("Count: {}\n{RULE}\n", self.nodes.len()) } else { String::new() };
         let body = match base {
-            Some(base) if base != self.lines => differences(base, &self.lines),
-            _ => self.lines.join("\n") + "\n",
+            Some(base) if !self.lines().eq(base.iter().copied()) => differences(base, &Vec::from_iter(self.lines())),
+            _ => self.lines().flat_map(|line| [line, "\n"]).collect(),
         };
         format!("{RULE}\n{}\n{RULE}\n{count}{body}\n", self.heading)
     }
@@ -257,7 +270,7 @@ mod tests {
             panic!("another program");
         };
         let mut outputs = Outputs::default();
-        outputs.add(input);
+        assert!(outputs.add(input).is_ok());
         outputs.report(&args, None).replace(RULE, "=").replace('\n', "|")
     }
 
@@ -280,6 +293,14 @@ mod tests {
     fn indentation_and_lines_without_a_node_are_kept() {
         assert_eq!(report("", "n1: a\nn1:   b: c\nstray\n"), "=|n1|=|a|  b: c||=|UNKNOWN|=|stray||");
         assert_eq!(report("", ""), "");
+    }
+
+    #[test]
+    fn the_number_of_nodes_is_limited() {
+        let input: String = (0..NODES_MAX).map(|number| format!("n{number}: on\n")).collect();
+        let mut outputs = Outputs::default();
+        assert!(outputs.add(&input).is_ok() && outputs.add("n1: again\n").is_ok());
+        assert!(outputs.add("another: on\n").is_err());
     }
 
     #[test]
