@@ -12,12 +12,50 @@ use crate::context::{Context, Failure};
 use crate::prompts::confirm_node_limit;
 use crate::text::shown;
 
-/// Programs that join their arguments, and pass them to a shell or split them again.
-const REPARSING: [&str; 8] = ["ssh", "su", "watch", "nodeshell", "noderun", "clush", "pdsh", "xdsh"];
-/// Programs that run an argument as code if they have the option `-c`.
-const SHELLS: [&str; 8] = ["sh", "bash", "dash", "ksh", "zsh", "csh", "tcsh", "python"];
-/// Programs that run an argument as code if they have the option `-e` or `-E`.
-const EVALUATORS: [&str; 2] = ["perl", "ruby"];
+/// Programs that join their arguments and pass them to a shell, split them again, or take any of them for a script.
+const REPARSING: [&str; 22] = [
+    "ssh",
+    "rsh",
+    "su",
+    "runuser",
+    "sg",
+    "watch",
+    "nodeshell",
+    "noderun",
+    "clush",
+    "pdsh",
+    "xdsh",
+    "psh",
+    "pssh",
+    "parallel",
+    "tmux",
+    "screen",
+    "awk",
+    "gawk",
+    "mawk",
+    "nawk",
+    "sed",
+    "expect",
+];
+/// Programs that run an argument as code if they have the option `-c`, also among other letters.
+const SHELLS: [&str; 16] = [
+    "sh", "ash", "hush", "bash", "rbash", "dash", "ksh", "mksh", "yash", "zsh", "fish", "csh", "tcsh", "python",
+    "pypy", "script",
+];
+/// Other programs that run an argument as code, with the letters of those options.
+const EVALUATORS: [(&str, &[char]); 6] = [
+    ("perl", &['e', 'E']),
+    ("ruby", &['e', 'E']),
+    ("lua", &['e']),
+    ("Rscript", &['e']),
+    ("node", &['e', 'p']),
+    ("php", &['r']),
+];
+/// Options whose argument is taken for code, whichever program has them.
+const CODE_OPTIONS: [&str; 6] = ["-c", "--command", "--eval", "--exec", "--wrap", "--split-string"];
+/// Programs whose option `-c` is known to take no code.
+const PLAIN_DASH_C: [&str; 13] =
+    ["echo", "printf", "wc", "grep", "cut", "head", "tail", "sort", "tar", "gzip", "xz", "zstd", "rsync"];
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -90,18 +128,30 @@ fn interpreter_of<'a>(word: &str, earlier: &'a [String]) -> Option<&'a str> {
         let program = file_name(path);
         let arguments = &earlier[index + 1..];
         // The name may end with a version, as in `python3.11`.
-        let is_code = match program.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.') {
+        let name = program.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
+        let is_code = match name {
             "collective" => arguments.iter().any(|argument| argument == "shell"),
             "rsync" => is_rsync_command(word, arguments),
-            name if SHELLS.contains(&name) => is_inline_code(word, arguments, &['c']),
-            name if EVALUATORS.contains(&name) => is_inline_code(word, arguments, &['e', 'E']),
-            name => REPARSING.contains(&name),
+            "env" => is_inline_code(word, arguments, &['S']),
+            _ if SHELLS.contains(&name) => is_inline_code(word, arguments, &['c']),
+            _ => match EVALUATORS.iter().find(|(evaluator, _)| *evaluator == name) {
+                Some((_, letters)) => is_inline_code(word, arguments, letters),
+                None => REPARSING.contains(&name),
+            },
         };
         if is_code {
             return Some(program);
         }
     }
-    None
+
+    // No list of programs is complete, so the usual options for code count for unknown ones too.
+    let program = file_name(earlier.first()?);
+    (follows_code_option(word, earlier) && !PLAIN_DASH_C.contains(&program)).then_some(program)
+}
+
+fn follows_code_option(word: &str, earlier: &[String]) -> bool {
+    let attached = word.split_once('=').map(|(option, _)| option);
+    [attached, earlier.last().map(String::as_str)].into_iter().flatten().any(|option| CODE_OPTIONS.contains(&option))
 }
 
 /// Returns whether a word after these arguments of an interpreter is the code that an option with one of these letters
@@ -163,6 +213,16 @@ mod tests {
             ("collective -q shell {node} echo {info.note}", "$(id)", false),
             ("collective attrib {node} custom.a={info.note}", "$(id)", true),
             ("ssh {node} echo {info.note}", "a; b", false),
+            ("busybox ash -ec 'echo {info.note}'", "$(id)", false),
+            ("flock /tmp/lock -c 'echo {info.note}'", "$(id)", false),
+            ("flock /tmp/lock ./tool {info.note}", "$(id)", true),
+            ("./unknown --command='echo {info.note}'", "$(id)", false),
+            ("./unknown -c 'echo {info.note}'", "rack-1.a", true),
+            ("wc -c ./{info.note}", "a b", true),
+            ("env -S 'echo {info.note}'", "a b", false),
+            ("env NOTE={info.note} ./tool", "a b", true),
+            ("awk 'BEGIN {{ print {info.note} }}'", "system(1)", false),
+            ("node -p {info.note}", "id()", false),
             ("rm {info.note}", "-rf", false),
             ("rm -- {info.note}", "-rf", true),
             ("rm ./{info.note}", "-rf", true),
