@@ -75,6 +75,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         let message = format!("--since ({since}) is later than --until ({until})");
         return Err(refuse(ErrorCode::Usage, message, "specify the day, as in --since 'yesterday 18:00'"));
     }
+    let until_ms = until_ms.or_else(|| clock.end_of_period_since(since?));
     let is_text = matches!(cx.format, Format::Table | Format::Wide);
     let is_wide = cx.verbose || cx.format == Format::Wide;
     let filter = LogFilter {

@@ -29,6 +29,14 @@ impl Clock {
         Self { now: Timestamp::now(), zone: TimeZone::try_system().unwrap_or(TimeZone::UTC) }
     }
 
+    /// Returns the end of a period that lasts from a time until now; none if that time is in the future. Without an end,
+    /// the records of a member whose clock was far ahead would count as recent for years.
+    pub(crate) fn end_of_period_since(&self, since_ms: u64) -> Option<u64> {
+        const CLOCKS_APART_MS: u64 = 600_000;
+        let end_ms = u64::try_from(self.now.as_millisecond()).unwrap_or_default() + CLOCKS_APART_MS;
+        (since_ms < end_ms).then_some(end_ms)
+    }
+
     /// Parses the value of a flag.
     pub(crate) fn period(&self, text: &str, flag: &str) -> Result<Period, Failure> {
         let words = text.trim();
@@ -217,5 +225,12 @@ mod tests {
         for text in ["2026-11-21T10:15:00+25:00", "2026-11-21T10:15:00+01:60", "2026-11-21T10:15:00+", "+1", "é-é"] {
             assert_eq!(at(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn a_period_until_now_allows_for_clocks_that_are_ten_minutes_ahead() {
+        let clock = Clock { now: Timestamp::from_second(1_000).expect("a time"), zone: TimeZone::UTC };
+        assert_eq!(clock.end_of_period_since(995_000), Some(1_600_000));
+        assert_eq!(clock.end_of_period_since(1_600_000), None);
     }
 }
