@@ -2,6 +2,7 @@
 //! every kind of request, other users, a failover and Confluent's own programs.
 
 mod clients;
+mod limits;
 
 use std::fs;
 use std::os::unix::net::UnixListener;

@@ -1,5 +1,6 @@
 //! The interface to the member that executes the translated requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -7,6 +8,9 @@ use collective_api::call::{Call, unexpected_response};
 use collective_api::{
     ActionResult, Attributes, EntityAttributes, ManagerStatus, Managers, Ran, Refusal, Request, Response, Target,
 };
+use collective_types::memory::Allowance;
+
+use crate::turns::Turns;
 
 /// How long a request other than an action may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,6 +31,12 @@ pub trait Backend: Send + Sync {
     /// # Errors
     /// The member's refusal.
     async fn request(&self, request: Request, timeout: Duration) -> Result<Responses, Refusal>;
+
+    /// Returns the turns of the client's user.
+    fn turns(&self) -> Arc<Turns>;
+
+    /// Returns access to the member's memory budget, for one stage of a request.
+    fn allowance(&self) -> Allowance;
 }
 
 impl dyn Backend + '_ {
@@ -47,6 +57,12 @@ impl dyn Backend + '_ {
             }
         }
         Ok(managers)
+    }
+
+    /// Returns the managers of all nodes, in parts.
+    pub(crate) async fn all_managers(&self) -> Result<impl Iterator<Item = Managers>, Refusal> {
+        let parts = self.request(Request::Managers { nodes: None, why: false }, REQUEST_TIMEOUT).await?;
+        Ok(parts.filter_map(|part| Managers::try_from(part).ok()))
     }
 
     /// Runs an action, without overriding reservations.

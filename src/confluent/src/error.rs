@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use collective_api::{ErrorCode, Refusal, http_status};
+use collective_types::memory::Shortage;
 use serde_json::{Value, json};
 
 /// Why an operation has failed, as a whole or for one node.
@@ -45,6 +46,12 @@ impl Error {
     /// Returns the message that reports the error.
     pub(crate) fn to_json(&self) -> Value {
         json!({ "errorcode": self.status.as_u16(), "error": self.message })
+    }
+}
+
+impl From<Shortage> for Error {
+    fn from(shortage: Shortage) -> Self {
+        Refusal::from(shortage).into()
     }
 }
 

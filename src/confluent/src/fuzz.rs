@@ -1,6 +1,7 @@
 //! The entry point of the fuzz target, for everything that is parsed before a request reaches the member.
 
 use axum::http::{Method, Request, header};
+use collective_types::memory::Allowance;
 
 use crate::{http, socket};
 
@@ -9,7 +10,9 @@ pub fn requests(bytes: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(async {
         let mut stream = bytes;
-        while let Ok(Some(_)) = socket::read_request(&mut stream).await {}
+        while let Ok(Some(kind)) = socket::read_kind(&mut stream).await
+            && socket::read_request(&mut stream, kind, Allowance::default()).await.is_ok()
+        {}
     });
 
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use collective_api::{Refusal, TokenText};
 use data_encoding::BASE64;
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
@@ -21,7 +21,8 @@ use crate::backend::Backend;
 use crate::error::Error;
 use crate::operation::{Operation, Parameters, Verb, segments};
 use crate::reply::{CHUNK_BYTES, NodeReply, Reply};
-use crate::{REQUEST_BYTES_MAX, REQUEST_WITHIN, tree};
+use crate::turns::Turn;
+use crate::{REQUEST_BYTES_MAX, REQUEST_WITHIN, parsing_bytes, tree};
 
 const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -71,13 +72,17 @@ async fn try_respond(request: Request, authenticator: &dyn Authenticator) -> Res
         return Ok(json_response(json!({ "username": client.name, "sessionid": "" }).to_string()));
     }
 
+    let mut turn = Turn::wait(client.backend.turns()).await;
     let body = timeout(REQUEST_WITHIN, to_bytes(body, REQUEST_BYTES_MAX)).await;
     let body = body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"))?;
     let body = body.map_err(|_| Error::too_large("the body", REQUEST_BYTES_MAX))?;
+    client.backend.allowance().spend(parsing_bytes(&body))?;
     let operation = parse_request(&head, &body)?;
+    drop(body);
 
+    turn.adapt_to(&operation).await;
     let reply = tree::perform(&*client.backend, operation).await?;
-    Ok(json_response(encode(reply, links(path, suffix), suffix)))
+    Ok(json_response(encode(reply, links(path, suffix), suffix, turn)))
 }
 
 /// Refuses the requests of browsers, which add remembered credentials to those of any page.
@@ -164,7 +169,7 @@ fn links(path: &str, suffix: &str) -> Value {
     links
 }
 
-fn encode(reply: Reply, mut links: Value, suffix: &str) -> Body {
+fn encode(reply: Reply, mut links: Value, suffix: &str, turn: Turn) -> Body {
     let mut object = Map::new();
     match reply {
         Reply::Children(children) if children.is_empty() => {}
@@ -175,10 +180,17 @@ fn encode(reply: Reply, mut links: Value, suffix: &str) -> Body {
             let fields = messages.iter().filter_map(|text| serde_json::from_str::<Map<_, _>>(text).ok()).flatten();
             fields.for_each(|(key, value)| merge(&mut object, key, value));
         }
-        Reply::ByNode(nodes) => return stream_nodes(nodes, &links),
+        Reply::ByNode(nodes) => return stream_nodes(nodes, &links, turn),
     }
     object.insert("_links".to_owned(), links);
-    Value::Object(object).to_string().into()
+
+    let mut text = Bytes::from(Value::Object(object).to_string());
+    if text.len() <= CHUNK_BYTES {
+        return text.into();
+    }
+    // The server would accept the whole text at once, and the turn would end before the client has read it.
+    let next_chunk = move || (!text.is_empty()).then(|| text.split_to(text.len().min(CHUNK_BYTES)));
+    stream_chunks(std::iter::from_fn(next_chunk), turn)
 }
 
 /// Adds a field of a message. The values of a key that several messages have become a list.
@@ -191,7 +203,7 @@ fn merge(object: &mut Map<String, Value>, key: String, value: Value) {
 }
 
 /// Returns a body with the list `databynode`, which is encoded as fast as the client reads it.
-fn stream_nodes(mut nodes: Box<dyn Iterator<Item = NodeReply> + Send>, links: &Value) -> Body {
+fn stream_nodes(mut nodes: Box<dyn Iterator<Item = NodeReply> + Send>, links: &Value, turn: Turn) -> Body {
     let mut separator = "";
     let entries = std::iter::from_fn(move || {
         let mut chunk = String::new();
@@ -213,10 +225,15 @@ fn stream_nodes(mut nodes: Box<dyn Iterator<Item = NodeReply> + Send>, links: &V
 
     let start = format!(r#"{{"_links":{links},"databynode":["#);
     let chunks = [start].into_iter().chain(entries.fuse()).chain(["]}".to_owned()]);
-    Body::from_stream(stream::iter(chunks).then(|chunk| async {
+    stream_chunks(chunks.map(Bytes::from), turn)
+}
+
+/// Returns a body that keeps the turn of its request until it has been sent.
+fn stream_chunks(chunks: impl Iterator<Item = Bytes> + Send + 'static, turn: Turn) -> Body {
+    Body::from_stream(stream::unfold((chunks, turn), |(mut chunks, turn)| async move {
         // A client that reads fast must not keep the thread from the others.
         tokio::task::yield_now().await;
-        Ok::<_, Infallible>(chunk)
+        Some((Ok::<_, Infallible>(chunks.next()?), (chunks, turn)))
     }))
 }
 

@@ -22,12 +22,23 @@ mod operation;
 mod reply;
 pub mod socket;
 mod tree;
+mod turns;
 
 use std::time::Duration;
 
 pub use backend::{Backend, Responses};
+use collective_types::memory::count_unquoted;
+pub use turns::Turns;
 
 /// The maximum size of a frame or an HTTP body from a client, in bytes.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// How long a client may take to send the rest of a frame, or an HTTP body.
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+
+/// Returns how much memory it may take to parse and translate a request, in bytes.
+fn parsing_bytes(request: &[u8]) -> usize {
+    const COPIES: usize = 8;
+    // An object with one key takes this much for each of its two marks, and other values take less.
+    const VALUE_BYTES: usize = 384;
+    request.len() * COPIES + count_unquoted(request, b",[{&") * VALUE_BYTES
+}

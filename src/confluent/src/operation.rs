@@ -7,6 +7,7 @@ mod tests;
 
 use collective_api::{AttributeChanges, GroupName, NodeName};
 use collective_nodes::noderange;
+use collective_types::name::NODE_NAME_BYTES_MAX;
 
 pub(crate) use self::parameters::Parameters;
 use crate::error::Error;
@@ -162,7 +163,7 @@ impl Operation {
                 Ok(Self::CreateGroup { group: new_group_name(&name)?, changes })
             }
             (["nodegroups"], _) => read_only(verb, Self::ListGroups),
-            (["noderange", _, "abbreviate"], Verb::Write) => Ok(Self::Abbreviate(parameters.list("nodes")?)),
+            (["noderange", _, "abbreviate"], Verb::Write) => abbreviate(&parameters),
             (["noderange", _, "abbreviate"], _) => Err(unsupported(verb)),
             (["noderange", range, "nodes"], _) => {
                 read_only(verb, Self::Nodes(Scope::Range((*range).to_owned()), NodeOperation::ListNodes))
@@ -280,6 +281,14 @@ fn create_node(parameters: Parameters) -> Result<Operation, Error> {
     Ok(Operation::CreateNodes { names: name, changes })
 }
 
+fn abbreviate(parameters: &Parameters) -> Result<Operation, Error> {
+    let names = parameters.list("nodes")?;
+    match names.split(',').find(|name| name.len() > NODE_NAME_BYTES_MAX) {
+        Some(name) => Err(Error::bad_request(format!("{} is longer than {NODE_NAME_BYTES_MAX} bytes", excerpt(name)))),
+        None => Ok(Operation::Abbreviate(names)),
+    }
+}
+
 fn new_group_name(name: &str) -> Result<GroupName, Error> {
     let group = GroupName::new(name).map_err(|error| Error::bad_request(error.to_string()))?;
     refuse_range(name)?;
@@ -288,8 +297,7 @@ fn new_group_name(name: &str) -> Result<GroupName, Error> {
 
 /// Refuses a name such as `n1-n4`, which a request would take for several names.
 pub(crate) fn refuse_range(name: &str) -> Result<(), Error> {
-    let names = noderange::parse(name).and_then(|parsed| noderange::expand_names(&parsed));
-    if !names.is_ok_and(|names| names == [name]) {
+    if !noderange::is_one_new_name(name) {
         return Err(Error::bad_request(format!("{name} is a range, not one name")));
     }
     Ok(())

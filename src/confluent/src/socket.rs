@@ -13,6 +13,7 @@ use std::io;
 use std::time::Duration;
 
 use collective_api::Refusal;
+use collective_types::memory::Allowance;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -22,7 +23,8 @@ use crate::backend::Backend;
 use crate::error::Error;
 use crate::operation::{Operation, Parameters, Verb, excerpt, segments};
 use crate::reply::{CHUNK_BYTES, Reply};
-use crate::{REQUEST_BYTES_MAX, REQUEST_WITHIN, tree};
+use crate::turns::Turn;
+use crate::{REQUEST_BYTES_MAX, REQUEST_WITHIN, parsing_bytes, tree};
 
 const TEXT: u8 = 0;
 const JSON: u8 = 1;
@@ -48,9 +50,15 @@ pub async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, backend: &dy
     frames.push_greeting();
     frames.flush(&mut stream).await?;
 
-    while let Some(request) = read_request(&mut stream).await? {
+    while let Some(kind) = read_kind(&mut stream).await? {
+        // The rest of the frame stays with the kernel or the client while the request waits.
+        let mut turn = Turn::wait(backend.turns()).await;
+        let Some(request) = read_request(&mut stream, kind, backend.allowance()).await? else { continue };
         let outcome = match request {
-            Ok(operation) => tree::perform(backend, operation).await,
+            Ok(operation) => {
+                turn.adapt_to(&operation).await;
+                tree::perform(backend, operation).await
+            }
             Err(error) => Err(error),
         };
         match outcome {
@@ -77,24 +85,26 @@ pub async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, refusal: Re
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
 }
 
-/// Reads the next request; none if the client has disconnected. After an invalid request, the next one can be read.
+/// Waits for the next frame, and returns its type; none if the client has disconnected.
+pub(crate) async fn read_kind(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<u8>> {
+    let mut kind = [0];
+    Ok((stream.read(&mut kind).await? > 0).then_some(kind[0]))
+}
+
+/// Reads the rest of a frame; none if it gets no reply. After an invalid request, the next one can be read.
 pub(crate) async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
+    kind: u8,
+    memory: Allowance,
 ) -> io::Result<Option<Result<Operation, Error>>> {
-    loop {
-        let mut kind = [0];
-        if stream.read(&mut kind).await? == 0 {
-            return Ok(None);
-        }
-        let payload = timeout(REQUEST_WITHIN, read_payload(stream)).await??;
-        return Ok(Some(match (kind[0], payload) {
-            // It announces a file for a later request, and gets no reply. The kernel has closed the descriptor.
-            (JSON_WITH_FILE, _) => continue,
-            (_, None) => Err(Error::too_large("the request", REQUEST_BYTES_MAX)),
-            (JSON, Some(payload)) => parse_request(&payload),
-            (_, Some(_)) => Err(Error::bad_request("a request must be a JSON frame")),
-        }));
-    }
+    let payload = timeout(REQUEST_WITHIN, read_payload(stream)).await??;
+    Ok(match (kind, payload) {
+        // It announces a file for a later request. The kernel has closed the descriptor.
+        (JSON_WITH_FILE, _) => None,
+        (_, None) => Some(Err(Error::too_large("the request", REQUEST_BYTES_MAX))),
+        (JSON, Some(payload)) => Some(parse_request(&payload, &memory)),
+        (_, Some(_)) => Some(Err(Error::bad_request("a request must be a JSON frame"))),
+    })
 }
 
 /// Reads the length and the payload of a frame. A payload that is too large is skipped.
@@ -116,7 +126,7 @@ async fn read_payload(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Optio
     if rest.limit() > 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(payload) }
 }
 
-fn parse_request(payload: &[u8]) -> Result<Operation, Error> {
+fn parse_request(payload: &[u8], memory: &Allowance) -> Result<Operation, Error> {
     #[derive(Deserialize)]
     struct Envelope {
         operation: String,
@@ -125,6 +135,7 @@ fn parse_request(payload: &[u8]) -> Result<Operation, Error> {
         parameters: Value,
     }
 
+    memory.spend(parsing_bytes(payload))?;
     let Envelope { operation, path, parameters } = serde_json::from_slice(payload)
         .map_err(|_| Error::bad_request("a request must be a JSON object with the strings operation and path"))?;
     let verb = match operation.as_str() {

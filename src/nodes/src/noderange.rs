@@ -32,7 +32,9 @@ use super::parsing::Excerpt;
 use super::schema;
 pub use condition::Comparison;
 use condition::Pattern;
-pub use evaluate::{Expansion, Meaning, Several, expand, expand_lenient, expand_names, few, places, resolve, select};
+pub use evaluate::{
+    Expansion, Meaning, Several, expand, expand_lenient, expand_names, few, is_one_new_name, places, resolve, select,
+};
 pub use fold::{fold, fold_blocks, with_dashes};
 pub use members::{SelectedMembers, select_members, spelled_members};
 use name_ranges::Piece;

@@ -27,7 +27,8 @@ impl Socket {
         self.0.write_all(&[&[kind, high, middle, low], payload].concat()).expect("the daemon reads");
     }
 
-    fn receive(&mut self) -> (u8, Vec<u8>) {
+    /// Returns the type and the payload of the next frame.
+    pub(super) fn receive(&mut self) -> (u8, Vec<u8>) {
         let mut header = [0; 4];
         self.0.read_exact(&mut header).expect("a frame");
         let [kind, high, middle, low] = header;

@@ -30,7 +30,9 @@ pub fn abbreviated(nodes: &[&str], groups: &Groups) -> String {
     let mut whole_groups = Vec::new();
     for (group, members) in groups {
         if members.iter().all(|node| rest.contains(node.as_str())) {
-            rest.retain(|node| !members.contains(*node));
+            for node in members {
+                rest.remove(node.as_str());
+            }
             whole_groups.push(group.as_str());
         }
     }

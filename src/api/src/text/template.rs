@@ -15,6 +15,8 @@ const PLACEHOLDER: char = '\0';
 const ONLY_SPECIAL_IN_SHELLS: [char; 3] = ['#', '$', '`'];
 /// The maximum number of closing braces that are tried as the end of an expression. Others are within its quotes.
 const ENDS_MAX: usize = 8;
+/// The maximum length of the text for one node, in bytes.
+const FILLED_BYTES_MAX: usize = 1 << 20;
 
 /// A text in which `{{` and `}}` are literal braces, and other braces enclose expressions.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +98,10 @@ impl Template {
                     filled.has_special_value |= !value.chars().all(is_plain);
                     filled.resembles_option |= filled.text.is_empty() && value.starts_with('-');
                     filled.text.push_str(&value);
+                    if filled.text.len() > FILLED_BYTES_MAX {
+                        let message = format!("the result is longer than {} MiB", FILLED_BYTES_MAX >> 20);
+                        return Err(Refusal::new(ErrorCode::BadData, message, ""));
+                    }
                 }
             }
         }
@@ -175,6 +181,13 @@ mod tests {
             let found = words("x {info.note} '<{info.note}>' \"{node}\"", note).expect(note);
             assert_eq!(found, ["x", note, &format!("<{note}>"), "n7"]);
         }
+    }
+
+    #[test]
+    fn the_text_for_one_node_is_limited() {
+        let note = "x".repeat(64 << 10);
+        assert!(words(&"{info.note}".repeat(16), &note).is_ok());
+        assert_eq!(words(&"{info.note}".repeat(17), &note).expect_err("too long").code, ErrorCode::BadData);
     }
 
     #[test]

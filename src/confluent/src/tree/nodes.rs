@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::text::abbreviation::{abbreviated, groups_by_size};
-use collective_api::text::template::{Template, value_of};
+use collective_api::text::template::{Template, groups_of, value_of};
 use collective_api::{
     AttributeChanges, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, NodeName, Nodes, Refusal, Request, Target, call,
     refuse_mistyped_exclusion,
@@ -21,6 +21,10 @@ use crate::reply::{NodeReply, Reply, message};
 const LOCK: &str = "deployment.lock";
 /// The maximum size of the texts that one expression yields for all nodes, in bytes.
 const EVALUATED_BYTES_MAX: usize = 16 << 20;
+/// The memory for a name in a list, a set or a reply, apart from its text, in bytes.
+const NAME_OVERHEAD_BYTES: usize = 64;
+/// How many lists, sets and replies contain each name that is created.
+const CREATED_COPIES: usize = 4;
 
 pub(super) async fn perform(backend: &dyn Backend, scope: &Scope, operation: NodeOperation) -> Result<Reply, Error> {
     match operation {
@@ -109,8 +113,7 @@ pub(super) fn refuse_very_many(nodes: usize) -> Result<(), Error> {
 
 /// Defines the nodes that do not exist, and changes the others.
 pub(super) async fn create(backend: &dyn Backend, range: String, changes: AttributeChanges) -> Result<Reply, Error> {
-    let names = noderange::parse(&range).and_then(|parsed| noderange::expand_names(&parsed));
-    let names = names.map_err(|error| Error::bad_request(error.to_string()))?;
+    let names = names_to_create(backend, &range).await?;
     let defined = defined_among(backend, &names).await?;
     let (existing, new): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|name| defined.contains(*name));
 
@@ -131,6 +134,22 @@ pub(super) async fn create(backend: &dyn Backend, range: String, changes: Attrib
     Ok(report_each("created", names.iter().map(String::as_str)))
 }
 
+/// Expands a range of new names, if the client may define nodes at all.
+async fn names_to_create(backend: &dyn Backend, range: &str) -> Result<Vec<String>, Error> {
+    // xCAT and LiCO create thousands of nodes one by one, and one name costs nothing.
+    if NodeName::new(range).is_ok() && noderange::is_one_new_name(range) {
+        return Ok(vec![range.to_owned()]);
+    }
+    let define = call::DefineNodes { nodes: range.to_owned(), assignments: Vec::new() };
+    backend.call(call::May { question: Box::new(define.into()) }).await?;
+
+    let names = noderange::parse(range).and_then(|parsed| noderange::expand_names(&parsed));
+    let names = names.map_err(|error| Error::bad_request(error.to_string()))?;
+    let bytes: usize = names.iter().map(|name| name.len() + NAME_OVERHEAD_BYTES).sum();
+    backend.allowance().spend(bytes * CREATED_COPIES)?;
+    Ok(names)
+}
+
 /// Returns a set that contains those of the names that are nodes.
 async fn defined_among(backend: &dyn Backend, names: &[String]) -> Result<BTreeSet<String>, Error> {
     // xCAT and LiCO create thousands of nodes one by one, so that must not list all nodes.
@@ -144,7 +163,15 @@ async fn defined_among(backend: &dyn Backend, names: &[String]) -> Result<BTreeS
 
 pub(super) async fn abbreviate(backend: &dyn Backend, names: &str) -> Result<Reply, Error> {
     let nodes = backend.attributes(Target::Nodes(EVERYTHING.to_owned()), vec![GROUPS.to_owned()]).await?;
-    let groups = groups_by_size(&nodes.collect::<Vec<_>>());
+    let memory = backend.allowance();
+    let mut all = Vec::new();
+    for node in nodes {
+        memory.spend(groups_of(&node).map(|group| group.len() + node.node.len() + NAME_OVERHEAD_BYTES).sum())?;
+        all.push(node);
+        tokio::task::consume_budget().await;
+    }
+
+    let groups = groups_by_size(&all);
     let names: Vec<_> = names.split(',').filter(|name| !name.is_empty()).collect();
     Ok(Reply::Messages(vec![message(&json!({ "noderange": abbreviated(&names, &groups) }))]))
 }
@@ -183,6 +210,7 @@ async fn evaluate(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Ve
     // An empty list of names would read all attributes.
     let names: BTreeSet<_> = template.attributes().chain([GROUPS]).map(str::to_owned).collect();
 
+    let memory = backend.allowance();
     let mut values = Vec::new();
     let mut bytes = 0;
     for node in read(backend, scope, names.into_iter().collect()).await? {
@@ -192,8 +220,9 @@ async fn evaluate(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Ve
         if bytes > EVALUATED_BYTES_MAX {
             return Err(Error::too_large("the result of the expression", EVALUATED_BYTES_MAX));
         }
+        memory.spend(value.capacity() + node.node.len() + NAME_OVERHEAD_BYTES)?;
         values.push((node.node, value));
-        tokio::task::consume_budget().await;
+        tokio::task::yield_now().await;
     }
     Ok(values)
 }

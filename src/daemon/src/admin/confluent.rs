@@ -1,13 +1,15 @@
 //! Serves Confluent's API: accepts and identifies its clients, and executes the requests that `collective-confluent`
 //! makes for them.
 //!
-//! It has a thread and limits of its own, so that its clients delay neither leases nor the clients of the other APIs.
+//! It has a thread and connection limits of its own, so that its clients delay neither leases nor the clients of the
+//! other APIs. It shares the memory budget with them.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixListener as StdUnixListener;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -19,8 +21,9 @@ use collective_api::{ErrorCode, Grantee, Refusal, Request, Response, TokenText};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::FullConfig;
 use collective_confluent::http::{Authenticator, Client};
-use collective_confluent::{Backend, Responses, http, socket};
+use collective_confluent::{Backend, Responses, Turns, http, socket};
 use collective_planner::lookups::streaming::Answer;
+use collective_types::memory::Allowance;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::time::{Instant, timeout};
 
@@ -31,9 +34,13 @@ use super::server::{Listener, REFUSAL_LINGER, credentials_of, serve_socket};
 use super::sockets::{listen, listen_tcp};
 use super::tokens::Denied;
 use super::{Counts, ServerThread, exclusions};
+use crate::memory;
 
 /// The name of the socket in the runtime directory.
 pub(crate) const CONFLUENT_SOCKET: &str = "confluent.sock";
+
+/// The turns of the users who have requests in progress.
+static TURNS: Mutex<BTreeMap<User, Weak<Turns>>> = Mutex::new(BTreeMap::new());
 
 /// The listeners that the configuration has enabled.
 pub(crate) struct ConfluentListeners {
@@ -123,7 +130,8 @@ pub(super) async fn serve_socket_client(
             if administrators.include(credentials, &caller).await {
                 api.access = Access::Full;
             }
-            if let Err(error) = socket::serve(stream, &Session { api, caller, connection: None }).await {
+            let session = Session { api, caller, user: User::Local(credentials.uid), connection: None };
+            if let Err(error) = socket::serve(stream, &session).await {
                 tracing::debug!(uid = credentials.uid, %error, "a connection to Confluent's API ended with an error");
             }
         }
@@ -137,7 +145,28 @@ pub(super) async fn serve_socket_client(
 
 async fn respond(State(api): State<Api>, caller: Caller, request: HttpRequest) -> HttpResponse {
     let connection = request.extensions().get().cloned();
-    http::respond(request, &Session { api, caller, connection }).await
+    // The token will name the user.
+    http::respond(request, &Session { api, caller, user: User::Local(None), connection }).await
+}
+
+/// Whose requests take turns.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum User {
+    Local(Option<u32>),
+    Token(String),
+}
+
+impl User {
+    fn turns(&self) -> Arc<Turns> {
+        let mut all = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(turns) = all.get(self).and_then(Weak::upgrade) {
+            return turns;
+        }
+        all.retain(|_, turns| turns.strong_count() > 0);
+        let turns = Arc::default();
+        all.insert(self.clone(), Arc::downgrade(&turns));
+        turns
+    }
 }
 
 /// The daemon, as one client sees it.
@@ -145,7 +174,8 @@ async fn respond(State(api): State<Api>, caller: Caller, request: HttpRequest) -
 struct Session {
     api: Api,
     caller: Caller,
-    /// The HTTP connection, which must not count as a request in progress while it waits for an action.
+    user: User,
+    /// The HTTP connection, whose kind changes while it waits for an action.
     connection: Option<Arc<Connection>>,
 }
 
@@ -157,7 +187,11 @@ impl Authenticator for Session {
             Denied::RateLimited => Refusal::new(ErrorCode::TryAgain, "too many failed logins", "check the API token"),
         })?;
         let name = bearer.token.name.clone();
-        let mut session = self.clone();
+        // All clients have the same address, so one token's waiting requests must not use up its share.
+        if let Some(connection) = &self.connection {
+            connection.release_request();
+        }
+        let mut session = Self { user: User::Token(name.clone()), ..self.clone() };
         session.caller.bearer = Some(bearer);
         Ok(Client { name, backend: Box::new(session) })
     }
@@ -179,5 +213,13 @@ impl Backend for Session {
             Answer::Whole(response) => Ok(Box::new([response].into_iter())),
             Answer::Parts(parts) => Ok(Box::new(parts)),
         }
+    }
+
+    fn turns(&self) -> Arc<Turns> {
+        self.user.turns()
+    }
+
+    fn allowance(&self) -> Allowance {
+        memory::allowance()
     }
 }

@@ -289,6 +289,11 @@ impl Connection {
         }
     }
 
+    /// Stops counting the request against its address, because a limit for its user applies instead.
+    pub(super) fn release_request(&self) {
+        self.state().permit = None;
+    }
+
     /// Moves the connection to a slot of another kind. It no longer counts as a request in progress.
     pub(super) fn change_kind(&self, kind: Kind) -> Result<(), Refusal> {
         let mut state = self.state();

@@ -111,6 +111,16 @@ pub fn expand_names(expression: &Expression) -> Result<Vec<String>, NoderangeErr
     Evaluation::new(None, false).expansion(expression).map(|expansion| expansion.names)
 }
 
+/// Returns whether [`expand_names`] takes a valid name for itself, and not for a range. It expands nothing.
+pub fn is_one_new_name(name: &str) -> bool {
+    matches!(range_of_new_names(name), Ok(None))
+}
+
+fn range_of_new_names(name: &str) -> Result<Option<Vec<Piece>>, NoderangeProblem> {
+    let is_address = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    if is_address { Ok(None) } else { range(name) }
+}
+
 /// Like [`expand_lenient`], for a small universe. Once a few names have been looked up, the existing names are tested
 /// against each range instead, so the work does not depend on the size of the ranges.
 pub(super) fn test_names(
@@ -516,8 +526,7 @@ impl<'u> Evaluation<'u> {
         if is_group {
             return Err(NoderangeProblem::syntax("a new name cannot begin with @"));
         }
-        let is_address = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-        let pieces = if is_address { None } else { range(name)? };
+        let pieces = range_of_new_names(name)?;
         self.spend(pieces.as_deref().map_or(0, count))?;
         let mut take = |name: &str| {
             let name = Rc::<str>::from(name);

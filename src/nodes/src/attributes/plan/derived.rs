@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn many_large_dynamic_groups_are_listed_but_one_group_cannot_combine_them_all() {
+    fn one_dynamic_group_cannot_combine_any_number_of_large_ones() {
         let mut memory = Memory::default();
         let name = |number| collective_types::name::NodeName::new(&format!("n{number}")).expect("a name");
         memory.nodes.extend((0..10_000).map(|number| (name(number), Default::default())));
@@ -258,15 +258,13 @@ mod tests {
             (1..=49).for_each(|number| define(format!("r{rack}g{number}"), EVERYTHING.to_owned()));
             define(format!("rack{rack}"), format!("r{rack}g[1-49]"));
         }
-        define("some".to_owned(), "rack[1-9]".to_owned());
         define("most".to_owned(), "rack[1-22]".to_owned());
 
         let nodes = crate::attributes::Nodes::new(&memory);
         let count = |text| nodes.select(&noderange::parse(text).expect(text)).map(|found| found.len());
 
         assert!(count("most").is_err());
-        assert_eq!(count("some"), Ok(10_000));
-        assert_eq!(count("rack[1-22]"), Ok(10_000));
+        assert_eq!(count("rack22"), Ok(10_000), "the other groups are forgotten");
     }
 
     #[test]
