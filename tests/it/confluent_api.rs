@@ -134,6 +134,64 @@ fn creating_changes_the_nodes_that_exist_and_defines_the_others() {
 }
 
 #[test]
+fn the_writes_that_start_a_deployment_in_confluent_are_refused_whole() {
+    let member = start();
+    let mut socket = Socket::connect(&member);
+    member.ok(&words("attrib --group rack1 deployment.apiarmed=continuous"));
+    let pending = json!({"deployment.pendingprofile": "live", "info.note": "x"});
+    let once = json!({"deployment.apiarmed": "once", "info.note": "x"});
+    for (path, parameters) in [
+        ("/nodes/n3/attributes/current", &pending),
+        ("/nodegroups/rack2/attributes/all", &pending),
+        ("/nodes/n3/attributes/current", &json!({"deployment.pendingprofile": {"value": "live"}})),
+        ("/nodes/", &json!({"name": "n9", "deployment.pendingprofile": "live"})),
+        ("/noderange/n2-n3/attributes/current", &once),
+        ("/nodegroups/rack1/attributes/current", &once),
+        ("/nodes/", &json!({"name": "n1", "deployment.apiarmed": "once"})),
+    ] {
+        let refused = socket.request("update", path, parameters);
+        assert!(
+            refused[0]["errorcode"] == 400 && refused.to_string().contains("collective deploy"),
+            "{path}: {refused}"
+        );
+    }
+    assert_eq!(member.attribute("n3", "info.note"), None);
+    assert_eq!(member.attribute("n1", "deployment.apiarmed").as_deref(), Some("continuous"));
+
+    let cancel = json!({"deployment.pendingprofile": "", "deployment.apiarmed": ""});
+    for (node, parameters) in [("n3", &once), ("n2", &json!({"deployment.apiarmed": "continuous"})), ("n1", &cancel)] {
+        assert_eq!(socket.status("update", &format!("/nodes/{node}/attributes/current"), parameters), 200, "{node}");
+    }
+}
+
+#[test]
+fn a_condition_on_the_manager_selects_each_node_once_before_and_after_a_failover() {
+    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| plan(name).lan().start());
+    assemble(&members);
+    members[0].ok(&words("node define n[1-12]"));
+    members[0].ok(&words("move n1 --to mgt3"));
+    let mut socket = Socket::connect(&members[0]);
+    let mut select = |range: &str| -> Vec<Value> {
+        let reply = socket.read(&format!("/noderange/{range}/nodes/"));
+        reply.as_array().into_iter().flatten().map(|item| item["item"]["href"].clone()).collect()
+    };
+    let all = select("everything");
+
+    for managers in [&["mgt1", "mgt2", "mgt3"][..], &["mgt1", "mgt2"]] {
+        wait_until("each node is selected once", PATIENCE, || {
+            let found: Vec<_> =
+                managers.iter().flat_map(|name| select(&format!("everything@collective.manager=={name}"))).collect();
+            found.len() == all.len() && all.iter().all(|node| found.contains(node))
+        });
+        if members[2].is_running() {
+            members[2].kill();
+        }
+    }
+    assert_eq!(select("collective.manager==mgt3"), Vec::<Value>::new());
+    assert_eq!(select("(collective.manager!=mgt3@collective.manager=~^mgt),-n[2-12]"), ["n1/"]);
+}
+
+#[test]
 fn a_change_that_needs_confirmation_is_refused() {
     let member = start();
     let mut socket = Socket::connect(&member);
@@ -253,6 +311,7 @@ fn without_quorum_nothing_is_changed() {
     assert_eq!(socket.status("update", "/nodes/n1/attributes/current", &json!({"info.note": "b"})), 503);
     assert_eq!(socket.status("update", "/nodes/n1/power/state", &off()), 503);
     assert_eq!(socket.status("retrieve", "/nodes/n1/attributes/current", &Value::Null), 503);
+    assert_eq!(socket.status("retrieve", "/noderange/collective.manager!=mgt1/power/state", &Value::Null), 503);
 }
 
 #[test]

@@ -182,6 +182,17 @@ impl Operation {
             _ => Err(unknown_resource(path)),
         }
     }
+
+    /// Returns the changes of attributes that the client has sent, if any.
+    pub(crate) const fn changes(&self) -> Option<&AttributeChanges> {
+        match self {
+            Self::CreateNodes { changes, .. }
+            | Self::CreateGroup { changes, .. }
+            | Self::Nodes(_, NodeOperation::WriteAttributes(_, changes))
+            | Self::Group(_, GroupOperation::WriteAttributes(_, changes)) => Some(changes),
+            _ => None,
+        }
+    }
 }
 
 /// Splits a path into its segments. A final slash makes no difference.

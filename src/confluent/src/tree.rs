@@ -1,8 +1,10 @@
 //! Performs an operation with the requests of Collective's own API.
 
 mod attributes;
+mod deployment;
 mod groups;
 mod hardware;
+mod managers;
 mod nodes;
 mod sensors;
 
@@ -16,6 +18,9 @@ use crate::operation::Operation;
 use crate::reply::{Reply, message};
 
 pub(crate) async fn perform(backend: &dyn Backend, operation: Operation) -> Result<Reply, Error> {
+    if let Some(changes) = operation.changes() {
+        deployment::refuse_pending_profile(changes)?;
+    }
     match operation {
         Operation::List(children) => Ok(fixed_children(children)),
         Operation::ListNodes => {
@@ -26,7 +31,9 @@ pub(crate) async fn perform(backend: &dyn Backend, operation: Operation) -> Resu
         Operation::CreateNodes { names, changes } => nodes::create(backend, names, changes).await,
         Operation::CreateGroup { group, changes } => groups::create(backend, group, changes).await,
         Operation::Abbreviate(names) => nodes::abbreviate(backend, &names).await,
-        Operation::Nodes(scope, operation) => nodes::perform(backend, &scope, operation).await,
+        Operation::Nodes(scope, operation) => {
+            nodes::perform(backend, &managers::resolve(backend, scope).await?, operation).await
+        }
         Operation::Group(group, operation) => groups::perform(backend, group, operation).await,
     }
 }
@@ -47,6 +54,7 @@ fn report_each<'a>(event: &str, names: impl IntoIterator<Item = &'a str>) -> Rep
 
 /// Changes attributes. The member refuses this for more nodes than a script may change without confirmation.
 async fn write(backend: &dyn Backend, target: Target, changes: AttributeChanges) -> Result<(), Error> {
+    deployment::refuse_rearming(backend, &target, &changes).await?;
     let AttributeChanges { assignments, clear } = changes;
     if assignments.is_empty() && clear.is_empty() {
         return Ok(());

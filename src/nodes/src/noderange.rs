@@ -25,6 +25,7 @@ mod parse;
 mod syntax_hints;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use collective_types::name::{MemberName, NODE_NAME_BYTES_MAX};
 
@@ -89,7 +90,17 @@ impl Expression {
 
     /// Returns the attributes that its terms compare.
     pub fn compared_attributes(&self) -> Vec<String> {
-        self.selection.compared_attributes()
+        self.comparisons().iter().map(|(_, comparison)| comparison.attribute().to_owned()).collect()
+    }
+
+    /// Returns its comparisons in order, each with its position in the text in bytes.
+    pub fn comparisons(&self) -> Vec<(Range<usize>, &Comparison)> {
+        let mut found = Vec::new();
+        self.selection.each_comparison(&mut |step, comparison| {
+            let start = self.text.len() - step.left;
+            found.push((start..start + step.length, comparison));
+        });
+        found
     }
 
     /// Returns whether one of these names stands in a part that is excluded.
@@ -111,16 +122,14 @@ impl Selection {
         self.page.is_some() || self.steps.iter().any(|step| step.operator != Operator::Union)
     }
 
-    fn compared_attributes(&self) -> Vec<String> {
-        let mut found = Vec::new();
+    fn each_comparison<'a>(&'a self, found: &mut dyn FnMut(&Step, &'a Comparison)) {
         for step in &self.steps {
             match &step.atom {
-                Atom::Comparison(comparison) => found.push(comparison.attribute().to_owned()),
-                Atom::Parentheses(inner) => found.extend(inner.compared_attributes()),
+                Atom::Comparison(comparison) => found(step, comparison),
+                Atom::Parentheses(inner) => inner.each_comparison(found),
                 Atom::Names { .. } | Atom::All | Atom::Pattern(_) => {}
             }
         }
-        found
     }
 
     fn excludes_any(&self, names: &[String]) -> bool {

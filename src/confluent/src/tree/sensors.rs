@@ -14,12 +14,42 @@ use crate::reply::{Message, message};
 const CELSIUS: &str = "°C";
 const WATTS: &str = "W";
 
-/// Words in the name of an inlet sensor, the most specific first.
-const INLET_WORDS: [&str; 3] = ["inlet", "intake", "ambient"];
-const CPU_WORDS: [&str; 3] = ["cpu", "proc", "processor"];
-/// Words in the names of sensors that measure another part, or a distance from a limit.
-const OTHER_PART_WORDS: [&str; 11] =
-    ["ps", "psu", "supply", "gpu", "vr", "vrm", "dimm", "mem", "memory", "dts", "margin"];
+// A normalized sensor is recognized by its whole name, as `plain_name` writes it. Risers, power supplies and voltage
+// regulators have sensors with the same words.
+
+/// The names that vendors give to the temperature of the air in front of a node, the most specific first.
+const INLET_NAMES: [&str; 15] = [
+    "system board inlet temp",
+    "system inlet temp",
+    "inlet ambient",
+    "inlet temp",
+    "inlet temperature",
+    "intake temp",
+    "intake temperature",
+    "front panel temp",
+    "fp temp sensor",
+    "temp sens front",
+    "ambient temp",
+    "ambient temperature",
+    "temp ambient",
+    "inlet",
+    "ambient",
+];
+/// HPE's name for the temperature of a processor. Beside it, `cpu` is a value for the fans, which never falls below 40.
+const CPU_PACKAGE_NAMES: [&str; 1] = ["cpu pkgtmp"];
+/// The other names that vendors give to the temperature of a processor.
+const CPU_NAMES: [&str; 10] = [
+    "cpu",
+    "cpu temp",
+    "cpu temperature",
+    "temp cpu",
+    "proc temp",
+    "processor temp",
+    "processor temperature",
+    "p temp sens",
+    "p temperature",
+    "processormodule cpu tempavg",
+];
 /// The names that vendors give to the power consumption of a whole node.
 const TOTAL_POWER_NAMES: [&str; 12] = [
     "total power",
@@ -90,7 +120,7 @@ fn kind_of(sensor: &Sensor) -> (&'static str, usize) {
         WATTS if sensor.protocol == Some(Protocol::Ipmi) => ("Current", 3),
         WATTS => ("Power", 3),
         "RPM" => ("Fan", 4),
-        "%" if has_word(sensor, &["fan"]) => ("Fan", 4),
+        "%" if has_word(sensor, "fan") => ("Fan", 4),
         "J" | "Wh" | "kWh" => ("Energy", 11),
         _ => ("Other", 11),
     }
@@ -105,9 +135,13 @@ pub(super) fn readings(result: &ActionResult, choice: &SensorChoice) -> Result<V
             let wanted = resource_name(name);
             sensors.iter().find(|sensor| resource_name(&sensor.name) == wanted).map(Reading::of)
         }
-        SensorChoice::InletTemperature => inlet(&sensors).map(|sensor| Reading::named("Inlet Temperature", sensor)),
+        SensorChoice::InletTemperature => {
+            first_named(&sensors, &INLET_NAMES, CELSIUS).map(|sensor| Reading::named("Inlet Temperature", sensor))
+        }
         SensorChoice::AverageCpuTemperature => Some(average_cpu_temperature(&sensors)),
-        SensorChoice::TotalPower => total_power(&sensors).map(|sensor| Reading::named("Total Power", sensor)),
+        SensorChoice::TotalPower => {
+            first_named(&sensors, &TOTAL_POWER_NAMES, WATTS).map(|sensor| Reading::named("Total Power", sensor))
+        }
     };
 
     match (chosen, entries(result).find_map(Entry::unread)) {
@@ -132,30 +166,37 @@ fn words(sensor: &Sensor) -> Vec<String> {
     words.map(str::to_lowercase).collect()
 }
 
-fn has_word(sensor: &Sensor, wanted: &[&str]) -> bool {
-    words(sensor).iter().any(|word| wanted.contains(&word.as_str()))
+fn has_word(sensor: &Sensor, wanted: &str) -> bool {
+    words(sensor).iter().any(|word| word == wanted)
 }
 
-fn is_temperature_of(sensor: &Sensor, wanted: &[&str]) -> bool {
-    unit(sensor) == CELSIUS && has_word(sensor, wanted) && !has_word(sensor, &OTHER_PART_WORDS)
+/// Returns the name of a sensor without numbers, punctuation and capitals: `02-CPU1_Temp` becomes `cpu temp`.
+fn plain_name(sensor: &Sensor) -> String {
+    words(sensor).join(" ")
 }
 
-fn inlet(sensors: &[Sensor]) -> Option<&Sensor> {
-    INLET_WORDS.iter().find_map(|word| {
-        sensors.iter().find(|sensor| is_temperature_of(sensor, &[word]) && !has_word(sensor, &CPU_WORDS))
-    })
+/// Returns the sensor with this unit that has the earliest of these names.
+fn first_named<'a>(sensors: &'a [Sensor], names: &[&str], wanted_unit: &str) -> Option<&'a Sensor> {
+    let rank = |sensor: &'a Sensor| {
+        let name = plain_name(sensor);
+        Some((names.iter().position(|known| *known == name)?, sensor))
+    };
+    let ranked = sensors.iter().filter(|sensor| unit(sensor) == wanted_unit).filter_map(rank);
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, sensor)| sensor)
 }
 
-fn total_power(sensors: &[Sensor]) -> Option<&Sensor> {
-    TOTAL_POWER_NAMES
-        .iter()
-        .find_map(|name| sensors.iter().find(|sensor| unit(sensor) == WATTS && words(sensor).join(" ") == *name))
+/// Returns the readings of the temperature sensors that have one of these names.
+fn temperatures(sensors: &[Sensor], names: &[&str]) -> Vec<f64> {
+    let named = sensors.iter().filter(|sensor| unit(sensor) == CELSIUS && names.contains(&plain_name(sensor).as_str()));
+    named.filter_map(|sensor| sensor.value.as_ref()?.as_f64()).collect()
 }
 
 /// As in Confluent, the value is `null` if no processor has a reading, for example because the node is off.
 fn average_cpu_temperature(sensors: &[Sensor]) -> Reading {
-    let cpus = sensors.iter().filter(|sensor| is_temperature_of(sensor, &CPU_WORDS) && !has_word(sensor, &INLET_WORDS));
-    let values: Vec<_> = cpus.filter_map(|sensor| sensor.value.as_ref()?.as_f64()).collect();
+    let mut values = temperatures(sensors, &CPU_PACKAGE_NAMES);
+    if values.is_empty() {
+        values = temperatures(sensors, &CPU_NAMES);
+    }
     let average = if values.is_empty() { None } else { Some(values.iter().sum::<f64>() / values.len() as f64) };
     Reading {
         name: "Average Processor Temperature".to_owned(),
@@ -239,6 +280,22 @@ mod tests {
         assert_eq!(value(&lines[..2], &SensorChoice::InletTemperature), None);
         assert_eq!(value(&lines[..2], &SensorChoice::AverageCpuTemperature), Some(Value::Null));
         assert_eq!(value(&lines[..10], &SensorChoice::TotalPower), None);
+    }
+
+    #[test]
+    fn a_normalized_temperature_has_a_known_name_or_no_value() {
+        for (sensors, inlet, cpu) in [
+            ("RISER1_INLET_TMP=50 TEMP_SENS_FRONT=20 P1_TEMP_SENS=60 P2_TEMP_SENS=70", json!(20.0), json!(65.0)),
+            ("CPU1_VRMIN_Temp=40 GPU_Inlet_Temp=35 Inlet_Temp=20 CPU1_Temp=30", json!(20.0), json!(30.0)),
+            ("9-Board_Inlet=30 1-Inlet_Ambient=20 2-CPU_1=40 8-CPU_1_PkgTmp=30", json!(20.0), json!(30.0)),
+            ("ProcessorModule_0_CPU_0_TempAvg_0=40 ProcessorModule_0_CPU_0_TempLimit_0=50", json!(null), json!(40.0)),
+            ("PDB_0_Inlet_Temp_0=35 M2_ambient=35 CPU0_VCORE_Temperature=50", json!(null), json!(null)),
+        ] {
+            let lines: Vec<_> = sensors.split(' ').map(|sensor| sensor.replace('=', ": ") + " degrees C").collect();
+            let lines: Vec<_> = lines.iter().map(String::as_str).collect();
+            assert_eq!(value(&lines, &SensorChoice::InletTemperature).unwrap_or_default(), inlet, "{sensors}");
+            assert_eq!(value(&lines, &SensorChoice::AverageCpuTemperature), Some(cpu), "{sensors}");
+        }
     }
 
     #[test]
