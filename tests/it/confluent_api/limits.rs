@@ -61,3 +61,22 @@ fn rights_are_checked_before_new_names_are_expanded_and_overlong_names_are_refus
     let abbreviate = |length| viewer.request("PUT /noderange//abbreviate", &json!({"nodes": ["a".repeat(length)]})).0;
     assert_eq!((abbreviate(253), abbreviate(254)), (200, 400));
 }
+
+#[test]
+fn long_inherited_values_are_sent_a_few_nodes_at_a_time() {
+    let member = start();
+    member.ok(&words("node define x[1-100] collective.managercandidates=nobody"));
+    for number in 1..=8 {
+        member.ok(&["attrib", "--group", "everything", &format!("custom.a{number}={}", "x".repeat(60_000))]);
+    }
+    let request = json!({"operation": "retrieve", "path": "/noderange/everything/attributes/current"}).to_string();
+    member.leave_memory(100);
+
+    // A hundred nodes for each of these replies would take 190 MB.
+    let mut unread: Vec<_> = (0..4).map(|_| Socket::connect(&member)).collect();
+    for socket in &mut unread {
+        socket.send(1, request.as_bytes());
+        assert!(String::from_utf8_lossy(&socket.receive().1).contains("databynode"));
+    }
+    assert_eq!(member.attribute("x1", "custom.a8").map(|value| value.len()), Some(60_000));
+}

@@ -1,16 +1,21 @@
 //! Streams large responses in chunks. Each chunk is built on demand, so a response about a hundred thousand nodes is
 //! never in memory as a whole.
 
-use collective_api::{Ran, Refusal, Response, SavedDocument, SavedDocuments};
+use collective_api::{Attributes, EntityAttributes, Ran, Refusal, Response, SavedDocument, SavedDocuments};
 use collective_db::ChangeHistory;
+use collective_nodes::attributes::Owner;
 use collective_types::name::NodeName;
 use data_encoding::BASE64;
 
 use crate::action_results::ActionResults;
-use crate::lookups::snapshot::{Question, ReadSnapshot};
+use crate::lookups::snapshot::{Chosen, Question, ReadSnapshot};
 
 /// Maximum number of nodes that one part covers. Creating a part takes about a millisecond.
 const PART_NODES: usize = 100;
+/// The size from which a part with attributes takes no further nodes, in bytes. All nodes may inherit long values.
+const PART_BYTES: usize = 256 << 10;
+/// Maximum number of nodes that are read between two checks of that size.
+const STEP_NODES: usize = 8;
 
 /// The answer to a request.
 #[derive(Clone, Debug, derive_more::From)]
@@ -98,6 +103,11 @@ impl Iterator for AnswerStream {
             Entries::Nodes { snapshot, question, nodes, done } => {
                 let left = &nodes[*done..];
                 let part = &left[..left.len().min(PART_NODES)];
+                if let Question::Attributes(chosen) = question {
+                    let attributes = first_attributes(snapshot, chosen, part)?;
+                    *done += attributes.nodes.len();
+                    return Some(Response::Attributes(attributes));
+                }
                 *done += part.len();
                 (!part.is_empty()).then(|| snapshot.answer_for(question, part))
             }
@@ -110,6 +120,33 @@ impl Iterator for AnswerStream {
             }
         }
     }
+}
+
+/// Returns the attributes of as many of the first nodes as fit into one part; none if there are no nodes.
+fn first_attributes(snapshot: &ReadSnapshot, chosen: &Chosen, nodes: &[NodeName]) -> Option<Attributes> {
+    let read =
+        |nodes: &[NodeName]| snapshot.attributes(&Vec::from_iter(nodes.iter().cloned().map(Owner::Node)), chosen);
+    let (first, others) = nodes.split_at_checked(1)?;
+    let mut part = read(first);
+    let mut bytes = text_bytes(&part.nodes);
+    for step in others.chunks(STEP_NODES) {
+        if bytes >= PART_BYTES {
+            break;
+        }
+        let more = read(step).nodes;
+        bytes += text_bytes(&more);
+        part.nodes.extend(more);
+    }
+    Some(part)
+}
+
+fn text_bytes(nodes: &[EntityAttributes]) -> usize {
+    let mut bytes = 0;
+    for (name, value) in nodes.iter().flat_map(|node| &node.attributes) {
+        let texts = [&value.value, &value.expression, &value.problem];
+        bytes += name.as_str().len() + texts.into_iter().flatten().map(String::len).sum::<usize>();
+    }
+    bytes
 }
 
 /// Takes the next document for a backup.
