@@ -31,6 +31,7 @@ struct Board {
     /// Whether the BIOS rejects pending settings.
     is_locked: bool,
     loses_reset_response: bool,
+    is_too_busy_for_tasks: bool,
     is_off: bool,
     settings: Value,
     pending: Value,
@@ -162,6 +163,9 @@ impl Server {
             let answer = board.answer(request);
             if board.loses_reset_response && request.contains("Restart") {
                 return Some(("504 Gateway Timeout", String::new()));
+            }
+            if board.is_too_busy_for_tasks && request.starts_with("GET /tasks ") {
+                return Some(("503 Service Unavailable", String::new()));
             }
             Some(answer.map_or(("404 Not Found", String::new()), |json| ("200 OK", json.to_string())))
         });
@@ -411,6 +415,25 @@ fn the_example_action_follows_its_task() {
     let update = |url| member.run(&["run", "-y", "--canary", "1", "rack", "firmware-update", url]).code;
     assert_eq!((update("http://images.invalid/version-bad"), files(&servers)), (1, vec![1, 0]));
     assert_eq!((update("http://images.invalid/version-2"), files(&servers)), (0, vec![2, 1]));
+}
+
+#[test]
+fn a_bmc_that_is_too_busy_for_its_tasks_is_reset_only_with_anyway() {
+    let member = start_member();
+    let servers = rack(&member, 1);
+    servers[0].board().vendor = Vendor::Dell;
+    ok(&member, "power n1 reset");
+    servers[0].board().is_too_busy_for_tasks = true;
+    for line in ["power n1 reset", "power n1 cycle", "power n1 off"] {
+        let answer = member.run(&line.split(' ').collect::<Vec<_>>());
+        assert!(answer.code != 0 && answer.stderr.contains("--anyway"), "{line}: {answer:?}");
+    }
+    assert_eq!(servers[0].board().boots, 1);
+    for line in ["power n1 reset --anyway", "power n1 cycle --anyway", "power n1 off --anyway"] {
+        ok(&member, line);
+    }
+    let board = servers[0].board();
+    assert!(board.boots == 3 && board.is_off);
 }
 
 #[test]
