@@ -314,7 +314,7 @@ deploy os1 n1 => the nodes come first: collective deploy n1 os1
 power n9 on => usual; if it is an address or a serial number: collective node find n9
 power fe80::1 => to find the node with this address: collective node find fe80::1
 node rename n9 n1 => usual
-reserve list => name nodes, a group or everything here (see collective node list); usage: collective reserve [--for <TIME>] [NODERANGE] [REASON]...
+reserve list => name nodes, a group or everything here (see collective node list); usage: collective reserve [--for <TIME>] [--yes] [NODERANGE] [REASON]...
 node list location.u>3 => to select nodes by an attribute, write location.u=VALUE, or location.u=~PATTERN
 delete n1 => n1 is a node; for nodes, use: collective node remove n1
 delete m9 => usual

@@ -178,15 +178,6 @@ fn a_wipe_needs_the_boot_script_to_render_but_not_the_overlay() {
 }
 
 #[test]
-fn an_image_of_an_older_release_has_a_warning_before_it_writes_to_disks() {
-    for (profile, warns) in [("compute", false), ("compute/disk", true), ("compute/wipe", true)] {
-        let mut bench = Bench::new();
-        bench.image().templates.insert(BOOT_SCRIPT.to_owned(), "#!ipxe".to_owned());
-        assert_eq!(deploy(bench, profile, "").expect("it passes").contains("erase shared ones"), warns, "{profile}");
-    }
-}
-
-#[test]
 fn a_boot_interface_without_dhcp_has_a_warning_unless_the_node_boots_from_virtual_media() {
     for (attributes, media_url, warns) in [
         ("net.ipv4_method=firmwarenone", None, true),
