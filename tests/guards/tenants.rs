@@ -45,6 +45,22 @@ fn the_host_names_of_another_rack_cannot_be_taken() {
 }
 
 #[test]
+fn the_name_of_a_foreign_bmc_or_of_a_member_cannot_be_taken_in_a_shared_domain() {
+    let mut bench = tenants();
+    bench.prepare(&["set-group everything dns.domain=hpc.example.", "set n3 bmc=10.2.0.3"]);
+    bench.expect(
+        "ann",
+        &[
+            ("set n1 net.hostname=n3-bmc", DENIED),
+            ("set n1 net.hostname=n3-bmc.hpc.example", DENIED),
+            ("define n3-bmc groups=rack1", DENIED),
+            ("set n1 net.hostname=mgt1.hpc.example", DENIED),
+            ("set n1 net.hostname=mgt1-gateway.hpc.example", OK),
+        ],
+    );
+}
+
+#[test]
 fn a_host_name_is_in_a_domain_that_the_rack_has() {
     let mut bench = tenants();
     bench.prepare(&["set-group rack1 dns.domain=a.example"]);

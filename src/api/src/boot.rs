@@ -1,5 +1,7 @@
 //! The requests and responses between the boot service and its daemon.
 
+mod dns;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -7,6 +9,7 @@ use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::dns::{NameServer, parse_zones};
 use crate::OsProfile;
 use crate::responses::schema;
 
@@ -101,6 +104,12 @@ pub struct BootInterface {
     /// The names of its address in `/etc/hosts`.
     #[serde(default)]
     pub names: Vec<String>,
+    /// When its names were last set, in milliseconds since 1970.
+    #[serde(default)]
+    pub named_ms: u64,
+    /// The members that are its name servers, if the node has no `dns.servers`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dns: Vec<Ipv4Addr>,
     /// The ID of its tagged VLAN.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vlan: Option<u16>,
@@ -136,6 +145,9 @@ pub struct BootNode {
     pub served: bool,
     /// Its interfaces.
     pub interfaces: Vec<BootInterface>,
+    /// The address and name of its BMC, if that is none of its interfaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bmc: Option<BootInterface>,
     /// Its DNS domain, or empty.
     pub domain: String,
     /// Its name servers.
@@ -155,6 +167,13 @@ pub struct BootNode {
     /// Whether it boots through shim and GRUB instead of iPXE.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secure_boot: bool,
+}
+
+impl BootNode {
+    /// Returns the name servers for one of its interfaces.
+    pub fn dns_for<'a>(&'a self, interface: &'a BootInterface) -> &'a [Ipv4Addr] {
+        if self.dns.is_empty() { &interface.dns } else { &self.dns }
+    }
 }
 
 /// The nodes whose names have the same hash.

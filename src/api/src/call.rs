@@ -250,7 +250,9 @@ calls! {
         RecordOverlayGroups { profile: String, sha256: String, groups: Vec<GroupName> },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         LeaseAddress { hwaddr: [u8; 6], address: std::net::Ipv4Addr, declined: bool },
-        RegisterBootNetworks { networks: Vec<String>, pools: Vec<[std::net::Ipv4Addr; 2]> },
+        RegisterBootNetworks {
+            networks: Vec<String>, pools: Vec<[std::net::Ipv4Addr; 2]>, dns: Option<crate::NameServer>
+        },
         RegisterBootServer { addresses: Vec<std::net::SocketAddr> },
         ForgetSightings,
         ReportSightings { sightings: Vec<crate::Sighting> },

@@ -216,6 +216,8 @@ checks! {
     BootLoaderMissing   => "boot-loader-missing",  Warning,  Other,     Unaffected;
     /// A new machine got no temporary address.
     BootPoolFull        => "boot-pool-full",       Warning,  Other,     Unaffected;
+    /// A member cannot serve DNS on one of its addresses.
+    DnsDown             => "dns-down",             Warning,  Other,     Unaffected;
     /// A boot file is lost or damaged on a member.
     BootFileDamaged     => "boot-file-damaged",    Warning,  Other,     Unaffected;
     /// A member cannot copy a boot file from the other members.

@@ -215,6 +215,9 @@ pub struct Profiles {
     pub profiles: Vec<OsProfile>,
     /// The HTTP addresses of each member that has run the boot service.
     pub servers: BTreeMap<MemberName, Vec<SocketAddr>>,
+    /// The members whose boot service answers DNS.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub name_servers: BTreeMap<MemberName, crate::NameServer>,
     /// All stored versions, including the current ones.
     #[serde(default)]
     pub versions: Vec<ProfileVersion>,

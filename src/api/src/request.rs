@@ -949,13 +949,16 @@ pub enum Request {
         #[serde(default)]
         declined: bool,
     },
-    /// For the boot service: publishes its networks, for warnings about the addresses of nodes. Needs quorum.
+    /// For the boot service: publishes its networks, its pools and its DNS service. Needs quorum.
     RegisterBootNetworks {
         /// At most 1,024 networks, in CIDR notation.
         networks: Vec<String>,
         /// The first and the last address of at most 1,024 pools.
         #[serde(default)]
         pools: Vec<[std::net::Ipv4Addr; 2]>,
+        /// Its DNS service, if that is turned on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        dns: Option<crate::NameServer>,
     },
     /// For the boot service: publishes its HTTP addresses to the other members. Needs quorum.
     RegisterBootServer {

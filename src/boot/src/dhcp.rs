@@ -373,7 +373,7 @@ fn network_options(link: Link, node: &BootNode, interface: &BootInterface) -> Op
     vec![
         (code::NETMASK, octets(&[interface.netmask.unwrap_or(link.network.netmask)])),
         (code::ROUTER, octets(interface.gateway.as_slice())),
-        (code::DNS, octets(&node.dns)),
+        (code::DNS, octets(node.dns_for(interface))),
         (code::NTP, octets(&node.ntp)),
         (code::HOSTNAME, hostname.into()),
         (code::DOMAIN, domain.into()),

@@ -96,7 +96,7 @@ fn register(service: &Service, has_registered: &mut bool) -> Result<(), Refusal>
     if !*has_registered || !is_published {
         let networks = service.options.networks.iter().map(ToString::to_string).collect();
         let pools = service.options.pools.iter().map(Pool::ends).collect();
-        service.daemon.call(call::RegisterBootNetworks { networks, pools })?;
+        service.daemon.call(call::RegisterBootNetworks { networks, pools, dns: None })?;
         *has_registered = true;
         service.leases.set_published();
     }

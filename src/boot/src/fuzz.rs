@@ -76,6 +76,7 @@ pub(crate) fn example_node() -> BootNode {
         node: NodeName::new("n1").expect("a name"),
         served: true,
         interfaces: vec![interface],
+        bmc: None,
         domain: "example.org".to_owned(),
         dns: vec![Ipv4Addr::new(10, 0, 0, 53)],
         ntp: Vec::new(),

@@ -9,6 +9,7 @@ mod deliveries;
 mod dhcp;
 mod follow;
 pub mod fuzz;
+pub mod hosts;
 mod http;
 mod iso;
 mod loaders;

@@ -27,9 +27,10 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-pub use self::builtin::{Host, TRUSTED_NODES, hosts};
+pub use self::builtin::TRUSTED_NODES;
 pub use self::disks::mount_obstacle;
 pub use self::inventory::{Inventory, InventoryNode, uses_inventory};
+use crate::hosts::Host;
 use crate::templates::{OMITTED, Render, TemplateInput, Texts};
 
 /// The name under which a node fetches the script that applies its overlay.

@@ -90,6 +90,9 @@ pub struct Status {
     /// The number, size and directory of the files that it keeps from a former collective.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_files: Option<String>,
+    /// Why it cannot serve DNS on all of its addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_error: Option<String>,
     files: BTreeMap<String, FileStatus>,
 }
 

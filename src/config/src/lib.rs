@@ -320,6 +320,10 @@ keys! {
     boot_dhcp: bool, "COLLECTIVE_BOOT_DHCP";
     /// The ranges from which it gives unknown machines a temporary address.
     boot_pool: String, "COLLECTIVE_BOOT_POOL";
+    /// Whether it answers DNS, too.
+    boot_dns: bool, "COLLECTIVE_BOOT_DNS";
+    /// The DNS zones for which it is authoritative.
+    boot_dns_zones: Vec<String>, "COLLECTIVE_BOOT_DNS_ZONES";
     /// The parts of the local setup in which this member may differ from the others.
     setup_ignore: Vec<SetupItem>, "COLLECTIVE_SETUP_IGNORE";
     @added
@@ -399,6 +403,10 @@ pub struct Config {
     pub boot_dhcp: bool,
     /// The ranges from which it gives unknown machines a temporary address, with commas.
     pub boot_pool: Option<String>,
+    /// Whether it answers DNS, too.
+    pub boot_dns: bool,
+    /// The DNS zones for which it is authoritative.
+    pub boot_dns_zones: Vec<String>,
     /// The parts of the local setup in which this member may differ from the others.
     pub setup_ignore: Vec<SetupItem>,
 }
@@ -428,6 +436,8 @@ impl From<Layer> for Config {
             boot: layer.boot,
             boot_dhcp: layer.boot_dhcp.unwrap_or(true),
             boot_pool: layer.boot_pool,
+            boot_dns: layer.boot_dns.unwrap_or(false),
+            boot_dns_zones: layer.boot_dns_zones.unwrap_or_default(),
             setup_ignore: layer.setup_ignore.unwrap_or_default(),
         }
     }

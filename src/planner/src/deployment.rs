@@ -8,6 +8,7 @@ pub mod consent;
 pub mod evidence;
 mod failures;
 pub mod interfaces;
+pub mod name_servers;
 pub mod networks;
 pub mod overlay_groups;
 pub mod plans;

@@ -75,6 +75,8 @@ pub enum Fault {
     FormerBootFiles,
     /// Another member reaches nodes that this one manages, and repeatedly cannot ping.
     NodesUnreachable,
+    /// The boot service cannot listen for DNS queries.
+    DnsDown,
 }
 
 /// The name of each fault in gossip.
@@ -105,6 +107,7 @@ const FAULTS: &[(Fault, &str)] = &[
     (Fault::BootFilesNotStored, "boot-store"),
     (Fault::FormerBootFiles, "former-boot-files"),
     (Fault::NodesUnreachable, "nodes"),
+    (Fault::DnsDown, "dns"),
 ];
 
 /// The faults of a member, each with a detail for people. The detail is public, and may be empty.

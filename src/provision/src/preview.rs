@@ -8,7 +8,8 @@ use collective_api::text::{fold_for_people, shortened};
 use collective_api::{
     BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OVERLAYS, OsProfile, ProfileKind, Refusal, call, overlay_names,
 };
-use collective_boot::overlay::{self, Host, Inventory, Overlay, TRUSTED_NODES, Target, uses_inventory};
+use collective_boot::hosts::{Host, hosts};
+use collective_boot::overlay::{self, Inventory, Overlay, TRUSTED_NODES, Target, uses_inventory};
 use collective_boot::templates::{Links, TemplateInput, Texts};
 use collective_nodes::secrets::HIDDEN;
 use collective_types::name::NodeName;
@@ -140,21 +141,7 @@ impl Preview {
 
     /// Reads the addresses of all nodes.
     pub fn load_hosts(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
-        let member = session.call(call::BootVersion)?.member;
-        let mut known = Vec::new();
-        let mut buckets: BTreeMap<usize, Vec<BootNode>> = BTreeMap::new();
-        loop {
-            let found = session.call(call::BootNodes { member: member.clone(), known: known.clone() })?;
-            for bucket in found.buckets {
-                known.resize(known.len().max(bucket.index + 1), 0);
-                known[bucket.index] = bucket.digest;
-                buckets.insert(bucket.index, bucket.nodes);
-            }
-            if !found.more {
-                break;
-            }
-        }
-        self.hosts = overlay::hosts(buckets.values().flatten(), &session.call(call::Profiles)?.servers);
+        self.hosts = hosts(boot_nodes(session)?.iter(), &session.call(call::Profiles)?);
         Ok(())
     }
 
@@ -180,6 +167,24 @@ impl Preview {
     pub fn input(&self, node: &NodeSettings) -> TemplateInput {
         let sees_hashes = self.profile.kind == ProfileKind::Install && !self.profile.is_image();
         self.target(node, |name| (sees_hashes && name.starts_with("crypted.")).then(|| HIDDEN.to_owned())).input
+    }
+}
+
+/// Returns all nodes as the boot service of the member in use sees them.
+pub fn boot_nodes(session: &mut dyn Session) -> Result<Vec<BootNode>, Refusal> {
+    let member = session.call(call::BootVersion)?.member;
+    let mut known = Vec::new();
+    let mut buckets = BTreeMap::new();
+    loop {
+        let found = session.call(call::BootNodes { member: member.clone(), known: known.clone() })?;
+        for bucket in found.buckets {
+            known.resize(known.len().max(bucket.index + 1), 0);
+            known[bucket.index] = bucket.digest;
+            buckets.insert(bucket.index, bucket.nodes);
+        }
+        if !found.more {
+            return Ok(buckets.into_values().flatten().collect());
+        }
     }
 }
 

@@ -65,3 +65,50 @@ fn a_pool_does_not_hand_out_an_address_that_an_attribute_names() {
     let reserved: Vec<_> = list(&mut bench, &[]).leases.iter().map(|lease| lease.address.octets()[3]).collect();
     assert_eq!(reserved, [200, 201, 202, 203, 204, 205, 207]);
 }
+
+#[test]
+fn a_bmc_has_a_name_without_an_interface_of_its_own() {
+    let mut bench = deployable();
+    bench.prepare(&[
+        "set n1 bmc=https://10.2.0.1:8443/redfish/v1/Systems/1",
+        "set n2 bmc=10.2.0.2 net.bmc.hwaddr=02:00:00:00:00:12",
+        "set n3 bmc=n3-oob.example.org",
+    ]);
+    let bmc = listed(&mut bench, "n1").bmc.expect("it has an address");
+    assert_eq!((bmc.address, bmc.names), (Some([10, 2, 0, 1].into()), vec!["n1-bmc".to_owned()]));
+    assert_eq!(["n2", "n3"].map(|name| listed(&mut bench, name).bmc), [None, None]);
+}
+
+/// Returns the resolvers that a node gets by DHCP, and those in its overlay.
+fn resolvers(bench: &mut Bench, name: &str) -> String {
+    let found = listed(bench, name);
+    let by_dhcp = found.dns_for(&found.interfaces[0]);
+    match bench.send(ADMIN, request(&format!("profile-settings {}", json!({"nodes": name})))) {
+        Ok(Response::ProfileSettings(found_settings)) => {
+            format!("{by_dhcp:?} {:?}", found_settings.nodes[0].settings.attributes.get("dns.servers"))
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn only_a_node_without_resolvers_gets_its_candidates_that_serve_dns() {
+    const PLAIN: &str = r#"register-boot-networks {"networks":["10.0.0.0/24"]}"#;
+    let with_zone = |zone| {
+        let dns = json!({"addresses": ["10.1.0.250", "10.0.0.250"], "zones": [zone]});
+        format!("register-boot-networks {}", json!({"networks": ["10.1.0.0/24", "10.0.0.0/24"], "dns": dns}))
+    };
+    let mut bench = deployable();
+    bench.prepare(&[PLAIN, "set n2 dns.servers=fd00::53", "set n3 net.ipv4_address=10.9.0.3"]);
+    assert_eq!(resolvers(&mut bench, "n1"), "[] None");
+    let known = Vec::from_iter(list(&mut bench, &[]).buckets.iter().map(|bucket| bucket.digest));
+
+    bench.expect(ADMIN, &[(&with_zone("a\nb"), BAD_DATA), (&with_zone("hpc.test"), OK)]);
+    assert!(!list(&mut bench, &known).buckets.is_empty(), "the boot services read the nodes again");
+    assert_eq!(resolvers(&mut bench, "n1"), r#"[10.0.0.250] Some("10.0.0.250")"#);
+    assert_eq!(resolvers(&mut bench, "n2"), r#"[] Some("fd00::53")"#);
+    assert_eq!(resolvers(&mut bench, "n3"), "[] None", "the member would forward nothing for it");
+
+    bench.prepare(&[PLAIN]);
+    assert_eq!(resolvers(&mut bench, "n1"), "[] None");
+}

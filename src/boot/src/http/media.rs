@@ -62,7 +62,7 @@ fn script(service: &Service, node: &BootNode) -> Option<String> {
         ("ip", Some(address)),
         ("netmask", Some(interface.netmask.unwrap_or(network.netmask))),
         ("gateway", interface.gateway),
-        ("dns", node.dns.first().copied()),
+        ("dns", node.dns_for(interface).first().copied()),
     ];
     commands.extend(settings.iter().filter_map(|(name, value)| Some(format!("set ${{c}}/{name} {}", (*value)?))));
     commands.push(format!("set hostname {} ; set static 1 ; ifopen ${{c}}", node.node));

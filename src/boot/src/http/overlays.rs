@@ -9,6 +9,7 @@ use collective_api::{ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfi
 use collective_types::name::NodeName;
 
 use super::nodes::NodeRequest;
+use crate::hosts::hosts;
 use crate::overlay::{self, Inventory, NAMED_MAX, Overlay, TRUSTED_NODES};
 use crate::table::hwaddr_text;
 use crate::templates::TemplateInput;
@@ -61,7 +62,7 @@ pub(super) fn script(
     let overlay = Overlay::combine(layers);
     let trusted = trusted_nodes(service, attributes.get(TRUSTED_NODES))?;
     let inventory = if overlay.uses_inventory() { Some(inventory(service)?) } else { None };
-    let hosts = overlay::hosts(read(&service.table).nodes().map(Arc::as_ref), &catalog.servers);
+    let hosts = hosts(read(&service.table).nodes().map(Arc::as_ref), &catalog);
     let boot_hwaddr = request.client.hwaddr.map(|hwaddr| hwaddr_text(hwaddr, ":"));
     let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr };
     let mut omitted = Vec::new();

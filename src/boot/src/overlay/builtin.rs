@@ -2,17 +2,14 @@
 //! secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
-use collective_api::BootNode;
-use collective_nodes::interfaces::names::with_domain;
-use collective_nodes::interfaces::{BMC, name_with_suffix};
-use collective_types::name::{MemberName, NodeName, natural_cmp};
-use serde::Serialize;
+use collective_types::name::NodeName;
 
 use super::network::{Dns, Plan};
 use super::script::SECRETS_MARK;
 use super::{Entry, Files, Overlay, Target, disks};
+use crate::hosts::{Host, hosts_file};
 use crate::settings::{Attributes, links_of};
 
 /// The attribute with the nodes whose users may log in.
@@ -28,40 +25,6 @@ Requires=collective-secrets.service
 After=collective-secrets.service
 ";
 const AFTER_SECRETS: &str = "[Unit]\nWants=collective-secrets.target\nAfter=collective-secrets.target\n";
-
-/// One line of `/etc/hosts`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Host {
-    address: IpAddr,
-    /// The names, without the DNS domain.
-    names: Vec<String>,
-    #[serde(skip)]
-    domain: String,
-    /// None for a member and for a BMC.
-    #[serde(skip)]
-    node: Option<NodeName>,
-}
-
-/// Returns the addresses of these nodes, and those of the members' boot services.
-pub fn hosts<'a>(
-    nodes: impl Iterator<Item = &'a BootNode>,
-    servers: &BTreeMap<MemberName, Vec<SocketAddr>>,
-) -> Vec<Host> {
-    let mut hosts = Vec::new();
-    for node in nodes {
-        for interface in node.interfaces.iter().filter(|interface| !interface.names.is_empty()) {
-            let (names, domain) = (interface.names.clone(), node.domain.clone());
-            let node = (names[0] != name_with_suffix(node.node.as_str(), BMC)).then(|| node.node.clone());
-            hosts.extend(interface.address.map(|address| Host { address: address.into(), names, domain, node }));
-        }
-    }
-    for (member, addresses) in servers {
-        let (names, domain) = (vec![member.to_string()], String::new());
-        hosts.extend(addresses.first().map(|address| Host { address: address.ip(), names, domain, node: None }));
-    }
-    hosts.sort_by(|a, b| natural_cmp(&a.names[0], &b.names[0]));
-    hosts
-}
 
 /// Returns the built-in files for a node.
 pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
@@ -129,20 +92,12 @@ fn list<'a>(attributes: &'a Attributes, name: &str) -> impl Iterator<Item = &'a 
     value.split([',', ';', ' ', '\t', '\n']).filter(|word| !word.is_empty())
 }
 
-fn hosts_file(hosts: &[Host]) -> String {
-    let mut text = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
-    for Host { address, names, domain, .. } in hosts {
-        text += &format!("{address} {}\n", with_domain(names, domain).join(" "));
-    }
-    text
-}
-
 /// Returns the names under which the trusted nodes introduce themselves: the first of each line in `/etc/hosts`.
 fn trusted_hosts(target: &Target<'_>) -> String {
     let trusted: BTreeSet<_> = target.trusted.iter().collect();
-    let hosts = target.hosts.iter().filter(|host| host.node.as_ref().is_some_and(|node| trusted.contains(node)));
-    let names: BTreeSet<_> = hosts.map(|host| with_domain(&host.names, &host.domain).swap_remove(0)).collect();
-    names.into_iter().fold(String::new(), |text, name| text + &name + "\n")
+    let is_trusted = |host: &&Host| !host.is_bmc && host.node.as_ref().is_some_and(|node| trusted.contains(node));
+    let names: BTreeSet<_> = target.hosts.iter().filter(is_trusted).map(Host::canonical_name).collect();
+    names.into_iter().fold(String::new(), |text, name| text + name + "\n")
 }
 
 /// Returns the unit that waits for the secrets. They arrive through a login, so it gives up if it is all that the

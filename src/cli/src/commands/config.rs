@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use collective_api::{ErrorCode, Request};
+use collective_api::{ErrorCode, Request, parse_zones};
 use collective_config::{Config, ConfigError, FullConfig, Origin, Origins, Overrides, Profile, QUIC_PORT};
 use collective_types::endpoint::{AdvertisedEntry, parse_seed};
 use serde::Serialize;
@@ -98,6 +98,8 @@ fn check_addresses(config: &Config) -> Result<(), Failure> {
         let hint = "use HOST, HOST:PORT, or CIDR notation, such as 10.1.0.0/24";
         AdvertisedEntry::parse(entry, QUIC_PORT).map_err(|problem| refuse(ErrorCode::Configuration, problem, hint))?;
     }
+    parse_zones(&config.boot_dns_zones)
+        .map_err(|problem| refuse(ErrorCode::Configuration, problem, "correct boot_dns_zones"))?;
     let Some(boot) = &config.boot else { return Ok(()) };
     let networks = parse_networks(boot).map_err(|problem| refuse(ErrorCode::Configuration, problem, "correct boot"))?;
     if let Some(pools) = &config.boot_pool {

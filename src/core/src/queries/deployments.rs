@@ -3,6 +3,7 @@
 use collective_api::revision::BOOT_REVISION;
 use collective_api::{BootSettings, BootVersion, ProfileKind, Refusal, Standing, TokenText};
 use collective_planner::deployment::BootData;
+use collective_planner::deployment::name_servers::NameServers;
 use collective_planner::deployment::plans::{candidates_with, invalid_ticket};
 use collective_planner::deployment::reads::{Served, template_values};
 use collective_types::name::{MemberName, NodeName};
@@ -44,7 +45,9 @@ impl CoreView<'_> {
         if !revision.overlays.is_empty() {
             values.attributes.insert(BOOT_REVISION.to_owned(), revision.to_string());
         }
-        Ok(BootSettings { stale, candidates: nothing.candidates, profile: Some(profile), ..values })
+        let mut settings = BootSettings { stale, candidates: nothing.candidates, profile: Some(profile), ..values };
+        NameServers::of(data.values, &self.cx.roster).add_to(&mut settings, data.values, node);
+        Ok(settings)
     }
 }
 

@@ -6,10 +6,14 @@ use std::net::{IpAddr, Ipv4Addr};
 use collective_api::BootInterface;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{PRESENT, Shown, Source, all_of};
+use collective_nodes::interfaces::names::DOMAIN;
 use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
-use collective_nodes::schema::{CONTROLLER, address};
+use collective_nodes::schema::CONTROLLER;
+use collective_nodes::schema::address::{self, Address, Endpoint};
 use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
+
+use crate::deployment::value_of;
 
 /// Returns the interfaces of a node by its effective attributes. A BMC without an address of its own has that of `bmc`.
 pub fn model_of(source: &impl Source, node: &NodeName) -> Vec<Interface> {
@@ -51,6 +55,8 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
             bootable: interface.is_bootable() && !interface.is_infiniband(),
             since_ms: last_written(values, node, &model, interface),
             names: interface.names.clone(),
+            named_ms: last_write(values, node, [PRESENT, DOMAIN, &interface.attribute("hostname")]),
+            dns: Vec::new(),
             vlan: interface.vlan,
         };
         if is_without_dhcp(&attributes, &model, interface) {
@@ -65,6 +71,25 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
     found
 }
 
+/// Returns the name and the IPv4 address of a node's BMC, unless one of its interfaces has that name or address.
+pub(crate) fn bmc_beside(interfaces: &[BootInterface], values: &Values, node: &NodeName) -> Option<BootInterface> {
+    let Address::Ip(IpAddr::V4(address)) = Endpoint::parse(&value_of(values, node, CONTROLLER))?.host else {
+        return None;
+    };
+    let name = name_with_suffix(node.as_str(), interfaces::BMC);
+    let is_bmc = |it: &BootInterface| it.address.is_some_and(|other| other == address || it.names.contains(&name));
+    if interfaces.iter().any(is_bmc) {
+        return None;
+    }
+    Some(BootInterface {
+        address: Some(address),
+        since_ms: last_write(values, node, [PRESENT, CONTROLLER]),
+        names: vec![name],
+        named_ms: last_write(values, node, [PRESENT, DOMAIN]),
+        ..BootInterface::default()
+    })
+}
+
 /// Returns whether an interface, one of its ports or the interface that it is a port of asks to get no DHCP replies.
 fn is_without_dhcp(attributes: &BTreeMap<&str, Shown<'_>>, all: &[Interface], interface: &Interface) -> bool {
     let owner = interface.port_of.as_ref().unwrap_or(&interface.name);
@@ -77,8 +102,14 @@ fn last_written(values: &Values, node: &NodeName, all: &[Interface], interface: 
     let ports = all.iter().filter(|port| port.port_of.as_ref() == Some(&interface.name));
     let mut attributes = vec![PRESENT.to_owned(), interface.attribute("ipv4_address")];
     attributes.extend(ports.chain([interface]).map(|port| port.attribute("hwaddr")));
+    last_write(values, node, attributes.iter().map(String::as_str))
+}
+
+/// Returns when one of these attributes was last set on the node itself.
+fn last_write<'a>(values: &Values, node: &NodeName, attributes: impl IntoIterator<Item = &'a str>) -> u64 {
     let entity = Entity::Node(node.clone());
-    attributes.iter().filter_map(|name| values.author(&entity, name)).map(|(_, time)| time.0).max().unwrap_or_default()
+    let writes = attributes.into_iter().filter_map(|name| values.author(&entity, name));
+    writes.map(|(_, time)| time.0).max().unwrap_or_default()
 }
 
 fn bytes_of(hwaddr: &str) -> Option<[u8; 6]> {

@@ -1,10 +1,10 @@
-//! The boot networks and address pools that the boot services have published, and the addresses of their members.
+//! The networks, pools and DNS services that the boot services have published, and the addresses of their members.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, NameServer, Refusal, parse_zones};
 use collective_db::internal_keys::BOOT_SERVER_PREFIX;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::addresses::Managers;
@@ -22,6 +22,8 @@ const NETWORKS_MAX: usize = 1_024;
 struct NetworksRecord {
     networks: Vec<String>,
     pools: Vec<[Ipv4Addr; 2]>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dns: Option<NameServer>,
 }
 
 /// The known networks of one member.
@@ -35,7 +37,8 @@ pub(crate) struct MemberNetworks {
     pub(crate) pools: Vec<[Ipv4Addr; 2]>,
     pub(crate) has_boot_service: bool,
     /// Empty without a boot service.
-    boot_networks: Vec<Subnet>,
+    pub(crate) boot_networks: Vec<Subnet>,
+    pub(crate) name_server: Option<NameServer>,
 }
 
 impl MemberNetworks {
@@ -57,6 +60,7 @@ impl MemberNetworks {
                 pools: record.pools,
                 has_boot_service: server.is_some() || stored.is_some(),
                 boot_networks: record.networks.iter().filter_map(|text| text.parse().ok()).collect(),
+                name_server: record.dns,
             });
         }
         all
@@ -94,13 +98,22 @@ impl<'a> BootNetworks<'a> {
     }
 }
 
-/// Returns the put that publishes the networks and pools of a member's boot service.
-pub(crate) fn put_networks(me: MemberId, networks: &[String], pools: &[[Ipv4Addr; 2]]) -> Result<Put, Refusal> {
-    if networks.len().max(pools.len()) > NETWORKS_MAX {
-        let message = format!("a boot service may have at most {NETWORKS_MAX} networks, and as many pools");
+/// Returns the put that publishes the networks, pools and DNS service of a member's boot service.
+pub(crate) fn put_networks(
+    me: MemberId,
+    networks: &[String],
+    pools: &[[Ipv4Addr; 2]],
+    dns: Option<&NameServer>,
+) -> Result<Put, Refusal> {
+    if networks.len().max(pools.len()).max(dns.map_or(0, |dns| dns.addresses.len())) > NETWORKS_MAX {
+        let message =
+            format!("a boot service may have at most {NETWORKS_MAX} networks, and as many pools and addresses");
         return Err(Refusal::new(ErrorCode::BadData, message, "list fewer in `boot` and `boot_pool`"));
     }
-    let mut record = NetworksRecord { networks: Vec::new(), pools: pools.to_vec() };
+    let mut record = NetworksRecord { networks: Vec::new(), pools: pools.to_vec(), dns: dns.cloned() };
+    if let Some(dns) = &mut record.dns {
+        dns.zones = parse_zones(&dns.zones).map_err(|why| Refusal::new(ErrorCode::BadData, why, ""))?;
+    }
     for text in networks {
         let invalid = |error| Refusal::new(ErrorCode::BadData, format!("invalid boot network: {error}"), "");
         record.networks.push(text.parse::<Subnet>().map_err(invalid)?.to_string());

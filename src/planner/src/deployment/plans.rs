@@ -160,8 +160,8 @@ impl Planner {
                 None => deployer.report_installation(node, &ticket.0, report),
             },
             Request::ExpireDeployment { node } => Ok(deployer.expire(node)),
-            Request::RegisterBootNetworks { networks, pools } => {
-                let put = put_networks(self.me, networks, pools)?;
+            Request::RegisterBootNetworks { networks, pools, dns } => {
+                let put = put_networks(self.me, networks, pools, dns.as_ref())?;
                 Ok(plan(vec![put], format!("the boot service serves {}", count(networks.len(), "network"))))
             }
             Request::RegisterBootServer { addresses } => register_server(self.me, addresses),

@@ -23,7 +23,8 @@ use collective_protocols::election::Expressions;
 use collective_types::name::{GroupName, MemberName, NodeName};
 use zeroize::Zeroizing;
 
-use crate::deployment::interfaces::interfaces_of;
+use crate::deployment::interfaces::{bmc_beside, interfaces_of};
+use crate::deployment::name_servers::{DNS_SERVERS, NameServers};
 use crate::deployment::networks::MemberNetworks;
 use crate::deployment::{BootData, candidates_of, short_hash, value_of};
 use crate::discovery::leases::{inventory_reservations, temporary_leases};
@@ -87,6 +88,7 @@ impl ReadSnapshot {
         found.ssh_authority =
             self.values.get(&everything, SSH_AUTHORITY).and_then(|stored| authority_of(keyring, stored));
         let mut expressions = Expressions::default();
+        let name_servers = NameServers::of(&self.values, &self.election.roster);
         for node in nodes.map(|range| nodes_of(&self.values, range)).transpose()?.unwrap_or_default() {
             let candidates = candidates_of(&self.election, &self.values, &node, &mut expressions);
             let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
@@ -95,9 +97,11 @@ impl ReadSnapshot {
                 NODE_SECRETS.iter().any(|family| name.starts_with(family)) && !shown.text().is_empty()
             });
             let secrets = secrets.into_keys().map(str::to_owned).collect();
+            let mut settings = BootSettings { candidates, ..template_values(&self.values, &node, keyring, false) };
+            name_servers.add_to(&mut settings, &self.values, &node);
             found.nodes.push(NodeSettings {
                 secrets,
-                settings: BootSettings { candidates, ..template_values(&self.values, &node, keyring, false) },
+                settings,
                 trusted_host_key: self.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
                 log: log.unwrap_or_default(),
                 node,
@@ -120,6 +124,9 @@ impl ReadSnapshot {
             if let Some(text) = self.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
                 found.servers.insert(member.name.clone(), text.split(' ').filter_map(|it| it.parse().ok()).collect());
             }
+        }
+        for member in MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new()) {
+            found.name_servers.extend(member.name_server.map(|server| (member.name, server)));
         }
         found
     }
@@ -150,7 +157,9 @@ impl ReadSnapshot {
         let profiles = self.boot_data().profiles().into_iter();
         let diskless: BTreeSet<_> =
             profiles.filter(|it| it.artifact() == Artifact::Diskless).map(|it| it.name).collect();
+        let name_servers = NameServers::of(&self.values, &self.election.roster);
         let mut common = DefaultHasher::new();
+        name_servers.fingerprint().hash(&mut common);
         (member.as_str(), self.election.roster.version.to_string(), &diskless).hash(&mut common);
         for group in self.values.groups() {
             hash_values(group.as_str(), self.values.group_attributes(group), &mut common);
@@ -176,7 +185,8 @@ impl ReadSnapshot {
                 break;
             }
             listed += nodes.len();
-            let nodes = nodes.into_iter().map(|node| self.boot_node(node, member, &diskless, &mut expressions));
+            let nodes =
+                nodes.into_iter().map(|node| self.boot_node(node, member, &diskless, &name_servers, &mut expressions));
             found.buckets.push(BootBucket { index, digest, nodes: nodes.collect() });
         }
         let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
@@ -194,17 +204,27 @@ impl ReadSnapshot {
         node: &NodeName,
         member: &MemberName,
         diskless: &BTreeSet<String>,
+        name_servers: &NameServers,
         expressions: &mut Expressions,
     ) -> BootNode {
         let addresses = |attribute| -> Vec<Ipv4Addr> {
             value_of(&self.values, node, attribute).split([',', ';', ' ']).filter_map(|it| it.parse().ok()).collect()
         };
+        let candidates = candidates_of(&self.election, &self.values, node, expressions);
+        let mut interfaces = interfaces_of(&self.values, node);
+        if value_of(&self.values, node, DNS_SERVERS).is_empty() {
+            for interface in &mut interfaces {
+                interface.dns = name_servers.for_interface(interface, &candidates);
+            }
+        }
+
         BootNode {
             node: node.clone(),
-            served: candidates_of(&self.election, &self.values, node, expressions).contains(member),
-            interfaces: interfaces_of(&self.values, node),
+            served: candidates.contains(member),
+            bmc: bmc_beside(&interfaces, &self.values, node),
+            interfaces,
             domain: value_of(&self.values, node, "dns.domain"),
-            dns: addresses("dns.servers"),
+            dns: addresses(DNS_SERVERS),
             ntp: addresses("ntp.servers"),
             profile: self.boot_data().boots(node, |name| diskless.contains(name)),
             deployment: self.boot_data().record(node).map(|record| record.id),

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{Refusal, Right};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{GROUPS, NODERANGE, Nodes, Origin, Owner, PRESENT, Source, effective};
-use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{self, DOMAIN};
+use collective_nodes::interfaces::{BMC, interfaces, name_with_suffix};
 use collective_nodes::noderange;
+use collective_nodes::schema::CONTROLLER;
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
@@ -44,7 +45,10 @@ pub(super) fn check(held: &Held<'_>, effect: &Effect<'_>, roster: &Roster) -> Re
     }
     check_domains(held, effect, &gained)?;
     for member in roster.members() {
-        if let Some(node) = gained.get(&member.name.as_str().to_ascii_lowercase()) {
+        // A search domain makes `mgt1.example.org` a name of the member, too.
+        let short = member.name.as_str().to_ascii_lowercase();
+        let is_of_member = |name: &str| name == short || name.split('.').next() == Some(&short);
+        if let Some((_, node)) = gained.iter().find(|(name, _)| is_of_member(name)) {
             held.check_everywhere(&Right::Edit, &format!("give {node} the host name {} of a member", member.name))?;
         }
     }
@@ -70,7 +74,7 @@ fn check_domains(held: &Held<'_>, effect: &Effect<'_>, gained: &BTreeMap<String,
     let mut own = BTreeSet::new();
     for node in &held.nodes(effect.before, &Right::Edit) {
         let values = resolver.values(node, |name| name == DOMAIN);
-        own.extend(values.get(DOMAIN).map(|domain| domain.text().to_ascii_lowercase()));
+        own.extend(values.get(DOMAIN).map(|domain| domain.text().trim_end_matches('.').to_ascii_lowercase()));
         own.extend(node.as_str().split_once('.').map(|(_, domain)| domain.to_ascii_lowercase()));
     }
     for (name, node) in gained {
@@ -92,7 +96,8 @@ fn has_given_domain(held: &Held<'_>, effect: &Effect<'_>, node: &NodeName, domai
     let Some(found) = effective(&effect.after, node, DOMAIN) else { return false };
     let Origin::Group(group) = &found.from else { return false };
     let stored = effect.before.group_attribute(group, DOMAIN);
-    held.is_granted_group(&Right::Edit, &found.from) && stored.is_some_and(|stored| stored.eq_ignore_ascii_case(domain))
+    held.is_granted_group(&Right::Edit, &found.from)
+        && stored.is_some_and(|stored| stored.trim_end_matches('.').eq_ignore_ascii_case(domain))
 }
 
 /// Checks that no node enters another tenant's noderange: one that contains none of the user's nodes, and that a right
@@ -189,10 +194,14 @@ fn gained_host_names<'a>(effect: &'a Effect<'_>) -> BTreeMap<String, &'a NodeNam
     gained
 }
 
-/// Returns in lowercase all names under which `/etc/hosts` or a host certificate may list a node.
+/// Returns in lowercase all names under which `/etc/hosts`, DNS or a host certificate may list a node.
 fn host_names<'a>(resolver: &Resolver<'a, impl Source>, node: &'a NodeName) -> BTreeSet<String> {
-    let values = resolver.values(node, |name| name.starts_with("net.") || name == DOMAIN);
+    let values = resolver.values(node, |name| name.starts_with("net.") || name == DOMAIN || name == CONTROLLER);
     let found = interfaces(node.as_str(), values.iter().map(|(name, value)| (*name, value.text())), &mut Vec::new());
     let domain = values.get(DOMAIN).map_or("", |domain| domain.text());
-    names::host_names(node.as_str(), &found, domain).iter().map(|name| name.to_ascii_lowercase()).collect()
+    let mut all = names::host_names(node.as_str(), &found, domain);
+    if values.contains_key(CONTROLLER) {
+        all.extend(names::with_domain(&[name_with_suffix(node.as_str(), BMC)], domain));
+    }
+    all.iter().map(|name| name.to_ascii_lowercase()).collect()
 }

@@ -80,6 +80,11 @@ const fn report_of(fault: Fault) -> Report {
             symptom: "has no temporary address left for new machines",
             remedy: "enlarge `boot_pool`, or adopt the machines: collective discover",
         },
+        Fault::DnsDown => Report {
+            check: Check::DnsDown,
+            symptom: "cannot serve DNS",
+            remedy: "free port 53 on its addresses in the boot networks, or turn DNS off: collective os dns off",
+        },
         Fault::DamagedBootFiles => Report {
             check: Check::BootFileDamaged,
             symptom: "has lost or damaged boot files",
