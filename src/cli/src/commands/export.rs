@@ -4,6 +4,7 @@ mod ansible;
 pub(crate) mod confluent;
 mod fleet;
 pub(crate) mod formats;
+mod hosts;
 mod template;
 
 use std::collections::BTreeMap;
@@ -73,6 +74,8 @@ enum ExportFormat {
     Csv,
     /// The BMCs as Prometheus targets, labelled with node, manager and groups
     Prometheus,
+    /// The names and addresses of nodes, BMCs and members, as in /etc/hosts
+    Hosts,
 }
 
 impl ExportArgs {
@@ -121,6 +124,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
             ExportFormat::Ansible => ansible::ansible(&fleet, args.exact_names),
             ExportFormat::Csv => formats::csv(&fleet),
             ExportFormat::Prometheus => formats::prometheus(&fleet, &managers(cx, args)?),
+            ExportFormat::Hosts => hosts::text(cx, &fleet)?,
         };
         let Some(path) = &args.to else {
             cx.io.stdout.write_all(text.as_bytes())?;
