@@ -1,5 +1,6 @@
 //! Parses an expression: text, and terms between braces.
 
+use collective_types::name::ATTRIBUTE_NAME_BYTES_MAX;
 use winnow::combinator::{Infix, Postfix, Prefix, alt, expression, fail, opt, separated};
 use winnow::prelude::*;
 use winnow::token::{any, one_of, take, take_till, take_while};
@@ -204,10 +205,11 @@ fn name(input: &mut Input<'_>) -> Read<Term> {
     let mut name = name.to_owned();
     // A dash is a minus, unless the next word can only be the rest of the name, as in `custom.burn-in`.
     while name.contains('.')
+        && name.len() <= ATTRIBUTE_NAME_BYTES_MAX
         && let Some(rest) = input.input.strip_prefix('-')
     {
         let word = &rest[..rest.find(|c| !is_part(c)).unwrap_or(rest.len())];
-        if word.is_empty() || word.bytes().all(|byte| byte.is_ascii_digit()) || meaning(word).is_ok() {
+        if word.is_empty() || word.bytes().all(|byte| byte.is_ascii_digit()) || has_meaning(word) {
             break;
         }
         if rest[word.len()..].starts_with('(') {
@@ -219,27 +221,35 @@ fn name(input: &mut Input<'_>) -> Read<Term> {
     meaning(&name).or_else(|problem| refuse(&start, problem))
 }
 
+/// Returns whether a word is a term by itself. Unlike [`meaning`], it does not search for a similar name.
+fn has_meaning(word: &str) -> bool {
+    matches!(known_meaning(word), Ok(Some(_)))
+}
+
 /// Returns the term for a name.
 fn meaning(name: &str) -> Result<Term, String> {
+    known_meaning(name)?.ok_or_else(|| {
+        let nearest = schema::meant_attribute(name).map_or_else(String::new, |near| format!("; did you mean {near}?"));
+        format!("unknown attribute {name}{nearest}")
+    })
+}
+
+fn known_meaning(name: &str) -> Result<Option<Term>, String> {
     if matches!(name, "node" | "nodename") {
-        return Ok(Term::Node);
+        return Ok(Some(Term::Node));
     }
     if let Some(digits) = name.strip_prefix('n').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit())) {
         let place = digits
             .parse()
             .map_err(|_| "invalid number index; n1 is the first number in the node name, and n0 the last")?;
-        return Ok(Term::NumberOfNode(place));
+        return Ok(Some(Term::NumberOfNode(place)));
     }
     let full = schema::canonical(name);
     if schema::is_sealed(full) {
         let way = format!("use {{{name}}} in the env of an action instead");
         return Err(format!("{full} is a secret and cannot be used in another attribute; {way}"));
     }
-    if schema::is_known(full) {
-        return Ok(Term::Attribute(full.to_owned()));
-    }
-    let nearest = schema::meant_attribute(name).map_or_else(String::new, |near| format!("; did you mean {near}?"));
-    Err(format!("unknown attribute {name}{nearest}"))
+    Ok(schema::is_known(full).then(|| Term::Attribute(full.to_owned())))
 }
 
 /// Parses any number of minus signs.

@@ -202,3 +202,11 @@ fn leading_zeros_are_grouped_as_in_python() {
     let padded = [3, 4, 5, 7, 8, 9].map(|width| value(&format!("{{n1:0{width},d}}")).expect("a value"));
     assert_eq!(padded, ["001", "0,001", "0,001", "000,001", "0,000,001", "0,000,001"]);
 }
+
+#[test]
+fn dashes_extend_the_name_of_an_attribute_only_up_to_its_limit() {
+    let name = |dashes| format!("custom.a{}", "-b".repeat(dashes));
+    let parse = |dashes| Expression::parse(&format!("{{{}}}", name(dashes)));
+    assert_eq!(parse(60).expect("128 bytes").expect("an expression").attributes(), [name(60)]);
+    assert!(parse(30_000).is_err_and(|error| error.problem.len() < 300));
+}

@@ -172,14 +172,15 @@ pub fn secret_attribute(name: &str) -> Option<String> {
 /// Returns whether a name suggests a secret.
 pub fn is_secret_name(name: &str) -> bool {
     let words = words(name);
-    let is_last = |index: usize| !words[index + 1..].iter().any(|word| ABOUT.contains(&word.as_str()));
+    // A word does not count if a later one says that the value is only about the secret.
+    let first = words.iter().rposition(|word| ABOUT.contains(&word.as_str())).unwrap_or_default();
+    let allows_community = words.len() == 1 || words.iter().any(|word| word.starts_with("snmp"));
     let is_pair = |index: usize| {
         let word = words[index].as_str();
         let before = index.checked_sub(1).map_or("", |before| words[before].as_str());
-        matches!(word, "key" | "keys") && KEYS.contains(&before)
-            || word == "community" && (words.len() == 1 || words.iter().any(|word| word.starts_with("snmp")))
+        matches!(word, "key" | "keys") && KEYS.contains(&before) || word == "community" && allows_community
     };
-    (0..words.len()).any(|index| (is_secret_word(&words[index]) || is_pair(index)) && is_last(index))
+    (first..words.len()).any(|index| is_secret_word(&words[index]) || is_pair(index))
 }
 
 fn is_secret_word(word: &str) -> bool {

@@ -95,13 +95,22 @@ fn has_assignment(value: &str) -> bool {
     let is_name = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-' | '.');
     let assigned = value.match_indices(['=', ':']).any(|(at, sign)| {
         let name = value[..at].trim_end().rsplit(|letter| !is_name(letter)).next().unwrap_or_default();
-        let rest = value[at + 1..].split('\n').next().unwrap_or_default().trim();
-        // After a colon, only a single word is a value. A sentence only mentions the secret.
-        let word = rest.split([',', ';', '&', '"', '\'']).next().unwrap_or_default();
-        let is_value = if sign == "=" { !rest.is_empty() } else { !word.is_empty() && !word.contains(' ') };
-        !name.is_empty() && is_value && is_meaningful(rest) && is_secret_name(name)
+        !name.is_empty() && is_secret_name(name) && begins_with_value(&value[at + 1..], sign)
     });
     assigned || value.contains("sshpass -p") || has_login_options(value)
+}
+
+/// Returns whether the text after an equals sign or a colon is a value.
+fn begins_with_value(text: &str, sign: &str) -> bool {
+    // The event loop examines each value for the audit log, so a line with many signs must not be read once for each.
+    const EXAMINED_CHARS_MAX: usize = 128;
+    let text = text.trim_start_matches(|letter: char| letter.is_whitespace() && letter != '\n');
+    let end = text.char_indices().nth(EXAMINED_CHARS_MAX).map_or(text.len(), |(end, _)| end);
+    let rest = text[..end].split('\n').next().unwrap_or_default().trim_end();
+
+    // After a colon, only a single word is a value. A sentence only mentions the secret.
+    let word = rest.split([',', ';', '&', '"', '\'']).next().unwrap_or_default();
+    is_meaningful(rest) && (sign == "=" || !word.is_empty() && !word.contains(' '))
 }
 
 /// Returns whether a text has the login of a BMC as options: `U:ops,P:...` or `-U ops -P ...`.
@@ -112,4 +121,19 @@ fn has_login_options(value: &str) -> bool {
     // For other programs, `-P` is the number of a port.
     let is_option = words().zip(words().skip(1)).any(|(option, word)| option == "-P" && word.parse::<u32>().is_err());
     is_pair || is_option && (value.contains("-U ") || value.contains("ipmi"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_value_is_examined_to_its_end_in_linear_time() {
+        // With quadratic work, each of these would take hours.
+        for piece in ["[:]", "pw: a b ", "pw_", "community_"] {
+            let harmless = piece.repeat(500_000 / piece.len()) + "file: x";
+            assert!(!is_secret_value(&harmless), "{piece}");
+            assert!(is_secret_value(&format!("{harmless} password={}hunter2", " ".repeat(500))), "{piece}");
+        }
+    }
 }
