@@ -78,11 +78,12 @@ impl Site {
         self.content.images.insert(name.to_owned(), kernel.to_owned());
     }
 
-    /// Runs the script. The variable `PATHS` lists further paths to save, as in the unit.
+    /// Runs the script. The variables `DIRECTORY` and `PATHS` give its arguments, as in the unit.
     fn run_script(&self, variables: &[(&str, &str)]) -> std::process::Output {
         let home = self.member.home();
         let mut command = clean(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/collective-backup"));
-        command.arg(self.safe.path()).envs(variables.iter().copied());
+        let directory = variables.iter().find(|(name, _)| *name == "DIRECTORY");
+        command.arg(directory.map_or(self.safe.path(), |(_, path)| Path::new(path))).envs(variables.iter().copied());
         command.args(variables.iter().filter(|(name, _)| *name == "PATHS").flat_map(|(_, paths)| paths.split(' ')));
         command.env("PATH", format!("{}/wrapper:{}", home.display(), std::env::var("PATH").unwrap_or_default()));
         command.env("COLLECTIVE_SOCKET", self.member.socket()).env("COLLECTIVE_CONFIG", home.join("client.toml"));
@@ -351,4 +352,73 @@ fn a_run_that_replaces_a_damaged_file_says_that_older_generations_stay_damaged()
     assert!(!warns());
     flip_bit(&largest_file(&site.own[0].0.join("files")));
     assert!(warns() && !warns());
+}
+
+/// Runs the script with a target and further paths below the root, and returns its exit code and the saved names.
+fn night_in(site: &Site, target: &str, paths: &str) -> (Option<i32>, String) {
+    let target = site.member.home().join("root").join(target);
+    let output = site.run_script(&[("DIRECTORY", &target.to_string_lossy()), ("PATHS", paths)]);
+    let archive = Path::new(String::from_utf8_lossy(&output.stdout).trim()).join("files.tar");
+    assert!(archive.exists(), "{output:?}");
+    (output.status.code(), run(clean("tar").arg("-tf").arg(archive)).good())
+}
+
+fn write_below_root(site: &Site, path: &str) {
+    let file = site.member.home().join("root").join(path);
+    fs::create_dir_all(file.parent().expect("a directory")).expect("our directory");
+    fs::write(file, "the only copy").expect("our directory");
+}
+
+#[test]
+fn paths_below_the_target_are_saved_and_only_its_generations_are_left_out() {
+    let site = Site::new();
+    let root = site.member.home().join("root");
+    let other_generation = "mnt/bk[1]/mgt2/00001-2027-01-03T000002Z-id/manifest.json";
+    for path in ["mnt/bk[1]/slurm/slurm.conf", "mnt/bk[1]/tftp/loader", "mnt/bk[1]/mgt1/notes", other_generation] {
+        write_below_root(&site, path);
+    }
+    fs::create_dir(root.join("srv")).expect("our directory");
+    symlink("../mnt/bk[1]/tftp", root.join("srv/tftp")).expect("our directory");
+    symlink("mnt", root.join("link")).expect("our directory");
+
+    for (paths, file) in [
+        ("/mnt/bk[1]/slurm", "slurm/slurm.conf"),
+        ("/mnt", "slurm/slurm.conf"),
+        ("/link/bk[1]/", "slurm/slurm.conf"),
+        ("/mnt/bk[1]/mgt1", "mgt1/notes"),
+        ("/", "mgt1/notes"),
+    ] {
+        let (code, names) = night_in(&site, "mnt/bk[1]", paths);
+        assert!(code == Some(0) && names.contains(file) && names.contains("bk[1]/tftp/loader"), "{paths}: {names}");
+        assert!(!names.contains("manifest.json") && !names.contains(".incomplete"), "{paths}: {names}");
+    }
+}
+
+#[test]
+fn an_empty_mount_point_and_a_dangling_link_are_missing_but_an_empty_directory_is_not() {
+    let site = Site::new();
+    let root = site.member.home().join("root");
+    let code = |paths| night_in(&site, "safe", paths).0;
+    write_below_root(&site, "shared/file");
+    fs::create_dir(root.join("empty")).expect("our directory");
+    assert_eq!([code("/shared /empty"), code("/shared /empty")], [Some(0); 2]);
+
+    fs::remove_file(root.join("shared/file")).expect("our file");
+    assert_eq!([code("/shared"), code("/shared")], [Some(105); 2]);
+    fs::write(root.join("etc/fstab"), "nas:/empty /empty nfs defaults 0 0\n").expect("our directory");
+    assert_eq!(code("/empty"), Some(105));
+
+    symlink("../absent", root.join("etc/kea")).expect("our directory");
+    assert_eq!(code("/etc/fstab"), Some(105));
+    write_below_root(&site, "absent/kea.conf");
+    assert_eq!(code("/etc/fstab"), Some(0));
+}
+
+#[test]
+fn a_directory_beside_the_generations_does_not_change_their_numbers() {
+    let mut site = Site::new();
+    site.night(&[]);
+    fs::create_dir(site.safe.path().join("mgt1/20270105-before-upgrade")).expect("our directory");
+    site.night(&[]);
+    assert!(site.own[1].0.to_string_lossy().contains("/mgt1/00002-"), "{:?}", site.own);
 }
