@@ -87,7 +87,7 @@ fn importing_a_backup_and_reading_a_node_before_it_existed_have_specific_errors(
     let member = Plan::new("mgt1").wan().start();
     member.ok(&["node", "define", "n1"]);
     let file = member.in_clear("backup").display().to_string();
-    member.ok(&["backup", &file]);
+    member.ok(&["backup", "--no-secrets", &file]);
     assert!(member.refuses(&["import", &file], 65).contains("restore FILE"));
     assert!(member.refuses(&["attrib", "n1", "--at", "1h"], 105).contains("at that time, n1 is not a node or group"));
 }

@@ -11,7 +11,7 @@ fn start() -> (TestMember, String) {
     run(&member, "group define rack bmc=10.0.0.{n1} bmcpass=hush-factory");
     run(&member, "node define n[1-3] groups=rack");
     let backup = member.in_clear("backup.tar").display().to_string();
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
     (member, backup)
 }
 
@@ -51,7 +51,7 @@ fn a_restore_keeps_the_rotated_passwords_of_existing_renamed_and_removed_nodes()
     assert_eq!(["n1", "m2", "n3"].map(|node| secret(&member, node, "bmcpass")), ["hush-1"; 3]);
 
     // A backup with the same rotation repairs a mistyped password, but not during the next change.
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
     run(&member, "attrib n1,m2 bmcpass=hush-typo");
     run(&member, "attrib m2 passwordpending=true secret.hardwaremanagementnextpassword=hush-next");
     assert!(run(&member, &format!("restore {backup}")).contains("replaces the BMC password of n1,"));
@@ -100,7 +100,7 @@ fn the_ssh_authority_survives_restores_imports_and_undo() {
     let authority = || secret(&member, "n1", "secret.sshauthority");
     run(&member, "attrib --group everything secret.sshauthority=hush-first");
     let (with_first, export) = (member.in_clear("first.tar"), member.in_clear("export.json"));
-    run(&member, &format!("backup {}", with_first.display()));
+    run(&member, &format!("backup --no-secrets {}", with_first.display()));
     run(&member, &format!("node export --secrets --to {}", export.display()));
     assert!(member.refuses(&words("attrib undo --group everything"), 65).contains("installed nodes trust it"));
     run(&member, "attrib --group everything secret.sshauthority=hush-second");
@@ -118,7 +118,7 @@ fn the_preview_of_a_restore_lists_only_the_secrets_that_a_new_collective_can_ope
     let (old, without_keys) = start();
     run(&old, "attrib n1 secret.snmpcommunity=hush-old");
     let with_keys = old.in_clear("keys.tar").display().to_string();
-    old.ok(&["backup", &without_keys]);
+    old.ok(&["backup", "--no-secrets", &without_keys]);
     old.ok(&["backup", "--secrets", &with_keys]);
 
     for (backup, is_restored) in [(without_keys, false), (with_keys, true)] {
@@ -127,7 +127,7 @@ fn the_preview_of_a_restore_lists_only_the_secrets_that_a_new_collective_can_ope
         assert_eq!(preview.stdout.contains("secret.snmpcommunity"), is_restored, "{preview:?}");
         assert_eq!(preview.stderr.contains("skipped: encrypted by another collective"), !is_restored, "{preview:?}");
 
-        new.ok(&["restore", &backup]);
+        assert_eq!(new.run(&["restore", &backup]).code, if is_restored { 0 } else { 65 });
         assert_eq!(
             new.run(&["attrib", "n1", "secret.snmpcommunity", "--reveal"]).stdout.contains("hush-old"),
             is_restored
@@ -140,11 +140,12 @@ fn a_new_collective_says_how_to_take_the_ssh_authority_of_a_backup() {
     let (old, without_keys) = start();
     run(&old, "attrib --group everything secret.sshauthority=hush-old");
     let with_keys = old.in_clear("keys.tar").display().to_string();
-    old.ok(&["backup", &without_keys]);
+    old.ok(&["backup", "--no-secrets", &without_keys]);
     old.ok(&["backup", "--secrets", &with_keys]);
     let new = Plan::new("mgt1").wan().start();
     run(&new, "attrib --group everything secret.sshauthority=hush-new");
-    assert!(run(&new, &format!("-q restore {without_keys}")).contains("a backup that was made with --secrets"));
+    let keyless = new.run(&["-q", "restore", &without_keys]);
+    assert!(keyless.code == 65 && keyless.stderr.contains("To take that authority, restore a backup"), "{keyless:?}");
 
     let restore = format!("-q restore {with_keys}");
     let warning = run(&new, &restore);
@@ -187,7 +188,7 @@ fn a_restore_gives_removed_nodes_and_groups_their_last_ssh_authority() {
         ["--group rack", "n2"].map(|owner| run(&member, &format!("attrib {owner} secret.sshauthority={value}")))
     };
     set("hush-first");
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
     set("hush-second");
     run(&member, "node remove n2");
     run(&member, "group remove rack");

@@ -248,7 +248,7 @@ fn no_attribute_undo_or_restore_arms_a_deployment() {
     ] {
         ok(&member, "deploy n1 tiny -p");
         let _ = fs::remove_file(&backup);
-        member.ok(&["backup", &backup]);
+        member.ok(&["backup", "--secrets", &backup]);
         ok(&member, end);
         service.serves_no_installer(1);
         ok(&member, undo);

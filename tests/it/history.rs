@@ -240,7 +240,7 @@ fn a_member_without_quorum_backs_up_and_shows_its_local_copy() {
     three.kill();
     let file = one.home().join("backup.tar");
     let file = file.to_str().expect("text");
-    wait_until("quorum is lost", PATIENCE, || one.run(&["backup", file]).code == 106);
+    wait_until("quorum is lost", PATIENCE, || one.run(&["backup", "--no-secrets", file]).code == 106);
     assert!(one.refuses(&["attrib", "history", "n1"], 106).contains("--stale"));
     assert!(!one.refuses(&["attrib", "undo", "n1"], 106).contains("--stale"), "it has no such flag");
     assert!(one.refuses(&["attrib", "n1", "--reveal"], 106).contains("--stale"));
@@ -249,7 +249,8 @@ fn a_member_without_quorum_backs_up_and_shows_its_local_copy() {
         revealed.stdout, "n1: secret.hardwaremanagementpassword: hush-1\n",
         "a site that is cut off needs it most"
     );
-    let saved = one.run(&["backup", file, "--stale"]);
+    assert_eq!(one.run(&["backup", file, "--stale"]).code, 107, "the lack of keys must be accepted");
+    let saved = one.run(&["backup", file, "--stale", "--no-secrets"]);
     assert!(saved.code == 0 && saved.stderr.contains("! STALE: no quorum"), "{saved:?}");
     assert!(!saved.stderr.contains("--secrets"), "that flag needs quorum: {saved:?}");
     assert!(!one.refuses(&["-q", "restore", file], 106).contains("--stale"), "neither has this");
@@ -257,7 +258,7 @@ fn a_member_without_quorum_backs_up_and_shows_its_local_copy() {
         assert_eq!(one.run(&[words, &["--stale"]].concat()).code, 0, "{words:?}");
     }
     let other = TestMember::on_loopback("mgt9");
-    other.ok(&["restore", file]);
+    assert_eq!(other.run(&["restore", file]).code, 65);
     assert_eq!(other.attribute("n1", "custom.x").as_deref(), Some("1"));
 }
 

@@ -289,7 +289,7 @@ fn restore_and_undo_bring_back_addresses_that_an_earlier_release_accepted() {
     curl.args(["-sf", "--noproxy", "*", "-d", &restore, "http://localhost/v1/requests/import", "--unix-socket"]);
     run(curl.arg(member.socket())).good();
     let backup = member.home().join("backup.tar").display().to_string();
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
 
     let (overwrite, remove) = ("attrib n1 net.hwaddr= net.ipv4_gateway=", "node remove n1");
     let restore = format!("restore {backup} n1 --yes");

@@ -20,7 +20,7 @@ fn a_node_index_is_stable_and_unique() {
     let member = TestMember::on_loopback("mgt1");
     ok(&member, "node define n[1-3]");
     let backup = member.home().join("backup.tar").display().to_string();
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
     assert_eq!(indexes(&member, "n1"), "-");
     ok(&member, "attrib n2 net.ipv4_address=10.0.0.{id.index+100}");
     assert_eq!(member.attribute("n2", "net.ipv4_address").as_deref(), Some("10.0.0.102"));

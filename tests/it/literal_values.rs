@@ -46,7 +46,7 @@ fn literal_text_survives_export_import_backup_and_undo() {
     check("the assignment");
     assert_eq!(texts(&member, &["--group", "rack"]), TEXTS);
     let file = |name: &str| member.in_clear(name).display().to_string();
-    member.ok(&["backup", &file("backup")]);
+    member.ok(&["backup", "--no-secrets", &file("backup")]);
     let formats = ["confluent", "ansible", "csv"];
     for format in formats {
         member.ok(&["node", "export", "--format", format, "--to", &file(format)]);

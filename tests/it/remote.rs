@@ -214,7 +214,7 @@ fn imports_actions_consoles_and_backups_work_remotely() {
     assert_eq!(ok("power n1"), "n1: on\n");
     wait_until("the console greets", PATIENCE, || ok("console n1 --watch --timeout 1s").contains("login:"));
     let backup = cluster.file("backup.tar");
-    ok(&format!("backup {backup}"));
+    ok(&format!("backup --no-secrets {backup}"));
     let restored = TestMember::on_loopback("restored");
     restored.ok(&["restore", &backup]);
     assert_eq!(restored.ok(&["node", "list", "-o", "names"]), "n1\n");

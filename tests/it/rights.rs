@@ -316,9 +316,12 @@ fn a_restore_brings_rights_to_new_servers_but_none_that_was_revoked_since() {
     let (old, new) = (start("mgt1"), start("mgt2"));
     define_racks(&old);
     let file = old.home().join("backup.tar").display().to_string();
-    for line in
-        ["rights grant night switch", "rights grant guest look", &format!("backup {file}"), "rights revoke guest"]
-    {
+    for line in [
+        "rights grant night switch",
+        "rights grant guest look",
+        &format!("backup --secrets {file}"),
+        "rights revoke guest",
+    ] {
         old.ok(&words(line));
     }
     for (member, granted) in [(&old, "group:night\n"), (&new, "group:guest\ngroup:night\n")] {

@@ -27,7 +27,7 @@ fn a_secret_is_readable_on_every_member_and_encrypted_on_every_disk() {
     members[1].ok(&["node", "define", "m[1-20]", "bmcpass=hush-old"]);
     members[1].ok(&["attrib", "n1", "bmcpass=hush-hush {n1}", "crypted.rootpassword=hush-root"]);
     first.ok(&["group", "define", "g", "custom.a=1", "bmcpass=hush-group"]);
-    first.ok(&["backup", first.home().join("backup.tar").to_str().expect("text")]);
+    first.ok(&["backup", "--no-secrets", first.home().join("backup.tar").to_str().expect("text")]);
     for member in members {
         wait_until("everybody has the key", PATIENCE, || revealed(member, "n1").is_some());
         assert_eq!(revealed(member, "n1").as_deref(), Some("hush-hush {n1}"));

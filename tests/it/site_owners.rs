@@ -48,7 +48,7 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
     ok(office, "token revoke early");
     ok(branch, "wait --converged");
     let backup = office.home().join("backup.tar").display().to_string();
-    ok(office, &format!("backup {backup}"));
+    ok(office, &format!("backup --no-secrets {backup}"));
     let file = office.home().join("nodes.csv");
     fs::write(&file, "name,custom.a\nfra1,1\nhq1,2\n").expect("our own directory");
     let import = format!("node import {} --yes", file.display());

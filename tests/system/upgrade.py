@@ -154,7 +154,7 @@ def upgrade(members: list[Member], clients: list[Client]) -> None:
 def check_rolling_upgrade(members: list[Member], spare: Member) -> None:
     first = members[0]
     set_up(members, OLD)
-    first.expect(f"backup {first.home}/backup.tar")
+    first.expect(f"backup --secrets {first.home}/backup.tar")
     backed_up = first.expect("attrib everything groups")
 
     clients, finished = [Client(member) for member in members], threading.Event()
@@ -255,7 +255,7 @@ def check_refused_joining(founder: Member, joiner: Member, programs: tuple[Path,
 def check_skipped_release(members: list[Member], spare: Member, programs: Path) -> None:
     first, second, third = members
     set_up(members, programs)
-    first.expect(f"backup {first.home}/backup.tar")
+    first.expect(f"backup --secrets {first.home}/backup.tar")
     groups = first.expect("attrib everything groups")
     first.expect("wait --converged")
 

@@ -1,15 +1,19 @@
 //! Writes output files, atomically where possible. An existing file keeps its owner and permissions, unless that would
 //! expose secrets.
 
+mod exposure;
+
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
 
 use collective_api::ErrorCode;
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
+use tempfile::NamedTempFile;
 
+use self::exposure::Exposure;
 use crate::context::{Context, Failure, refuse};
 
 /// The mode of a new file with secrets.
@@ -19,6 +23,8 @@ pub(crate) const PUBLIC: u32 = 0o666;
 
 /// The number of bytes that distinguish a backup, JSON, CSV and HTML from each other, and from other files.
 const KIND_BYTES: u64 = 4;
+/// How many symbolic links Linux follows in one path.
+const LINKS_MAX: usize = 40;
 const GROUP_BITS: u32 = 0o070;
 const OTHER_BITS: u32 = 0o007;
 const ACL: &str = "system.posix_acl_access";
@@ -34,25 +40,17 @@ pub(crate) fn missing_folder(file: &Path) -> String {
 /// secret. Returns a note for the user if an existing file could not keep its owner or group, or if other users can
 /// read a secret.
 pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<Option<String>> {
-    if path.is_symlink() && !path.exists() {
-        // The link's target has to exist before it can be resolved.
-        File::options().write(true).create(true).truncate(false).mode(mode).open(path)?;
-    }
-    let old = fs::metadata(path).ok();
-    if old.as_ref().is_some_and(|old| !old.is_file()) {
-        // A device such as /dev/stdout cannot be replaced.
+    if is_device(path) {
         File::options().write(true).open(path)?.write_all(content)?;
         return Ok(None);
     }
-    let target = if path.is_symlink() { fs::canonicalize(path)? } else { path.to_owned() };
-    let directory = target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Otherwise the error would name the temporary file.
-    fs::metadata(directory)
-        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", directory.display())))?;
-    let old = old.filter(|old| !may_be_planted(old, directory));
+    let target = follow_links(path)?;
+    let directory = directory_of(&target)?;
+    let old = fs::metadata(&target).ok().filter(|old| !may_be_planted(old, directory));
 
-    let initial_mode = if old.is_some() { PRIVATE } else { mode };
-    let mut new = tempfile::Builder::new().permissions(Permissions::from_mode(initial_mode)).tempfile_in(directory)?;
+    let mut new = temporary_file(directory, if old.is_some() { PRIVATE } else { mode })?;
+    // The permissions that the old file passes on are the user's own choice.
+    let exposure = if mode == PRIVATE { Exposure::of(new.path()) } else { None };
     new.write_all(content)?;
     let mut note = None;
     if let Some(old) = old {
@@ -80,18 +78,89 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
     }
     new.as_file().sync_all()?;
     new.persist(&target)?;
-    Ok(if mode == PRIVATE { exposure_warning(&target).or(note) } else { note })
+    Ok(exposure.map(|exposure| warning(path, exposure)).or(note))
 }
 
-/// Returns a warning if the file system has ignored the mode of a private file, as CIFS does by default.
+/// Writes a file with keys. Unlike [`write_file`], it passes on neither the owner nor the permissions of an existing
+/// file, which may have been chosen for content without keys.
+pub(crate) fn write_keys(path: &Path, content: &[u8]) -> io::Result<()> {
+    if is_device(path) {
+        return File::options().write(true).open(path)?.write_all(content);
+    }
+    let target = follow_links(path)?;
+    let mut new = temporary_file(directory_of(&target)?, PRIVATE)?;
+    new.write_all(content)?;
+    new.as_file().sync_all()?;
+    new.persist(&target)?;
+    Ok(())
+}
+
+/// Returns whether a path is something that cannot be replaced, such as a pipe or /dev/stdout.
+fn is_device(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|found| !found.is_file())
+}
+
+/// Returns the path that a symbolic link finally names, which need not exist yet. Any other path is returned as it is.
+pub(crate) fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..LINKS_MAX {
+        if !path.is_symlink() {
+            return Ok(path);
+        }
+        path = path.with_file_name(fs::read_link(&path)?);
+    }
+    Err(Errno::LOOP.into())
+}
+
+fn directory_of(file: &Path) -> io::Result<&Path> {
+    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // Otherwise the error would name the temporary file.
+    fs::metadata(directory)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", directory.display())))?;
+    Ok(directory)
+}
+
+fn temporary_file(directory: &Path, mode: u32) -> io::Result<NamedTempFile> {
+    tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(directory)
+}
+
+/// Fails if other users could read a new private file at this path, or in this directory. The file system may ignore
+/// modes, as CIFS does by default, so it is tried with an empty file.
+pub(crate) fn refuse_exposure(path: &Path) -> Result<(), Failure> {
+    if is_device(path) && !path.is_dir() {
+        return Ok(());
+    }
+    // A path that cannot be written is reported when it is written.
+    let Ok(target) = follow_links(path).and_then(std::path::absolute) else { return Ok(()) };
+    let Some(directory) = target.ancestors().find(|directory| directory.is_dir()) else { return Ok(()) };
+    let Ok(probe) = temporary_file(directory, PRIVATE) else { return Ok(()) };
+    Exposure::of(probe.path()).map_or(Ok(()), |exposure| Err(refusal(path, exposure)))
+}
+
+/// Closes the file that stdout is redirected to, which a shell usually creates for everyone to read. Fails if other
+/// users can still read it.
+pub(crate) fn protect_stdout() -> Result<(), Failure> {
+    let stdout = Path::new("/proc/self/fd/1");
+    if !stdout.is_file() {
+        return Ok(());
+    }
+    // If this fails, the file may still be private.
+    let _ = fs::set_permissions(stdout, Permissions::from_mode(PRIVATE));
+    Exposure::of(stdout).map_or(Ok(()), |exposure| Err(refusal(&follow_links(stdout)?, exposure)))
+}
+
+fn refusal(path: &Path, exposure: Exposure) -> Failure {
+    let message = format!("other users could read the secrets in {}: {exposure}", path.display());
+    refuse(ErrorCode::Permission, message, format!("nothing was written; {}", exposure.remedy()))
+}
+
+/// Returns a warning if other users can read a file or directory that was created as a private one.
 pub(crate) fn exposure_warning(path: &Path) -> Option<String> {
-    let found = fs::metadata(path).ok().filter(|found| exposes_secrets(found, PRIVATE))?;
-    Some(format!(
-        "! other users can read {}: its file system has given it the mode {:o}; restrict the mount, as with \
-         file_mode=0600,dir_mode=0700 for CIFS or --umask 077 for rclone",
-        path.display(),
-        found.mode() & 0o777
-    ))
+    Exposure::of(path).map(|exposure| warning(path, exposure))
+}
+
+fn warning(path: &Path, exposure: Exposure) -> String {
+    format!("! other users can read {}: {exposure}; {}", path.display(), exposure.remedy())
 }
 
 /// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on

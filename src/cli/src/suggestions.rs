@@ -191,7 +191,7 @@ const EXTRA_ARGUMENTS: &[(&str, &str)] = &[
     ("what-if", "members follow --lose, and a site follows --cut, as in: collective what-if --lose mgt1,mgt2"),
     ("group list", "to list the nodes of a group: collective node list $WORD"),
     ("group remove", "this removes whole groups; to take nodes out of one: collective attrib NODES groups^=GROUP"),
-    ("backup", "it saves everything: collective backup FILE; to read a backup: collective restore FILE --dry-run"),
+    ("backup", "it saves everything: collective backup --secrets FILE; to read a backup: collective restore FILE --dry-run"),
     ("os list", "to show one profile: collective os show $WORD"),
     ("os add", "for a profile directory: collective os add DIR; for an image: collective os import NAME SOURCE"),
 ];

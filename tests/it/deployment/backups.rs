@@ -2,6 +2,7 @@
 
 mod failures;
 mod generations;
+mod keys;
 
 use std::os::unix::fs::MetadataExt;
 
@@ -115,9 +116,12 @@ fn a_complete_backup_copies_only_new_files_and_survives_a_failed_run() {
     test_support::require!("curl");
     let (mut member, service) = one_member();
     let dir = member.home().join("backup");
-    let backup = format!("backup --complete {}", dir.display());
+    let backup = format!("backup --complete --secrets {}", dir.display());
     let verify = format!("backup --verify {}", dir.display());
-    assert!(refuses(&member, &format!("backup --complete {}", member.home().display()), 107).contains("not empty"));
+    assert!(
+        refuses(&member, &format!("backup --complete --secrets {}", member.home().display()), 107)
+            .contains("not empty")
+    );
     ok(&member, &backup);
     let kernel = largest_file(&dir.join("files"));
     let first = kernel.metadata().expect("it exists");
@@ -163,13 +167,13 @@ fn a_backup_fails_without_an_assigned_file_and_only_warns_about_a_former_one() {
     // A version that is restored beside another one is staged, so n1 keeps its own.
     let (other, _other_service) = one_member();
     add_image(&other, "compute", "newest kernel");
-    other.ok(&["backup", "--complete", &source]);
+    other.ok(&["backup", "--complete", "--secrets", &source]);
     member.ok(&["restore", &source, "--profile", "compute"]);
     lose_boot_file(&member, "assigned kernel");
-    assert!(member.refuses(&["backup", "--complete", &dir], 75).contains("linux of compute"));
+    assert!(member.refuses(&["backup", "--complete", "--secrets", &dir], 75).contains("linux of compute"));
 
     ok(&member, "os release compute");
-    let backup = member.run(&["-q", "backup", "--complete", &dir]);
+    let backup = member.run(&["-q", "backup", "--complete", "--secrets", &dir]);
     assert!(backup.code == 0 && backup.stderr.contains("a former version"), "{backup:?}");
     assert!(member.run(&["-q", "backup", "--verify", &dir]).stderr.contains("a former version"));
 }
@@ -181,7 +185,7 @@ fn one_image_is_restored_without_changing_a_node() {
     add_image(&member, "compute", "old kernel");
     add_image(&member, "login", "login kernel");
     let dir = member.home().join("backup");
-    ok(&member, &format!("backup --complete {}", dir.display()));
+    ok(&member, &format!("backup --complete --secrets {}", dir.display()));
     let restore = |options: &str| format!("restore {} --profile {options}", dir.display());
     ok(&member, "attrib n1 custom.owner=later");
     ok(&member, "os remove compute");
@@ -223,12 +227,13 @@ fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
     ok(&old.member, &format!("backup --complete --secrets {dir}"));
     let Some(new) = Rack::start() else { return };
     ok(&new.member, "os remove compute");
-    assert!(new.member.run(&["-q", "restore", &dir]).stderr.contains("another key for overlays"));
+    assert!(fails(&new.member, &format!("-q restore {dir}"), 65).contains("the private files of compute, munge"));
     assert_ne!(new.member.run(&["os", "render", "compute", "n1"]).code, 0);
     for name in ["compute", "munge"] {
         ok(&new.member, &format!("restore {dir} --profile {name}"));
         ok(&new.member, &format!("os release {name}"));
     }
+    ok(&new.member, &format!("restore {dir} --dry-run"));
     ok(&new.member, "deploy n1 compute");
     assert!(new.boot(1));
 }
@@ -240,7 +245,7 @@ fn restoring_a_profile_warns_if_an_older_overlay_returns() {
     let store_key = |key| rack.add_overlay("munge", &[("key", key), (".permissions", "0400 root:root key")]);
     let home = member.home().display();
     store_key("hush-1");
-    ok(member, &format!("backup --complete {home}/backup"));
+    ok(member, &format!("backup --complete --no-secrets {home}/backup"));
     let warns = |options: &str| {
         let output = member.run(&crate::rights::words(&format!("-q restore {home}/backup --profile {options}")));
         assert_eq!(output.code, 0, "{output:?}");
@@ -287,10 +292,10 @@ fn keys_are_verified_and_never_dropped_silently() {
     let [file, dir] = ["backup.tar", "backup"].map(|name| member.home().join(name).display().to_string());
     let warnings = |member: &TestMember, line: &str| member.run(&crate::rights::words(&format!("-q {line}"))).stderr;
     for target in [file.clone(), format!("--complete {dir}")] {
-        for options in ["", "--secrets ", "--secrets "] {
+        for options in ["--no-secrets ", "--secrets ", "--secrets "] {
             assert_eq!(warnings(&member, &format!("backup {options}{target}")), "");
         }
-        assert!(warnings(&member, &format!("backup {target}")).contains("the keys of its secrets"));
+        assert!(warnings(&member, &format!("backup --no-secrets {target}")).contains("the keys of its secrets"));
     }
 
     ok(&member, &format!("backup --secrets {file}"));
@@ -311,7 +316,7 @@ fn keys_are_verified_and_never_dropped_silently() {
 fn the_images_of_a_member_that_was_reset_are_kept_until_its_backup_file_is_restored() {
     let (mut member, _service) = one_member();
     let backup = member.home().join("backup.tar").display().to_string();
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--secrets", &backup]);
     member.stop();
     fs::remove_dir_all(member.state_dir()).expect("our directory");
     member.start();
@@ -326,7 +331,7 @@ fn heavy_a_damaged_boot_file_is_reported_until_a_backup_or_a_peer_supplies_it() 
     test_support::require!("curl");
     let (member, service) = one_member();
     let backup = member.home().join("backup").display().to_string();
-    member.ok(&["backup", "--complete", &backup]);
+    member.ok(&["backup", "--complete", "--secrets", &backup]);
     let kernel = largest_file(&member.home().join("boot/files"));
     let path = format!("/files/{}", kernel.file_name().expect("a hash").to_string_lossy());
     flip_bit(&kernel);
@@ -354,7 +359,7 @@ fn a_restore_keeps_the_host_key_and_an_overlay_can_be_stored_beside_a_lost_one()
     ok(member, "deploy n1 compute");
     assert!(rack.boot(1));
     let backup = member.home().join("backup.tar").display().to_string();
-    assert!(member.run(&["backup", &backup]).stderr.contains("not included: the files of images"));
+    assert!(member.run(&["backup", "--no-secrets", &backup]).stderr.contains("not included: the files of images"));
     assert!(rack.boot(1));
     let current = member.attribute("n1", "pubkeys.ssh");
     member.ok(&["restore", &backup]);

@@ -42,7 +42,7 @@ fn a_sync_withholds_private_files_even_after_an_undo_or_restore() {
     assert!(member.run(&["os", "sync", "n1"]).stderr.contains("os allow shared n1"));
 
     let backup = member.home().join("backup.tar");
-    ok(member, &format!("backup {}", backup.display()));
+    ok(member, &format!("backup --no-secrets {}", backup.display()));
     let restore = format!("restore {} n1 -y", backup.display());
     for change in ["attrib n1 deployment.overlays=", "node remove n1"] {
         for way_back in ["undo n1", &restore] {
@@ -53,6 +53,34 @@ fn a_sync_withholds_private_files_even_after_an_undo_or_restore() {
     }
     ok(member, "os allow shared n1");
     assert!(syncs(member, "hush-late"));
+}
+
+#[test]
+fn both_kinds_of_backup_keep_private_files_withheld_in_another_collective() {
+    let Some(old) = rack_with_tenant() else { return };
+    old.add_overlay("shared", &[("note", "public")]);
+    run(client_of(&old.member, TENANT).args(["attrib", "n1", "deployment.overlays=shared"])).good();
+    ok(&old.member, "attrib n2 deployment.overlays=shared");
+    let [file, dir] = ["backup.tar", "backup"].map(|name| old.member.in_clear(name).display().to_string());
+    ok(&old.member, &format!("backup --secrets {file}"));
+    ok(&old.member, &format!("backup --secrets --complete {dir}"));
+
+    for source in [file.clone(), format!("{file} n[1-2]"), dir.clone(), format!("{dir} n[1-2]")] {
+        let Some(new) = Rack::start() else { return };
+        // The nodes have booted here before the restore.
+        ok(&new.member, "deploy n[1-2] compute");
+        assert!(new.boot(1) && new.boot(2));
+        new.add_overlay("shared", &[("note", "public")]);
+        ok(&new.member, &format!("restore {source} -y"));
+
+        let overlay = new.member.in_clear("late");
+        fs::create_dir(&overlay).expect("our directory");
+        fs::write(overlay.join("late"), "hush-late").expect("our directory");
+        fs::write(overlay.join(".permissions"), "0600 root:root late").expect("our directory");
+        let stored = new.member.run(&["os", "overlay", "shared", &overlay.to_string_lossy()]);
+        assert!(stored.stderr.contains("no private files of shared reach n1,"), "{source}: {stored:?}");
+        assert!(stored.stderr.contains("os allow shared 'n1'"), "{source}: {stored:?}");
+    }
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn nodes_that_share_a_bmc_get_one_new_password_which_undo_and_restore_keep() {
     define(&member, &simulator, "n[1-3]");
     let directory = tempfile::tempdir().expect("writable");
     let backup = directory.path().join("backup").to_string_lossy().into_owned();
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
     let fails = |words: &[&str], reason: &str| {
         let output = member.run(words);
         assert!(output.code != 0 && output.stderr.contains(reason), "{output:?}");

@@ -193,7 +193,7 @@ fn inherited_services_and_monitors_need_their_rights() {
 fn a_restore_needs_only_the_rights_for_what_it_changes() {
     let member = Limited::with(&["edit --nodes rack1"]);
     let file = member.0.home().join("backup.tar").display().to_string();
-    member.as_root(&["attrib n1 info.note=good", &format!("backup {file}"), "attrib n1,n3 info.note=bad"]);
+    member.as_root(&["attrib n1 info.note=good", &format!("backup --no-secrets {file}"), "attrib n1,n3 info.note=bad"]);
     member.tries(&[(&format!("restore {file} n3"), "may not change n3"), (&format!("restore {file} n1"), "")]);
     assert_eq!(member.0.attribute("n1", "info.note").as_deref(), Some("good"));
     member.as_root(&[&format!("rights grant {} edit,secrets", me())]);

@@ -184,7 +184,7 @@ fn random_commands_of_a_user_with_one_rack_affect_and_reveal_nothing_else() {
     member.0.ok(&words("attrib rack2 info.note=public custom.owner=public"));
     member.0.ok(&words(&format!("rights grant {} edit,switch --nodes rack1", me())));
     let backup = member.0.home().join("backup.tar").display().to_string();
-    member.0.ok(&["backup", &backup]);
+    member.0.ok(&["backup", "--no-secrets", &backup]);
     let file = member.0.home().join("nodes.csv").display().to_string();
     let first = state(&member);
 

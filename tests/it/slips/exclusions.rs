@@ -32,7 +32,7 @@ fn post(member: &TestMember, route: &str, body: &Value) -> Value {
 fn an_exclusion_in_the_wrong_case_stops_changes_but_not_queries() {
     let member = start_with_bmcs();
     let backup = member.home().join("backup.tar").display().to_string();
-    member.ok(&["backup", &backup]);
+    member.ok(&["backup", "--no-secrets", &backup]);
     for line in [
         "power NODES off",
         "power NODES cycle --at-once 1",

@@ -115,7 +115,7 @@ fn the_hints_about_removals_and_renames_have_their_effect() {
 fn the_hints_of_restore_have_their_effect() {
     let member = start();
     let file = member.home().join("saved").display().to_string();
-    member.ok(&["backup", &file]);
+    member.ok(&["backup", "--no-secrets", &file]);
     member.ok(&words("attrib everything info.note=new"));
     follow(&member, &reports(&member, &format!("restore n[1-2] {file}"), 65, "no file"), "comes first");
     assert_eq!(selected(&member, "info.note=new"), "n3");

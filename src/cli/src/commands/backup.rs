@@ -17,6 +17,7 @@ mod restore;
 mod restore_files;
 mod restore_profile;
 mod rollback;
+mod secrets;
 mod set_aside;
 mod source;
 #[cfg(test)]
@@ -35,7 +36,6 @@ use collective_api::{
 };
 use collective_db::{Entity, SHARDS, ShardId, Values};
 use collective_nodes::attributes::EVERYTHING;
-use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
@@ -44,7 +44,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::{RestoreArgs, restore};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::output_file::{PRIVATE, missing_folder, refuse_replacement, write_file};
+use crate::output_file::{
+    PRIVATE, missing_folder, protect_stdout, refuse_exposure, refuse_replacement, write_file, write_keys,
+};
 
 /// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times
 /// as long.
@@ -88,11 +90,14 @@ pub(crate) struct BackupArgs {
     #[arg(long)]
     complete: bool,
     /// Check an existing backup instead of writing one; this needs no daemon
-    #[arg(long, conflicts_with_all = ["complete", "secrets", "stale"])]
+    #[arg(long, conflicts_with_all = ["complete", "secrets", "no_secrets", "stale"])]
     verify: bool,
     /// Include the encryption keys; anyone who has the file can then read the secrets
     #[arg(long)]
     secrets: bool,
+    /// Omit the encryption keys; only this collective can then restore the secrets
+    #[arg(long, conflicts_with = "secrets")]
+    no_secrets: bool,
     /// Without quorum, back up this member's local copy, which may be out of date
     #[arg(long, conflicts_with = "secrets")]
     stale: bool,
@@ -126,7 +131,7 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
         return source::verify(cx, &args.file);
     }
     let options = BackupOptions { keys: args.secrets, stale: args.stale };
-    let saved =
+    let (saved, archive) =
         if args.complete { complete::write(cx, &args.file, options) } else { write_archive(cx, &args.file, options) }?;
     if SUBCOMMAND_WORDS.iter().any(|word| args.file.as_os_str() == *word) {
         let path = args.file.display();
@@ -137,18 +142,42 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
     }
     if saved.stale {
         cx.note_stale(saved.stale_for_ms, "the backup may lack recent writes of other members")?;
-        cx.note(KEYS_NEED_QUORUM)?;
+    }
+    if args.no_secrets {
+        cx.note(if saved.stale { KEYS_NEED_QUORUM } else { WITHOUT_KEYS })?;
     } else if !args.secrets {
-        cx.note(WITHOUT_KEYS)?;
+        // This comes last, so that a timer without either option still has its copy.
+        require_no_secrets(&archive)?;
     }
     Ok(0)
 }
 
-/// Saves only the database.
-fn write_archive(cx: &mut Context<'_, '_>, file: &Path, options: BackupOptions) -> Result<SavedDocuments, Failure> {
+/// Fails if a backup without keys has secrets, which the loss of all members would destroy.
+fn require_no_secrets(archive: &[u8]) -> Result<(), Failure> {
+    let backup = Backup::read(archive).map_err(|what| refuse(ErrorCode::BadData, what, "try again"))?;
+    if !backup.lacks_keys() {
+        return Ok(());
+    }
+    let message = "the backup was written without keys, so a new collective cannot restore its secrets, such as BMC \
+         passwords";
+    let hint = "include the keys with --secrets, which needs quorum, or accept that with --no-secrets";
+    Err(refuse(ErrorCode::NeedsForce, message, hint))
+}
+
+/// Saves only the database. Returns the same as [`save`].
+fn write_archive(
+    cx: &mut Context<'_, '_>,
+    file: &Path,
+    options: BackupOptions,
+) -> Result<(SavedDocuments, Vec<u8>), Failure> {
+    let is_stdout = file == Path::new("-");
+    if options.keys {
+        if is_stdout { protect_stdout() } else { refuse_exposure(file) }?;
+    }
+
     let (saved, bytes) = save(&mut |request, within| cx.request(request, within), options)?;
     let things = format!("{} and {}", count(saved.nodes, "node"), count(saved.groups, "group"));
-    if file == Path::new("-") {
+    if is_stdout {
         cx.io.stdout.write_all(&bytes)?;
         cx.note(&format!("backed up {things}, with their history"))?;
     } else {
@@ -156,7 +185,9 @@ fn write_archive(cx: &mut Context<'_, '_>, file: &Path, options: BackupOptions) 
         refuse_replacement(cx, file, &bytes)?;
         let outline = Outline::of(std::io::Cursor::new(&bytes)).ok_or_else(call::unexpected_response)?;
         set_aside::keep_file(cx, file, &outline)?;
-        let warning = write_file(file, &bytes, PRIVATE).map_err(|error| {
+        let written =
+            if options.keys { write_keys(file, &bytes).map(|()| None) } else { write_file(file, &bytes, PRIVATE) };
+        let warning = written.map_err(|error| {
             let hint = if file.is_dir() {
                 "to back up into a directory, add --complete".to_owned()
             } else {
@@ -168,7 +199,7 @@ fn write_archive(cx: &mut Context<'_, '_>, file: &Path, options: BackupOptions) 
         warning.iter().try_for_each(|warning| cx.warn(warning))?;
     }
     cx.note(NOT_IN_A_FILE)?;
-    Ok(saved)
+    Ok((saved, bytes))
 }
 
 /// The options of a backup.
@@ -313,24 +344,6 @@ impl Backup {
             None => Keyring::default(),
         };
         Ok(Self { about, values, keys, has_keys: files.contains_key(KEYS) })
-    }
-
-    /// Fails if the backup has keys that do not open all its secrets.
-    fn check_keys(&self) -> Result<(), Failure> {
-        let nodes = self.values.nodes().cloned().map(Entity::Node);
-        let mut unreadable = Vec::new();
-        for entity in nodes.chain(self.values.groups().cloned().map(Entity::Group)) {
-            for (attribute, value) in self.values.entity(&entity).into_iter().flatten() {
-                let is_secret = !schema::is_internal(attribute) && schema::is_sealed(attribute);
-                if self.has_keys && is_secret && self.keys.read(attribute, value).is_none() {
-                    unreadable.push(format!("{attribute} of {}", entity.name()));
-                }
-            }
-        }
-        let Some(first) = unreadable.first() else { return Ok(()) };
-        let secrets = count(unreadable.len(), "secret");
-        let message = format!("the backup is damaged: its keys do not open {secrets}, such as {first}");
-        Err(refuse(ErrorCode::BadData, message, "use another backup; if a new one fails too, set these secrets again"))
     }
 
     /// Returns the key of the private files of overlays, if the backup has one and can open it.

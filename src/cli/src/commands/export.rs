@@ -2,6 +2,7 @@
 
 mod ansible;
 pub(crate) mod confluent;
+mod dump_secrets;
 mod fleet;
 pub(crate) mod formats;
 mod hosts;
@@ -24,7 +25,7 @@ use zeroize::Zeroizing;
 use self::fleet::read_fleet;
 use self::formats::Fleet;
 use crate::context::{Context, Failure, refuse, refuse_unused};
-use crate::output_file::{PRIVATE, PUBLIC, confirm_replacement, write_file};
+use crate::output_file::{PRIVATE, PUBLIC, confirm_replacement, refuse_exposure, write_file};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -51,6 +52,9 @@ pub(crate) struct ExportArgs {
     /// Include secrets, encrypted with the password in this file (confluent format, to a directory only)
     #[arg(long, value_name = "FILE", conflicts_with = "secrets")]
     password_file: Option<PathBuf>,
+    /// Write a dump directory without secrets
+    #[arg(long, conflicts_with_all = ["secrets", "password_file"])]
+    no_secrets: bool,
     /// For Ansible, keep attribute names that are not valid variable names, such as location.rack
     #[arg(long)]
     exact_names: bool,
@@ -98,6 +102,11 @@ impl ExportArgs {
 
 /// Exports nodes and groups.
 pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, Failure> {
+    if args.secrets
+        && let Some(path) = &args.to
+    {
+        refuse_exposure(path)?;
+    }
     if let Some(file) = &args.template {
         return template::export(cx, args, file);
     }
@@ -117,6 +126,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         fleet.members = members.into_iter().map(|member| member.name).collect();
     }
     let (path, written) = if let Some(folder) = args.folder() {
+        dump_secrets::require_choice(args, &fleet, folder)?;
         (folder, write_dump(folder, &fleet, password.as_ref().map(|password| password.as_str()), args.mode()))
     } else {
         let text = match args.format {

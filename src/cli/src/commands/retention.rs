@@ -67,5 +67,9 @@ fn confirm_if_lower(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), F
     if cx.confirm(&format!("now: {present}\nnew: {}\n{warning}\nLower the retention?", preview.message))? {
         return Ok(());
     }
-    Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "to keep a copy first: collective backup --complete DIR"))
+    Err(refuse(
+        ErrorCode::NeedsForce,
+        "nothing was changed",
+        "to keep a copy first: collective backup --complete --secrets DIR",
+    ))
 }

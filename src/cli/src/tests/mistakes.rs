@@ -74,7 +74,7 @@ import a.csv --prune rack1 => write --prune=rack1
 setboot n1 network uefi => did you mean --uefi?
 wait quorum => did you mean --quorum?
 node list -o csv => for other formats: collective node export --format FORMAT
-backup -o b.tar => -o takes a format, not a file; usage: collective backup [--complete] [--verify] [--secrets] [--stale] <FILE>
+backup -o b.tar => -o takes a format, not a file; usage: collective backup [--complete] [--verify] [--secrets] [--no-secrets] [--stale] <FILE>
 group rename a b --dry-run => nothing was done; this command has no preview. For its effect, see: collective help group rename
 site change north => give the complete new list with either option or both, as in: collective site change SITE --nodes 'n[1-9]'
 
@@ -167,7 +167,7 @@ group remove n1 => n1 is a node: collective node remove n1
 attrib custom.a=3 n1 => put the noderange first: collective attrib n1 custom.a=3
 os import compute missing.tar => usage: collective os import NAME SOURCE, where SOURCE is a tar file, a directory or a registry image
 os add debian12 => name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles; for a tar file or a container image: collective os import NAME SOURCE
-backup restore c.tar => it saves everything: collective backup FILE; to read a backup: collective restore FILE --dry-run
+backup restore c.tar => it saves everything: collective backup --secrets FILE; to read a backup: collective restore FILE --dry-run
 site remove north => to remove a site and keep its nodes: collective site end SITE
 undo => name nodes, --group GROUP or --change ID; for recent changes and their IDs: collective log
 restore n1 Cargo.toml => the file comes first: collective restore Cargo.toml n1

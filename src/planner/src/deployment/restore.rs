@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Phase, Refusal};
-use collective_db::internal_keys::{ASSIGNED_REVISION, DEPLOYMENT, LAST_BOOT, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
+use collective_db::internal_keys::{
+    ASSIGNED_REVISION, DEPLOYMENT, LAST_BOOT, PRIVATE_FILES, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
+};
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::Source;
@@ -14,6 +16,7 @@ use collective_types::name::NodeName;
 use crate::deployment::{BootRecord, put, put_json};
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::rights::private_files;
 
 type Records = BTreeMap<String, String>;
 
@@ -27,17 +30,27 @@ impl Planner {
         let mut plan = PlannedWrite::default();
         let profiles = self.restore_profiles(settings, &mut plan)?;
         let mut restored_nodes = 0;
+        let mut restricted_nodes = 0;
         for (node, records) in nodes {
             let puts = self.restore_node_records(node, records)?;
             restored_nodes += usize::from(!puts.is_empty());
             plan.puts.extend(puts);
+
+            let saved = records.get(PRIVATE_FILES);
+            let restriction = saved.and_then(|saved| private_files::restore(&self.values, node, saved));
+            restricted_nodes += usize::from(restriction.is_some());
+            plan.puts.extend(restriction);
         }
+
         let mut restored = Vec::new();
         if profiles > 0 {
             restored.push(count(profiles, "profile"));
         }
         if restored_nodes > 0 {
             restored.push(format!("the revisions of {}", count(restored_nodes, "node")));
+        }
+        if restricted_nodes > 0 {
+            restored.push(format!("the restrictions on the private files of {}", count(restricted_nodes, "node")));
         }
         plan.message = if restored.is_empty() {
             "nothing changed".to_owned()
@@ -89,7 +102,7 @@ impl Planner {
             return Ok(Vec::new());
         }
         let mut puts = Vec::new();
-        for (key, value) in records.iter().filter(|(key, _)| !has(key)) {
+        for (key, value) in records.iter().filter(|(key, _)| !has(key) && *key != PRIVATE_FILES) {
             if key != LAST_BOOT {
                 puts.push(put(node, key, Some(value)));
             } else if let Ok(boot) = serde_json::from_str::<BootRecord>(value)

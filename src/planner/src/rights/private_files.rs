@@ -113,6 +113,22 @@ pub(crate) fn allow(values: &Values, nodes: &[NodeName], profile: &str) -> Vec<P
     puts
 }
 
+/// Returns the put that adds the restrictions of a node in a backup to those that it has. Unlike a revision, they are
+/// not outdated by a later boot.
+pub(crate) fn restore(values: &Values, node: &NodeName, saved: &str) -> Option<Put> {
+    if !values.node_exists(node) {
+        return None;
+    }
+    let saved: Access = serde_json::from_str(saved).ok()?;
+    let mut access = Access::of(values, node);
+    // What the node may get back is a permission, and so must not be added to a newer record.
+    if access == Access::default() {
+        access.returnable = saved.returnable;
+    }
+    access.withheld.extend(saved.withheld);
+    access.put(values, node)
+}
+
 /// Returns the puts that record who has deployed a profile to nodes. `person` is none for an administrator.
 pub(crate) fn record_deployment(
     values: &Values,

@@ -14,7 +14,7 @@ fn the_audit_files_of_an_unreachable_member_stay_in_the_backup() {
     let mut members = three_on_lan();
     ok(&members[0], "node define n1");
     let dir = members[0].home().join("backup");
-    let backup = format!("-q backup --complete {}", dir.display());
+    let backup = format!("-q backup --complete --secrets {}", dir.display());
     assert_eq!(members[0].run(&words(&backup)).stderr, "");
     let before = audit_files_of("mgt3", &dir);
     members[2].stop();
@@ -27,7 +27,7 @@ fn the_audit_files_of_an_unreachable_member_stay_in_the_backup() {
 fn a_failed_run_frees_the_space_of_an_earlier_failed_run_but_not_that_of_the_backup() {
     let (member, _service) = one_member();
     let dir = member.home().join("backup");
-    let backup = format!("backup --complete {}", dir.display());
+    let backup = format!("backup --complete --secrets {}", dir.display());
     ok(&member, &backup);
     ok(&member, "os remove tiny");
     add_image(&member, "compute", "copied");
@@ -47,7 +47,7 @@ fn a_restore_brings_back_everything_but_the_damaged_files_and_fails() {
     let (member, _service) = one_member();
     add_image(&member, "compute", "intact");
     let dir = member.home().join("backup");
-    ok(&member, &format!("backup --complete {}", dir.display()));
+    ok(&member, &format!("backup --complete --secrets {}", dir.display()));
     flip_bit(&file_with(&dir.join("files"), KERNEL).expect("it is saved"));
     flip_bit(&largest_file(&dir.join("audit")));
 
@@ -65,7 +65,7 @@ fn an_overlay_with_private_files_is_restored_elsewhere_only_with_its_key() {
     let Some(old) = Rack::start() else { return };
     let [with_keys, without] = ["with", "without"].map(|name| old.member.home().join(name).display().to_string());
     ok(&old.member, &format!("backup --complete --secrets {with_keys}"));
-    ok(&old.member, &format!("backup --complete {without}"));
+    ok(&old.member, &format!("backup --complete --no-secrets {without}"));
 
     let (new, _service) = one_member();
     assert!(fails(&new, &format!("restore {without} --profile compute"), 65).contains("--secrets"));
@@ -86,7 +86,7 @@ fn verification_fails_if_the_keys_do_not_open_the_private_files_of_an_overlay() 
     ok(&rack.member, &format!("backup --complete --secrets {dir}"));
     assert!(fails(&rack.member, &format!("backup --verify {dir}"), 65).contains("private files of compute"));
 
-    ok(&rack.member, &format!("backup --complete {dir}-without-keys"));
+    ok(&rack.member, &format!("backup --complete --no-secrets {dir}-without-keys"));
     ok(&rack.member, &format!("backup --verify {dir}-without-keys"));
 }
 
@@ -102,7 +102,7 @@ fn a_remote_backup_names_the_right_that_it_lacks() {
     for (token, code) in [("weak look,secrets", 77), ("strong look,secrets,deploy", 0)] {
         let mut client = clean(COLLECTIVE);
         client.env("COLLECTIVE_API_TOKEN", ok(&member, &format!("token create {token}")).trim());
-        client.env("COLLECTIVE_CA_FILE", &authority).args(["--host", &host, "backup", "--complete"]);
+        client.env("COLLECTIVE_CA_FILE", &authority).args(["--host", &host, "backup", "--complete", "--secrets"]);
         let output = run(client.arg(member.home().join("backup")));
         assert_eq!(output.code, code, "{output:?}");
     }
@@ -112,7 +112,7 @@ fn a_remote_backup_names_the_right_that_it_lacks() {
 fn a_backup_is_set_aside_after_a_return_to_an_earlier_state_directory() {
     let mut member = Plan::new("mgt1").wan().start();
     let [dir, copy] = ["backup", "copy"].map(|name| member.home().join(name));
-    let backup = format!("-q backup --complete {}", dir.display());
+    let backup = format!("-q backup --complete --secrets {}", dir.display());
     ok(&member, "wait --quorum");
     ok(&member, "node define n1");
     assert_eq!(member.run(&words(&backup)).stderr, "");

@@ -15,7 +15,7 @@ use super::manifest::{AuditFile, BootFile, Kind, Manifest};
 use super::set_aside::Previous;
 use super::{BackupOptions, SAVED_WITHIN, save};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::output_file::exposure_warning;
+use crate::output_file::{exposure_warning, refuse_exposure};
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How often the database is read if profiles change meanwhile.
@@ -39,13 +39,22 @@ struct Database {
     versions: Vec<ProfileVersion>,
 }
 
-pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOptions) -> Result<SavedDocuments, Failure> {
+/// Writes a complete backup. Returns the same as [`save`].
+pub(super) fn write(
+    cx: &mut Context<'_, '_>,
+    path: &Path,
+    options: BackupOptions,
+) -> Result<(SavedDocuments, Vec<u8>), Failure> {
     if path == Path::new("-") || path.is_file() {
         let message = format!("a complete backup is a directory, and {} is not", path.display());
         return Err(refuse(ErrorCode::Usage, message, "name a new directory, or that of an earlier complete backup"));
     }
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let directory = Directory::create(path)?;
+    if options.keys {
+        // Each file is written here before it moves to its subdirectory.
+        refuse_exposure(path)?;
+    }
     let mut previous = Previous::examine(&directory, &status.collective, status.data.nodes, options)?;
     let Database { saved, archive, versions } = read_database(cx, options)?;
 
@@ -95,7 +104,7 @@ pub(super) fn write(cx: &mut Context<'_, '_>, path: &Path, options: BackupOption
     if let Some(warning) = exposure_warning(&directory.path_of(Kind::Database, &manifest.database)) {
         cx.warn(&warning)?;
     }
-    Ok(saved)
+    Ok((saved, archive))
 }
 
 pub(super) fn warn_about_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ use collective_api::change_line::ChangeLine;
 use collective_api::{
     Done, ErrorCode, Import, ImportFormat, OVERLAY_KEY, Refusal, Request, Response, SSH_AUTHORITY, Status, call,
 };
+use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
@@ -21,6 +22,7 @@ use collective_nodes::noderange::{self, NoderangeError};
 use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_provision::layers::read_common_secret;
+use collective_types::name::NodeName;
 use collective_types::time::{WallTime, millis};
 
 use super::source::Source;
@@ -100,7 +102,8 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     }
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let is_elsewhere = here.collective != backup.about.collective;
-    if is_elsewhere && noderange.is_none() && has_other_overlay_key(cx, backup) {
+    let other_overlay_key = if is_elsewhere && noderange.is_none() { other_overlay_key(cx, backup) } else { None };
+    if other_overlay_key.is_some() {
         cx.warn(OTHER_OVERLAY_KEY)?;
     }
     if is_elsewhere && noderange.is_none() && !backup.has_keys && backup.common_value(SSH_AUTHORITY).is_some() {
@@ -128,16 +131,20 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     rest?;
     // The collective that has encrypted the secrets does not need the keys.
     if is_elsewhere {
-        backup.check_keys()?;
+        backup.check_restored_secrets(cx, noderange)?;
+    }
+    if let (Some(complete), Some(own_key)) = (&source.complete, &other_overlay_key) {
+        complete.check_restored_private_files(cx, backup, own_key)?;
     }
     Ok(0)
 }
 
-/// Returns whether the collective has a key for overlays that is not that of the backup. A restore never replaces it.
-fn has_other_overlay_key(cx: &mut Context<'_, '_>, backup: &Backup) -> bool {
-    let Some(saved) = backup.overlay_key() else { return false };
+/// Returns the collective's key for overlays, if it has one that is not that of the backup. A restore never replaces
+/// it.
+fn other_overlay_key(cx: &mut Context<'_, '_>, backup: &Backup) -> Option<String> {
+    let saved = backup.overlay_key()?;
     // The restore itself reports missing rights or a missing quorum.
-    read_common_secret(cx, OVERLAY_KEY).is_ok_and(|own| own.is_some_and(|own| own != saved))
+    read_common_secret(cx, OVERLAY_KEY).ok()?.filter(|own| *own != saved)
 }
 
 /// Reports the exclusions that match no node of the backup, which the daemon never sees.
@@ -195,7 +202,7 @@ fn send(
     dry_run: bool,
 ) -> Result<(Done, Result<(), Failure>), Failure> {
     let backup = &source.backup;
-    let settings = match noderange {
+    let mut settings = match noderange {
         Some(_) => Vec::new(),
         None if source.complete.is_some() => backup.complete_settings(here, dry_run),
         None => backup.settings(dry_run),
@@ -208,6 +215,15 @@ fn send(
         let notes = if here.collective == backup.about.collective {
             renamed::follow_renames(cx, &backup.about.renames, &mut fleet)?
         } else {
+            // The same collective has newer records. Another one needs them before it gets any profile.
+            let restrictions = backup.restrictions(&fleet, dry_run);
+            // A user who may not restore them must not restore their nodes either.
+            if !restrictions.is_empty() {
+                let empty =
+                    call::RestoreRevisions { settings: BTreeMap::new(), records: BTreeMap::new(), dry_run: true };
+                cx.call(empty, MANY_TIMEOUT)?;
+            }
+            settings.splice(..0, restrictions);
             renamed::warn_of_duplicates(cx, &fleet)?
         };
         let mut done = Done::try_from(cx.request(&import_of(&fleet, noderange, dry_run), RESTORE_TIMEOUT)?)?;
@@ -255,13 +271,27 @@ impl Backup {
         if here.collective == self.about.collective {
             return requests;
         }
+        requests.extend(self.record_requests(|_, key| is_revision_record(key) && key != PRIVATE_FILES, dry_run));
+        requests
+    }
+
+    /// Returns the requests that keep private files withheld from the restored nodes of tenants.
+    fn restrictions(&self, fleet: &Fleet, dry_run: bool) -> Vec<Request> {
+        let restored: BTreeSet<_> = fleet.nodes.iter().map(|node| node.name.as_str()).collect();
+        self.record_requests(|node, key| key == PRIVATE_FILES && restored.contains(node.as_str()), dry_run)
+    }
+
+    /// Returns the requests that restore some internal records of nodes.
+    fn record_requests(&self, is_wanted: impl Fn(&NodeName, &str) -> bool, dry_run: bool) -> Vec<Request> {
         let mut nodes = Vec::new();
         for (node, row) in self.values.rows() {
-            let records = to_map(row.iter().filter(|(key, _)| is_revision_record(key)));
+            let records = to_map(row.iter().filter(|(key, _)| is_wanted(node, key)));
             if !records.is_empty() {
                 nodes.push((node.clone(), records));
             }
         }
+
+        let mut requests = Vec::new();
         for part in nodes.chunks(REVISION_NODES_MAX) {
             let records = part.iter().cloned().collect();
             requests.push(Request::RestoreRevisions { settings: BTreeMap::new(), records, dry_run });
@@ -281,7 +311,7 @@ impl Backup {
         Ok(import_of(&self.fleet(noderange)?, noderange, dry_run))
     }
 
-    fn fleet(&self, noderange: Option<&str>) -> Result<Fleet, Failure> {
+    pub(super) fn fleet(&self, noderange: Option<&str>) -> Result<Fleet, Failure> {
         let mut fleet = fleet_of(&self.values, &self.keys);
         if let Some(noderange) = noderange {
             keep_nodes(&mut fleet, noderange, &self.values)?;

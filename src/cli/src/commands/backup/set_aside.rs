@@ -15,6 +15,7 @@ use super::manifest::{Kind, MANIFEST, Manifest};
 use super::rollback::{is_recovered_since, is_rolled_back};
 use super::{BackupOptions, Outline};
 use crate::context::{Context, Failure, refuse};
+use crate::output_file::follow_links;
 
 /// How the name of a backup begins that was set aside. The ID of its collective follows.
 const PREFIX: &str = "former-";
@@ -149,26 +150,34 @@ fn has_same_content(left: &Path, right: &Path) -> bool {
     hash(left).is_some_and(|left| Some(left) == hash(right))
 }
 
-/// Keeps a backup file of another collective that is about to be replaced, and warns if the keys of its own are lost.
+/// Keeps a backup file that is about to be replaced, if it is from another collective or the new one lacks its keys.
 pub(super) fn keep_file(cx: &mut Context<'_, '_>, file: &Path, new: &Outline) -> Result<(), Failure> {
-    let Some(old) = Outline::read(file) else { return Ok(()) };
     let shown = file.display();
-    if old.collective == new.collective {
-        if old.has_keys && !new.has_keys {
-            cx.warn(&format!("! {shown} had the keys of its secrets, and the new backup lacks them; add --secrets"))?;
-        }
-        return Ok(());
+    let failed = |message| refuse(ErrorCode::Failure, message, "nothing was written; choose another name");
+    // A user who cannot read a file may still be able to replace it.
+    if file.is_file()
+        && let Err(error) = File::open(file)
+    {
+        return Err(failed(format!("cannot check whether {shown} has keys: {error}")));
     }
 
-    let mut name = file.as_os_str().to_owned();
+    let Some(old) = Outline::read(file) else { return Ok(()) };
+    let what = if old.collective != new.collective {
+        "the backup of another collective".to_owned()
+    } else if old.has_keys && !new.has_keys {
+        Reason::HasKeys.describe()
+    } else {
+        return Ok(());
+    };
+
+    // The directory of a link may be less protected than that of its target.
+    let original = follow_links(file)?;
+    let mut name = original.as_os_str().to_owned();
     name.push(format!(".{}", name_for(&old.collective)));
     let target = free_name(Path::new(&name), |taken| has_same_content(taken, file));
-    fs::canonicalize(file).and_then(|file| link_or_copy(&file, &target)).map_err(|error| {
-        let message =
-            format!("cannot keep {shown}, the backup of another collective, as {}: {error}", target.display());
-        refuse(ErrorCode::Failure, message, "nothing was written; choose another name")
-    })?;
-    cx.warn(&format!("! {shown} had the backup of another collective; it is kept as {}", target.display()))
+    link_or_copy(&original, &target)
+        .map_err(|error| failed(format!("cannot keep {shown}, {what}, as {}: {error}", target.display())))?;
+    cx.warn(&format!("! {shown} had {what}; it is kept as {}", target.display()))
 }
 
 /// Returns a line for each backup that was set aside in a directory.

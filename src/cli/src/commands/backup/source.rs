@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use collective_api::{Done, ErrorCode, OVERLAY_FILE, Response};
+use collective_api::{Done, ErrorCode, Response};
 use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_types::count::count;
 
@@ -68,42 +68,14 @@ pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failur
                 "use another generation or the backup of another member; the next backup copies these files again";
             return Err(refuse(ErrorCode::BadData, message, hint));
         }
-        check_private_files(&backup, complete)?;
+        complete.check_private_files(&backup)?;
         parts.extend([count(manifest.boot_files.len(), "boot file"), "the audit log".to_owned()]);
     } else {
         notes.push(NOT_IN_A_FILE.to_owned());
     }
-    if !backup.has_keys {
+    if backup.lacks_keys() {
         notes.push(WITHOUT_KEYS.to_owned());
     }
     let message = format!("the backup is intact: {}", parts.join(", "));
     cx.print_change(&Response::Done(Done { message, notes, ..Done::default() }))
-}
-
-/// Fails if the backup has keys that do not open the private files of each profile's newest version.
-fn check_private_files(backup: &Backup, complete: &CompleteBackup) -> Result<(), Failure> {
-    if !backup.has_keys {
-        return Ok(());
-    }
-
-    let key = backup.overlay_key();
-    let mut unreadable = Vec::new();
-    for name in backup.profile_names() {
-        let profile = backup.profile(name)?;
-        // A file that the backup has omitted was reported already.
-        if !profile.files.get(OVERLAY_FILE).is_some_and(|file| complete.directory.path_of(Kind::Boot, file).exists()) {
-            continue;
-        }
-        let Some(mut overlay) = complete.private_overlay(&profile)? else { continue };
-        if key.as_ref().is_none_or(|key| overlay.unseal(key).is_err()) {
-            unreadable.push(name);
-        }
-    }
-    if unreadable.is_empty() {
-        return Ok(());
-    }
-
-    let message = format!("the backup is damaged: its keys do not open the private files of {}", unreadable.join(", "));
-    let hint = "use another backup; if a new one fails too, store each of these overlays again: collective os overlay";
-    Err(refuse(ErrorCode::BadData, message, hint))
 }

@@ -16,6 +16,7 @@ use crate::context::{Context, Failure, OWN_COPY};
 pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Fleet, Failure> {
     let wanted = args.noderange.clone().unwrap_or_else(|| EVERYTHING.to_owned());
     let nodes = attributes(cx, args, Target::Nodes(wanted), Vec::new())?;
+    let mut has_secrets = nodes.iter().flat_map(|node| &node.attributes).any(|(name, it)| is_secret(name.as_str(), it));
     let nodes: Vec<Node> = nodes.into_iter().map(|found| node(found, args.has_secrets())).collect();
     let positions: BTreeMap<&str, usize> = nodes.iter().map(|node| node.name.as_str()).zip(0..).collect();
     let mut members: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -40,12 +41,18 @@ pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<
         within.sort_unstable();
         // An export of some nodes does not include the groups of the others.
         if args.noderange.is_none() || !within.is_empty() || name == EVERYTHING {
+            has_secrets |= found.iter().any(|(name, found)| is_secret(name, found));
             let attributes = group_values(cx, args, &name, found)?;
             let nodes = within.into_iter().map(|position| nodes[position].name.clone()).collect();
             groups.insert(name, Group { attributes, nodes });
         }
     }
-    Ok(Fleet { groups, nodes, ..Fleet::default() })
+    Ok(Fleet { groups, nodes, omits_secrets: has_secrets && !args.has_secrets(), ..Fleet::default() })
+}
+
+/// A blank value is no secret, because it only masks an inherited one.
+fn is_secret(name: &str, found: &AttributeValue) -> bool {
+    schema::is_sealed(name) && found.value.as_ref().is_some_and(|value| !value.is_empty())
 }
 
 /// Returns the values of a group. Its secrets, if they are exported, take a request that the audit log records.

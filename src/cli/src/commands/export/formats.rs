@@ -20,6 +20,8 @@ pub(crate) struct Fleet {
     pub(crate) nodes: Vec<Node>,
     /// The members, if the format needs them.
     pub(crate) members: BTreeSet<MemberName>,
+    /// Whether these nodes and groups have secrets that were left out.
+    pub(crate) omits_secrets: bool,
 }
 
 /// A group.

@@ -58,7 +58,7 @@ pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Re
     credit_shared_accounts(&mut ran);
     let code = run.finish(cx, &ran)?;
     if !cx.is_confluent && ran.results.iter().any(|result| result.status == Some(0)) {
-        cx.note("earlier backups have the old passwords; take a new one: collective backup FILE")?;
+        cx.note("earlier backups have the old passwords; take a new one: collective backup --secrets FILE")?;
     }
     Ok(code)
 }

@@ -13,7 +13,6 @@ use crate::commands::backup::directory::{CopyError, Directory, is_held};
 use crate::commands::backup::manifest::{AuditFile, BootFile, Kind, MANIFEST, Manifest};
 use crate::commands::backup::rollback::{is_recovered_since, is_rolled_back};
 use crate::commands::backup::set_aside::{Previous, Reason};
-use crate::output_file::exposure_warning;
 
 /// Commits a backup of a collective with one boot file.
 fn commit(directory: &Directory, collective: &str, image: &str) -> Manifest {
@@ -149,9 +148,8 @@ fn without_hard_links_a_copy_is_private_and_gets_its_name_only_when_it_is_comple
     assert!(set_aside::copy(dir.path(), &copy).is_err() && fs::read_dir(dir.path()).expect("readable").count() == 0);
     fs::write(&original, "keys").expect("writable");
     set_aside::copy(&original, &copy).expect("writable");
-    assert_eq!((fs::read_to_string(&copy).expect("readable").as_str(), exposure_warning(&copy)), ("keys", None));
-    fs::set_permissions(&copy, fs::Permissions::from_mode(0o755)).expect("our file");
-    assert!(exposure_warning(&copy).is_some_and(|warning| warning.contains("mode 755")));
+    assert_eq!(fs::read_to_string(&copy).expect("readable"), "keys");
+    assert_eq!(copy.metadata().expect("our file").permissions().mode() & 0o777, 0o600);
 }
 
 #[test]

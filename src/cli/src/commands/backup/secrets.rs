@@ -1,0 +1,187 @@
+//! Finds the secrets of a backup that cannot be decrypted, so that no command succeeds without them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{ErrorCode, OVERLAY_FILE, OsProfile, call};
+use collective_db::Entity;
+use collective_nodes::schema;
+use collective_types::count::count;
+
+use super::Backup;
+use super::manifest::Kind;
+use super::source::CompleteBackup;
+use crate::commands::export::formats::Fleet;
+use crate::context::{Context, Failure, refuse};
+use crate::format::fold_for_people;
+use crate::timeouts::MANY_TIMEOUT;
+
+/// A secret attribute of a node or group.
+struct Secret<'a> {
+    owner: Entity,
+    attribute: &'a str,
+    sealed: &'a str,
+}
+
+impl Backup {
+    fn secrets(&self) -> Vec<Secret<'_>> {
+        let nodes = self.values.nodes().cloned().map(Entity::Node);
+        let mut secrets = Vec::new();
+        for owner in nodes.chain(self.values.groups().cloned().map(Entity::Group)) {
+            for (attribute, sealed) in self.values.entity(&owner).into_iter().flatten() {
+                // A blank value only masks an inherited one.
+                if schema::is_sealed(attribute) && !sealed.is_empty() {
+                    secrets.push(Secret { owner: owner.clone(), attribute, sealed });
+                }
+            }
+        }
+        secrets
+    }
+
+    /// Returns the secrets that the backup's own keys do not open; without keys, those are all.
+    fn locked_secrets(&self) -> Vec<Secret<'_>> {
+        let mut secrets = self.secrets();
+        secrets.retain(|secret| self.keys.read(secret.attribute, secret.sealed).is_none());
+        secrets
+    }
+
+    /// Returns whether the backup has secrets that only its own collective can restore.
+    pub(super) fn lacks_keys(&self) -> bool {
+        !self.has_keys && !self.locked_secrets().is_empty()
+    }
+
+    /// Fails if the backup has keys that do not open all its secrets.
+    pub(super) fn check_keys(&self) -> Result<(), Failure> {
+        let locked = self.locked_secrets();
+        if !self.has_keys || locked.is_empty() {
+            return Ok(());
+        }
+        let message =
+            format!("the backup is damaged: its keys do not open {}: {}", count(locked.len(), "secret"), list(&locked));
+        Err(refuse(ErrorCode::BadData, message, "use another backup; if a new one fails too, set these secrets again"))
+    }
+
+    /// Fails if a restore into another collective has skipped secrets. `noderange` is that of the restore.
+    pub(super) fn check_restored_secrets(
+        &self,
+        cx: &mut Context<'_, '_>,
+        noderange: Option<&str>,
+    ) -> Result<(), Failure> {
+        let mut locked = self.locked_secrets();
+        if noderange.is_some() && !locked.is_empty() {
+            keep_needed(cx, &mut locked, &self.fleet(noderange)?)?;
+        }
+        if locked.is_empty() {
+            return Ok(());
+        }
+
+        let (cause, other) = if self.has_keys {
+            ("the keys in the backup are damaged", "another backup")
+        } else {
+            ("the backup lacks the keys", "a backup that was made with --secrets")
+        };
+        let message = format!("cannot decrypt {}, because {cause}: {}", count(locked.len(), "secret"), list(&locked));
+        let hint = format!("nothing else is affected; restore {other}, or set these secrets with collective attrib");
+        Err(refuse(ErrorCode::BadData, message, hint))
+    }
+}
+
+/// Keeps the secrets that a restore of some nodes needs: their own, and those that their groups lack here.
+fn keep_needed(cx: &mut Context<'_, '_>, secrets: &mut Vec<Secret<'_>>, fleet: &Fleet) -> Result<(), Failure> {
+    let nodes: BTreeSet<_> = fleet.nodes.iter().map(|node| node.name.as_str()).collect();
+    let mut present = BTreeSet::new();
+    for group in cx.call(call::GroupAttributes { stale: false }, MANY_TIMEOUT)?.nodes {
+        let set = group.attributes.into_iter().filter(|(_, found)| found.value.is_some());
+        present.extend(set.map(|(attribute, _)| (group.node.clone(), attribute.to_string())));
+    }
+
+    secrets.retain(|Secret { owner, attribute, .. }| match owner {
+        Entity::Group(group) => {
+            fleet.groups.contains_key(group.as_str())
+                && !present.contains(&(group.to_string(), (*attribute).to_owned()))
+        }
+        Entity::Node(node) => nodes.contains(node.as_str()),
+        Entity::Settings => false,
+    });
+    Ok(())
+}
+
+/// Names secrets by their attributes, as in `secret.snmpcommunity of n[1-4],@rack1`.
+fn list(secrets: &[Secret<'_>]) -> String {
+    let mut owners: BTreeMap<&str, (Vec<&str>, Vec<String>)> = BTreeMap::new();
+    for secret in secrets {
+        let (nodes, groups) = owners.entry(secret.attribute).or_default();
+        match &secret.owner {
+            Entity::Node(node) => nodes.push(node.as_str()),
+            Entity::Group(group) => groups.push(format!("@{group}")),
+            Entity::Settings => {}
+        }
+    }
+
+    let mut parts = Vec::new();
+    for (attribute, (nodes, mut names)) in owners {
+        if !nodes.is_empty() {
+            names.insert(0, fold_for_people(nodes));
+        }
+        parts.push(format!("{attribute} of {}", names.join(",")));
+    }
+    parts.join("; ")
+}
+
+impl CompleteBackup {
+    /// Returns the newest version of each profile whose private files a key does not open.
+    fn locked_profiles(&self, backup: &Backup, key: Option<&str>) -> Result<Vec<OsProfile>, Failure> {
+        let mut locked = Vec::new();
+        for name in backup.profile_names() {
+            let profile = backup.profile(name)?;
+            // A file that the backup has omitted was reported already.
+            if !profile.files.get(OVERLAY_FILE).is_some_and(|file| self.directory.path_of(Kind::Boot, file).exists()) {
+                continue;
+            }
+            let Some(mut overlay) = self.private_overlay(&profile)? else { continue };
+            if key.is_none_or(|key| overlay.unseal(key).is_err()) {
+                locked.push(profile);
+            }
+        }
+        Ok(locked)
+    }
+
+    /// Fails if the backup has keys that do not open the private files of each profile's newest version.
+    pub(super) fn check_private_files(&self, backup: &Backup) -> Result<(), Failure> {
+        if !backup.has_keys {
+            return Ok(());
+        }
+        let locked = self.locked_profiles(backup, backup.overlay_key().as_deref())?;
+        if locked.is_empty() {
+            return Ok(());
+        }
+
+        let message = format!("the backup is damaged: its keys do not open the private files of {}", names(&locked));
+        let hint =
+            "use another backup; if a new one fails too, store each of these overlays again: collective os overlay";
+        Err(refuse(ErrorCode::BadData, message, hint))
+    }
+
+    /// Fails if a restore leaves profiles whose private files the collective's own key for overlays does not open.
+    pub(super) fn check_restored_private_files(
+        &self,
+        cx: &mut Context<'_, '_>,
+        backup: &Backup,
+        own_key: &str,
+    ) -> Result<(), Failure> {
+        let stored = cx.call(call::Profiles, MANY_TIMEOUT)?.profiles;
+        let mut locked = self.locked_profiles(backup, Some(own_key))?;
+        // A profile that has been stored again since is encrypted with the own key.
+        locked.retain(|saved| stored.iter().all(|it| it.name != saved.name || it.version() == saved.version()));
+        if locked.is_empty() {
+            return Ok(());
+        }
+
+        let message = format!("cannot decrypt the private files of {} with this collective's key", names(&locked));
+        let hint = "nothing else is affected; to encrypt each again: collective restore DIR --profile NAME";
+        Err(refuse(ErrorCode::BadData, message, hint))
+    }
+}
+
+fn names(profiles: &[OsProfile]) -> String {
+    Vec::from_iter(profiles.iter().map(|profile| profile.name.as_str())).join(", ")
+}
