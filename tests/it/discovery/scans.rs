@@ -6,27 +6,9 @@ use serde_json::json;
 
 use super::{mac, rows, start, words};
 use crate::ipmi::{PASSWORD, Simulator};
+use crate::namespaces::is_isolated;
 use crate::redfish::Service;
-use crate::test_member::{TestMember, clean, run};
-
-const ISOLATED: &str = "TEST_IS_ISOLATED";
-
-/// Runs the current test again in a new network namespace. Returns true only there.
-fn is_isolated() -> bool {
-    if std::env::var_os(ISOLATED).is_some() {
-        run(clean("ip").args(words("link set lo up"))).good();
-        return true;
-    }
-    if run(clean("unshare").args(["--net", "true"])).code != 0 {
-        test_support::skip("network namespaces cannot be created");
-        return false;
-    }
-    let (program, thread) = (std::env::current_exe().expect("it runs"), std::thread::current());
-    let test = thread.name().expect("a test's thread has its name");
-    let output = run(clean("unshare").arg("--net").arg(program).args(["--exact", test]).env(ISOLATED, "1"));
-    assert!(output.code == 0 && output.stdout.contains("1 passed"), "{}{}", output.stdout, output.stderr);
-    false
-}
+use crate::test_member::TestMember;
 
 fn redfish(address: &str, root: String) -> Service {
     Service::serve_at(&format!("{address}:443"), move |request| {

@@ -213,7 +213,7 @@ attributes! {
         &["tofu", "manual", "ca", "ca-only", "automatic"],
         "Policy for unknown public keys: trust on first use, manual approval, or a trusted CA",
     ),
-    Management: any("pubkeys.ssh", "Fingerprint of the node's SSH host key"),
+    Management: any("pubkeys.ssh", "The node's public SSH host key, or its fingerprint"),
     Management: any("pubkeys.ssh_hardwaremanager", "The fingerprint of the BMC's SSH host key"),
     None: any("pubkeys.tls", "Fingerprint of the node's TLS certificate"),
     Management: any("pubkeys.tls_hardwaremanager", "Fingerprint of the BMC's TLS certificate"),
