@@ -1,6 +1,6 @@
 //! Who may create, use, see and revoke API tokens.
 
-use collective_api::{ApiToken, TokenText, token_user};
+use collective_api::{ApiToken, TokenOwner, TokenText, token_user};
 
 use super::*;
 
@@ -36,6 +36,13 @@ impl Bench {
     fn expect_of_token(&mut self, text: &str, rows: &[(&str, Outcome)]) {
         let user = self.bearer(text);
         self.expect(&user, rows);
+    }
+
+    /// Reports the state of the owner of a token, as the daemon does after a lookup.
+    #[track_caller]
+    fn update_owner(&mut self, token: &ApiToken, owner: TokenOwner) {
+        let request = Request::UpdateTokenOwner { name: token.name.clone(), expires_ms: token.expires_ms, owner };
+        self.send(ADMIN, request).expect("it is stored");
     }
 
     fn token_names(&mut self, user: &str) -> Vec<String> {
@@ -238,4 +245,44 @@ fn no_restore_brings_back_a_revoked_token() {
     let restore = format!("restore-settings {}", json!({ "settings": settings }));
     bench.expect(ADMIN, &[("revoke-token ci", OK), (&restore, BAD_DATA)]);
     assert_eq!(bench.login(&token), UNAUTHENTICATED);
+}
+
+#[test]
+fn a_token_follows_the_groups_of_its_owner_but_never_exceeds_its_own_rights() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["grant group:anns edit", "grant group:night edit,switch"]);
+    let text = bench.create_token("ann", "a edit");
+    let token = bench.check_token(&text).expect("it is valid");
+    let left = TokenOwner { former_groups: ["anns".to_owned()].into(), ..TokenOwner::default() };
+    bench.update_owner(&token, left.clone());
+    bench.expect_of_token(&text, &[("set n1 custom.a=1", DENIED)]);
+
+    bench.update_owner(&token, TokenOwner { groups: ["night".to_owned()].into(), ..left });
+    bench.expect_of_token(&text, &[("set n1 custom.a=1", OK), ("reserve n1", DENIED)]);
+
+    bench.update_owner(&token, TokenOwner { groups: ["anns".to_owned()].into(), ..TokenOwner::default() });
+    bench.expect_of_token(&text, &[("set n1 custom.a=2", OK)]);
+    assert_eq!(bench.core.view().documents().get(&Entity::Settings, "!token-owner/a"), None);
+}
+
+#[test]
+fn a_token_ends_with_the_account_of_its_owner_unless_root_has_created_it() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["grant user:ann edit"]);
+    let (own, service) = (bench.create_token("ann", "a edit"), bench.create_token(ADMIN, "fence all"));
+    let [own_token, service_token] = [&own, &service].map(|text| bench.check_token(text).expect("it is valid"));
+    let removed = TokenOwner { is_removed: true, ..TokenOwner::default() };
+    bench.update_owner(&own_token, removed.clone());
+    bench.update_owner(&service_token, removed.clone());
+    assert_eq!([bench.login(&own), bench.login(&service)], [UNAUTHENTICATED, OK]);
+    bench.update_owner(&service_token, TokenOwner { is_former_administrator: true, ..TokenOwner::default() });
+    assert_eq!(bench.login(&service), UNAUTHENTICATED);
+
+    // Neither the stored report nor a late one applies to the next token of that name.
+    bench.prepare(&["revoke-token a"]);
+    assert_eq!(bench.core.view().documents().get(&Entity::Settings, "!token-owner/a"), None);
+    bench.now.wall = bench.now.wall.plus(Duration::from_secs(1));
+    let next = bench.create_token("ann", "a edit");
+    bench.update_owner(&own_token, removed);
+    assert_eq!(bench.login(&next), OK);
 }

@@ -4,6 +4,7 @@ mod certificates;
 mod dashboard;
 mod every_request;
 mod integrations;
+mod owners;
 mod resources;
 
 use std::io::{ErrorKind, Read, Write};

@@ -1028,6 +1028,16 @@ pub enum Request {
     /// Returns the stored token that matches a text. Needs quorum. Clients cannot send it.
     #[serde(skip)]
     CheckToken(TokenText),
+    /// Stores what this member has found out about the owner of a token. Needs quorum. Clients cannot send it.
+    #[serde(skip)]
+    UpdateTokenOwner {
+        /// The name of the token.
+        name: String,
+        /// Its expiry, which distinguishes it from other tokens of that name.
+        expires_ms: u64,
+        /// The state of the account.
+        owner: crate::TokenOwner,
+    },
     /// Returns the address and certificate of this member's HTTPS API. Answered without quorum.
     Endpoint,
     /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an

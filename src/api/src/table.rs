@@ -512,6 +512,8 @@ table! {
         => "tokens",                     Nothing,      Snapshot, Admin,  Whole, Any,   Reads,   Filtered, Never,  Brief;
     RevokeToken { .. }
         => "revoke-token",               Seat,         SETTINGS, Admin,  Whole, Any,   Revokes, Open,     Plan,   Brief;
+    UpdateTokenOwner { .. }
+        => "update-token-owner",         Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Never,  Brief;
     CheckToken(_)
         => "check-token",                Quorum,       Snapshot, Admin,  Site,  Any,   Reads,   Open,     Never,  Brief;
     Endpoint
@@ -727,6 +729,7 @@ macro_rules! fields {
             | CreateToken { .. }
             | Tokens
             | RevokeToken { .. }
+            | UpdateTokenOwner { .. }
             | CheckToken(_)
             | Endpoint
             | Capabilities

@@ -1,5 +1,7 @@
 //! The types of the remote API: its tokens, and the HTTPS endpoints of members.
 
+use std::collections::BTreeSet;
+
 use collective_types::name::MemberName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -66,6 +68,20 @@ pub struct TokenRight {
     pub right: Right,
     /// Its nodes; none if it is for all.
     pub noderange: Option<String>,
+}
+
+/// What the user database of one member says about the owner of a token. That member has found the account before.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TokenOwner {
+    /// Whether the account was removed, or its name now belongs to another user ID.
+    pub is_removed: bool,
+    /// Whether the owner was in the group of the administrators, and no longer is.
+    pub is_former_administrator: bool,
+    /// The groups with rights that the owner is in.
+    pub groups: BTreeSet<String>,
+    /// Those that the owner has left.
+    pub former_groups: BTreeSet<String>,
 }
 
 /// A new API token. Its secret cannot be read again.

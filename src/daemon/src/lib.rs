@@ -44,6 +44,7 @@ pub mod recover;
 mod shutdown_timer;
 mod state;
 mod systemd;
+mod token_owners;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -164,6 +165,7 @@ async fn serve(
     outages::start(inner.clone(), machine.audit(config));
     console_logging::start(inner.clone(), monitors);
     bmc_passwords::start(inner.clone());
+    token_owners::start(inner.clone(), config)?;
     host_certificates::start(inner);
     let admin = ServerThread::start(sockets, Arc::clone(&handler))?;
     let confluent = confluent.start(handler, counts)?;

@@ -35,6 +35,7 @@
 //! | `!replaces/INVITATION` | settings | the ID of the member that the invitation replaces |
 //! | `!restore-proof/MEMBER` | settings | CBOR in hexadecimal; see `restore_proof.rs` in the core |
 //! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
+//! | [`TOKEN_OWNER_PREFIX`] | settings | JSON |
 //! | [`SITE_MERGED_PREFIX`] | settings | when the site whose name follows last merged its changes |
 //! | [`REVOCATIONS`], [`SITE_REVOCATION_PREFIX`] | settings | recent revocations; the last one that a site has |
 //! | `!retention/...` | settings | a decimal number; see `retention.rs` |
@@ -120,6 +121,8 @@ pub const BOOT_SERVER_PREFIX: &str = "!boot/";
 pub const RIGHT_PREFIX: &str = "!right/";
 /// The prefix of API tokens. The name of the token follows.
 pub const TOKEN_PREFIX: &str = "!token/";
+/// The prefix of the changes that members have seen in the account of a token's owner. The name of the token follows.
+pub const TOKEN_OWNER_PREFIX: &str = "!token-owner/";
 /// The prefix of the groups and attributes that imports of a file have covered. A digest of the file name follows.
 pub const IMPORT_PREFIX: &str = "!import/";
 /// The prefix of invitations. The ID of the invitation follows.

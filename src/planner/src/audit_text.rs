@@ -134,6 +134,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
             let nodes = nodes.iter().map(|nodes| format!("--nodes {nodes}"));
             (name.clone(), rights.iter().map(ToString::to_string).chain(nodes).collect())
         }
+        Request::UpdateTokenOwner { name, .. } => (name.clone(), Vec::new()),
         Request::RevokeToken { name } => (token_name(name).unwrap_or(name).to_owned(), Vec::new()),
         _ => (String::new(), Vec::new()),
     };

@@ -234,6 +234,9 @@ impl Planner {
             }
             Request::RecordAuthority { node, public_key } => self.plan_authority_record(node, public_key),
             Request::RevokeToken { name } => self.plan_token_revocation(name),
+            Request::UpdateTokenOwner { name, expires_ms, owner } => {
+                Ok(self.plan_token_owner(name, *expires_ms, owner))
+            }
             Request::LeaseAddress { hwaddr, address, declined } => self.plan_lease(*hwaddr, *address, *declined),
             Request::AddProfile { .. }
             | Request::AddProfileForDeployment { .. }

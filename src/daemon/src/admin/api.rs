@@ -14,7 +14,7 @@ use super::Counts;
 use super::caller::{Caller, RequestOrigin};
 use super::limits::Kind;
 use super::tokens::{Logins, REVOCATION_DELAY};
-use crate::memory;
+use crate::{memory, token_owners};
 
 /// How long event streams share one lookup of the latest event.
 const LATEST_EVENT_TTL: Duration = Duration::from_millis(50);
@@ -197,6 +197,7 @@ impl Api {
         let deadline = caller.deadline;
         let (is_write, began) = (request.is_write(), Instant::now());
         let revokes_token = matches!(request, Request::RevokeToken { .. });
+        let creates_token = matches!(request, Request::CreateToken { .. });
         let is_change = request.is_change();
         let mut answer =
             timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
@@ -222,6 +223,9 @@ impl Api {
             if began.elapsed() >= LARGE_WRITE {
                 memory::release_free_pages();
             }
+        }
+        if creates_token {
+            token_owners::look_now();
         }
         if revokes_token {
             sleep(REVOCATION_DELAY).await;

@@ -6,6 +6,8 @@
 //! Reservations, jobs and child tokens belong to the user name of a token. A token that reuses a name gets a random ID
 //! as part of its user name, so it inherits none of them.
 
+mod owners;
+
 use std::str::Lines;
 
 use collective_api::{
@@ -21,6 +23,7 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use self::owners::OwnerChanges;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 use crate::rights::grants::listed;
@@ -58,6 +61,13 @@ fn setting(name: &str) -> String {
     format!("{}{name}", internal_keys::TOKEN_PREFIX)
 }
 
+/// Returns the puts that delete a token.
+fn deletion(values: &Values, name: &str) -> Vec<Put> {
+    let mut puts = vec![Put::setting(setting(name), None)];
+    puts.extend(OwnerChanges::default().put(values, name));
+    puts
+}
+
 fn hash(token: &str) -> String {
     HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref())
 }
@@ -86,8 +96,12 @@ fn read<'a>(values: &'a Values, name: &str) -> Option<(Record, Vec<Grant<'a>>)> 
         Some(Grant { to, right: right.parse().ok()?, noderange: Some(noderange).filter(|range| *range != EVERYTHING) })
     };
     let mut grants: Vec<_> = lines.filter_map(grant).collect();
-    if let Some(owner) = &record.limited_by {
-        let held = Held::by(owner, values);
+    let changes = OwnerChanges::of(values, name, &record);
+    if changes.has_ended(&record) {
+        grants.clear();
+    } else if let Some(owner) = &record.limited_by {
+        let owner = changes.applied_to(owner);
+        let held = Held::by(&owner, values);
         grants.retain(|grant| held.covers(&grant.right, grant.noderange));
     }
     Some((record, grants))
@@ -113,9 +127,13 @@ pub(super) fn named(values: &Values, person: &Person) -> Option<Person> {
     Some(Person { user: record(values, name)?.0.user(name), ..Person::default() })
 }
 
-/// Returns whether the token that acts under a user name exists and has not expired.
+/// Returns whether the token that acts under a user name exists, has not expired, and still has its owner.
 pub(crate) fn is_valid(values: &Values, user: &str, now: WallTime) -> bool {
-    records(values).any(|(name, record)| record.user(name) == user && record.expires_ms > now.0)
+    records(values).any(|(name, record)| {
+        record.user(name) == user
+            && record.expires_ms > now.0
+            && !OwnerChanges::of(values, name, &record).has_ended(&record)
+    })
 }
 
 /// Returns the user who has created a token, directly or through other tokens. None if `user` is no token, or an
@@ -176,7 +194,7 @@ pub fn lifetimes(values: &Values) -> Vec<Lifetime> {
 /// Authenticates the text of a token, and returns that token.
 ///
 /// # Errors
-/// [`ErrorCode::Unauthenticated`] if it is unknown, revoked or expired.
+/// [`ErrorCode::Unauthenticated`] if it is unknown, revoked or expired, or its owner is gone.
 pub(crate) fn check(values: &Values, text: &TokenText, now: WallTime) -> Result<Tokens, Refusal> {
     let refuse = |message: String| {
         Refusal::new(
@@ -188,7 +206,13 @@ pub(crate) fn check(values: &Values, text: &TokenText, now: WallTime) -> Result<
     let name =
         token_name(&text.0).ok_or_else(|| refuse(format!("not an API token, which begins with {TOKEN_PREFIX:?}")))?;
     let stored = read(values, name).filter(|(record, _)| record.hash == hash(&text.0));
-    let token = describe(name, stored.ok_or_else(|| refuse("the API token is unknown or revoked".to_owned()))?, now);
+    let (record, grants) = stored.ok_or_else(|| refuse("the API token is unknown or revoked".to_owned()))?;
+    if OwnerChanges::of(values, name, &record).has_ended(&record) {
+        let loss = if record.limited_by.is_some() { "has no account" } else { "is no administrator" };
+        return Err(refuse(format!("the API token {name} has ended, because {} {loss} any more", record.owner)));
+    }
+
+    let token = describe(name, (record, grants), now);
     if token.expired {
         return Err(refuse(format!("the API token {name} expired at {}", time_text(WallTime(token.expires_ms)))));
     }
@@ -281,7 +305,7 @@ impl Planner {
         if valid.len() + expired.len() < quota {
             return Ok(Vec::new());
         }
-        Ok(expired.iter().map(|(name, _)| Put::setting(setting(name), None)).collect())
+        Ok(expired.iter().flat_map(|(name, _)| deletion(&self.values, name)).collect())
     }
 
     /// Returns the noderanges for which the requester may give a token a right.
@@ -307,7 +331,7 @@ impl Planner {
         if let Some(person) = self.person().filter(|person| person.user != record.owner) {
             Held::by(person, &self.values).check_everywhere(&Right::All, "revoke the tokens of other users")?;
         }
-        let puts = vec![Put::setting(setting(name), None)];
+        let puts = deletion(&self.values, name);
         let user = record.user(name);
         let children = records(&self.values).filter(|(_, child)| child.owner == user && child.expires_ms > self.now.0);
         let note = |(child, _)| {

@@ -177,7 +177,7 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "end-site" => "Site ended",
         "restore-settings" => "Settings restore",
         "grant" | "revoke" => "Access rights change",
-        "create-token" | "revoke-token" => "API token change",
+        "create-token" | "revoke-token" | "update-token-owner" => "API token change",
         "move" | "hand-over" => "Manager change",
         "share-action" => "Shared action change",
         "share-hook" => "Shared hook change",

@@ -1,0 +1,166 @@
+//! Looks the owners of API tokens up in the background, and reports changes of their accounts to the collective.
+//!
+//! No request waits for the user database, and a lookup that fails changes nothing, so tokens outlast a dead directory.
+//! An account need not exist on every member. A member therefore reports only what differs from its own earlier
+//! lookups, which it remembers in its state directory.
+
+mod accounts;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use collective_api::{ApiToken, Grantee, Request, Response, TOKEN_USER_PREFIX};
+use collective_client::transport::ADMIN_SOCKET;
+use collective_config::Config;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
+
+use self::accounts::{KnownAccount, Question};
+use super::handler::{PendingRequest, ask};
+use super::monitoring::ANSWER_WITHIN;
+
+/// The file with the accounts that this member has found, in the state directory.
+const FILE: &str = "token-owners.json";
+const INTERVAL: Duration = Duration::from_secs(10);
+const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
+
+static NEW_TOKEN: Notify = Notify::const_new();
+/// A lookup cannot be cancelled, so this limits the threads that hang on a directory server.
+static LOOKUPS: Semaphore = Semaphore::const_new(32);
+
+/// The owner of one token, as this member has last found and reported them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    /// Distinguishes the token from others of its name.
+    expires_ms: u64,
+    account: KnownAccount,
+}
+
+struct Watcher {
+    requests: mpsc::Sender<PendingRequest>,
+    state_dir: PathBuf,
+    /// The group of the admin socket.
+    administrators: u32,
+    /// The entries by the names of the tokens.
+    entries: BTreeMap<String, Entry>,
+}
+
+/// Starts the task, which ends with the daemon. The admin socket must exist.
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, config: &Config) -> io::Result<()> {
+    let administrators = fs_err::metadata(config.runtime_dir.join(ADMIN_SOCKET))?.gid();
+    // Without the file, the present accounts become the ones to compare with.
+    let saved = std::fs::read(config.state_dir.join(FILE)).unwrap_or_default();
+    let entries = serde_json::from_slice(&saved).unwrap_or_default();
+    let mut watcher = Watcher { requests, state_dir: config.state_dir.clone(), administrators, entries };
+    tokio::spawn(async move {
+        while !watcher.requests.is_closed() {
+            watcher.update().await;
+            let _ = timeout(INTERVAL, NEW_TOKEN.notified()).await;
+        }
+    });
+    Ok(())
+}
+
+/// Looks all owners up at once, so that this member knows the account of a new token before that can change.
+pub(crate) fn look_now() {
+    NEW_TOKEN.notify_one();
+}
+
+impl Watcher {
+    async fn update(&mut self) {
+        let Some(Response::Tokens(found)) = ask(&self.requests, Request::Tokens, ANSWER_WITHIN).await else { return };
+        let before = self.entries.clone();
+        // A token that is missing from the list may only be missing from a database that is being refilled.
+        let now_ms = crate::clock::now().wall.0;
+        self.entries.retain(|_, entry| entry.expires_ms > now_ms);
+
+        let mut tokens = found.tokens;
+        tokens.retain(|token| !token.expired && token.owner != "root" && !token.owner.starts_with(TOKEN_USER_PREFIX));
+        // The owners of new tokens must not wait for lookups that hang.
+        tokens.sort_by_key(|token| self.known(token).is_some());
+        if !tokens.is_empty() {
+            self.follow(&tokens).await;
+        }
+
+        if self.entries != before {
+            let (dir, entries) = (self.state_dir.clone(), self.entries.clone());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || save(&dir, &entries)).await {
+                tracing::warn!(%error, "cannot save the owners of API tokens");
+            }
+        }
+    }
+
+    fn known(&self, token: &ApiToken) -> Option<&KnownAccount> {
+        self.entries.get(&token.name).filter(|entry| entry.expires_ms == token.expires_ms).map(|entry| &entry.account)
+    }
+
+    async fn follow(&mut self, tokens: &[ApiToken]) {
+        let Some(groups) = self.groups_with_rights().await else { return };
+        // The tokens of one owner usually share a lookup.
+        let mut answers = BTreeMap::new();
+        for token in tokens {
+            let question = Question {
+                user: token.owner.clone(),
+                known: self.known(token).cloned(),
+                groups: groups.clone(),
+                administrators: self.administrators,
+            };
+            if !answers.contains_key(&question) {
+                answers.insert(question.clone(), look_up(question.clone()).await);
+            }
+            let Some(account) = answers[&question].clone() else { continue };
+
+            // A report that fails is repeated, because the entry then stays as it is.
+            let has_changed = question.known.is_some_and(|known| known.state != account.state);
+            if !has_changed || self.report(token, &account).await {
+                self.entries.insert(token.name.clone(), Entry { expires_ms: token.expires_ms, account });
+            }
+        }
+    }
+
+    async fn groups_with_rights(&self) -> Option<BTreeSet<String>> {
+        let request = Request::Rights { person: None, right: None, nodes: None };
+        let Response::Rights(found) = ask(&self.requests, request, ANSWER_WITHIN).await? else { return None };
+        let groups = found.rights.into_iter().filter_map(|right| match right.to {
+            Grantee::Group(name) => Some(name),
+            Grantee::User(_) => None,
+        });
+        Some(groups.collect())
+    }
+
+    /// Returns whether the collective has stored the new state of an account.
+    async fn report(&self, token: &ApiToken, account: &KnownAccount) -> bool {
+        let (name, expires_ms) = (token.name.clone(), token.expires_ms);
+        let request = Request::UpdateTokenOwner { name, expires_ms, owner: account.state.clone() };
+        let is_stored = matches!(ask(&self.requests, request, ANSWER_WITHIN).await, Some(Response::Done(_)));
+        if is_stored {
+            tracing::info!(token = token.name, owner = token.owner, state = ?account.state, "account changed");
+        }
+        is_stored
+    }
+}
+
+/// Returns the present account; none if this member has never found it, or has no reliable answer in time.
+async fn look_up(question: Question) -> Option<KnownAccount> {
+    let permit = LOOKUPS.try_acquire().ok()?;
+    let (answer, answered) = oneshot::channel();
+    // The runtime would wait for a thread of its own when the daemon stops.
+    let thread = std::thread::Builder::new().name("accounts".to_owned()).spawn(move || {
+        let _ = answer.send(question.answer());
+        drop(permit);
+    });
+    thread.ok()?;
+    timeout(LOOKUP_WITHIN, answered).await.ok()?.ok()?
+}
+
+fn save(state_dir: &Path, entries: &BTreeMap<String, Entry>) -> io::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(state_dir)?;
+    file.write_all(&serde_json::to_vec(entries)?)?;
+    file.as_file().sync_all()?;
+    file.persist(state_dir.join(FILE))?;
+    Ok(())
+}
