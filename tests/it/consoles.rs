@@ -131,6 +131,57 @@ fn a_rename_closes_a_console_and_says_why() {
     assert!(ended.code == 105 && ended.stderr.contains("n1 was renamed to web"), "{ended:?}");
 }
 
+/// Returns the recorded lines of a node, without their times and members.
+fn recorded(member: &TestMember, node: &str) -> Vec<String> {
+    let log = member.json(&["console", "--log", node]);
+    log["lines"].as_array().into_iter().flatten().filter_map(|line| Some(line["text"].as_str()?.to_owned())).collect()
+}
+
+/// Types a line on the console of a node, whose mock prints it, and waits until that is recorded.
+fn record(member: &TestMember, node: &str, line: &str) {
+    member.ok(&["wait", "--managed"]);
+    let mut user = ConsoleUser::enter(member, &["--take", node]);
+    user.sees("login:");
+    user.type_line(line);
+    wait_until("the line is recorded", PATIENCE, || recorded(member, node).iter().any(|found| found == line));
+}
+
+#[test]
+fn a_recording_follows_a_rename_and_no_later_node_of_that_name_shows_it() {
+    let member = member_with_consoles("n1");
+    record(&member, "n1", "first machine");
+    member.ok(&["node", "rename", "n1", "web"]);
+    member.refuses(&["console", "--log", "n1"], 105);
+    member.ok(&["node", "define", "n1"]);
+    record(&member, "n1", "second machine");
+    assert_eq!(recorded(&member, "web"), ["login:", "first machine"]);
+    assert_eq!(recorded(&member, "n1"), ["login:", "second machine"]);
+
+    member.ok(&["node", "remove", "web"]);
+    assert_eq!(recorded(&member, "web"), ["login:", "first machine"]);
+    // This node gets the ID of the removed one.
+    member.ok(&["node", "define", "web"]);
+    record(&member, "web", "third machine");
+    assert_eq!(recorded(&member, "web"), ["login:", "third machine"]);
+}
+
+#[test]
+fn a_recording_that_is_named_after_its_node_is_divided_by_the_times_of_its_lines() {
+    let member = member_with_consoles("n1");
+    record(&member, "n1", "first machine");
+    let dir = member.state_dir().join("consoles");
+    let file = std::fs::read_dir(&dir).expect("it exists").flatten().next().expect("a recording").path();
+    let lines = std::fs::read_to_string(&file).expect("readable");
+    std::fs::remove_file(file).expect("our file");
+    std::fs::write(dir.join("n1.log"), format!("2001-01-01T00:00:00.000Z an earlier node\n{lines}")).expect("writable");
+    assert_eq!(recorded(&member, "n1"), ["login:", "first machine"]);
+
+    member.ok(&["node", "rename", "n1", "web"]);
+    member.ok(&["node", "define", "n1"]);
+    assert_eq!(recorded(&member, "web"), ["login:", "first machine"]);
+    assert_eq!(recorded(&member, "n1"), [""; 0]);
+}
+
 #[test]
 fn a_console_without_a_terminal_answers_its_input_and_exits() {
     let member = TestMember::on_loopback("mgt1");

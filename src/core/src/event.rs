@@ -484,6 +484,8 @@ impl Work {
 pub struct Invocation {
     /// The node.
     pub node: NodeName,
+    /// The key that tells it from other nodes that have had its name; none if the work is no action.
+    pub definition_key: Option<String>,
     /// The work to perform.
     pub work: Work,
     /// The fencing token, `generation.epoch.term`.
@@ -501,7 +503,7 @@ pub struct Invocation {
 impl Invocation {
     /// Creates an invocation that overrides nothing, and is no part of a job.
     pub const fn new(node: NodeName, work: Work, token: String, attributes: BTreeMap<String, String>) -> Self {
-        Self { node, work, token, attributes, anyway: false, may_fence: false, rebooted: None }
+        Self { node, definition_key: None, work, token, attributes, anyway: false, may_fence: false, rebooted: None }
     }
 
     /// Returns the environment variables that tell a check or an `after` action whether its job has rebooted the node.
@@ -524,11 +526,12 @@ impl Invocation {
 
 impl fmt::Debug for Invocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, work, token, attributes, .. } = self;
+        let Self { node, definition_key, work, token, attributes, .. } = self;
         let attributes: BTreeMap<_, _> =
             attributes.iter().map(|(name, value)| (name, secrets::shown(name, value))).collect();
         f.debug_struct("Invocation")
             .field("node", node)
+            .field("definition_key", definition_key)
             .field("work", work)
             .field("token", token)
             .field("attributes", &attributes)

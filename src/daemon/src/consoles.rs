@@ -2,6 +2,11 @@
 //!
 //! Each user who opens a console runs the action `console`. The first starts its process, which the others share. The
 //! process ends shortly after the last user leaves. Its output is buffered for users who attach later, and logged.
+//!
+//! A session and its recording belong to the key of the node's definition, so they follow a rename, and never pass to
+//! another node of the same name.
+
+mod recordings;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -12,6 +17,7 @@ use std::time::{Duration, SystemTime};
 use collective_api::{
     ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Refusal, Response, TOO_MANY_CONSOLES, whole_characters,
 };
+use collective_db::Values;
 use collective_store::{ConsoleWriter, read_console};
 use collective_types::name::NodeName;
 use tokio::io::AsyncWriteExt;
@@ -51,7 +57,7 @@ static LOG_WRITERS: Semaphore = Semaphore::const_new(4);
 #[derive(Debug)]
 pub struct Consoles {
     state_dir: PathBuf,
-    open: Mutex<BTreeMap<NodeName, Arc<Console>>>,
+    open: Mutex<BTreeMap<String, Arc<Console>>>,
 }
 
 /// How to start a session, if the node has none yet.
@@ -110,7 +116,7 @@ impl Consoles {
         Arc::new(Self { state_dir: state_dir.to_owned(), open: Mutex::default() })
     }
 
-    fn open(&self) -> MutexGuard<'_, BTreeMap<NodeName, Arc<Console>>> {
+    fn open(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Console>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -122,12 +128,12 @@ impl Consoles {
     pub(super) async fn hold(
         self: &Arc<Self>,
         runner: &Runner,
-        node: &NodeName,
+        key: &str,
         session: Session,
         unwanted: impl Future<Output = ()>,
         mut on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Refusal> {
-        let holder = self.enter(runner, node, session)?;
+        let holder = self.enter(runner, key, session)?;
         let mut ended = holder.0.ended.subscribe();
         let left = Outcome { status: Status::Exited(0), stopped: None, truncated: false, survived: false };
         tokio::select! {
@@ -144,10 +150,10 @@ impl Consoles {
     }
 
     /// Joins the session of a node, or starts it. The error names the limit that a new session would exceed.
-    fn enter(self: &Arc<Self>, runner: &Runner, node: &NodeName, session: Session) -> Result<Holder, Refusal> {
+    fn enter(self: &Arc<Self>, runner: &Runner, key: &str, session: Session) -> Result<Holder, Refusal> {
         let Session { mut command, login, is_recorded } = session;
         let mut open = self.open();
-        if let Some(console) = open.get(node).filter(|console| console.ended.borrow().is_none()) {
+        if let Some(console) = open.get(key).filter(|console| console.ended.borrow().is_none()) {
             console.holders.send_modify(|holders| *holders += 1);
             return Ok(Holder(console.clone()));
         }
@@ -165,9 +171,9 @@ impl Consoles {
             holders: watch::Sender::new(1),
             ended: watch::Sender::new(None),
         });
-        let log = is_recorded.then(|| ConsoleWriter::new(&self.state_dir, node));
-        open.insert(node.clone(), console.clone());
-        let (here, runner, node, holder) = (self.clone(), runner.clone(), node.clone(), Holder(console.clone()));
+        let log = is_recorded.then(|| ConsoleWriter::new(&self.state_dir, key));
+        open.insert(key.to_owned(), console.clone());
+        let (here, runner, key, holder) = (self.clone(), runner.clone(), key.to_owned(), Holder(console.clone()));
         tokio::spawn(async move {
             let mut errors = Vec::new();
             let outcome = match connect(&mut command) {
@@ -184,17 +190,17 @@ impl Consoles {
             };
             drop(files);
             let mut open = here.open();
-            if open.get(&node).is_some_and(|present| Arc::ptr_eq(present, &console)) {
-                open.remove(&node);
+            if open.get(&key).is_some_and(|present| Arc::ptr_eq(present, &console)) {
+                open.remove(&key);
             }
             console.ended.send_replace(Some(Ended { outcome, errors }));
         });
         Ok(holder)
     }
 
-    /// Serves a client of one of this member's consoles.
-    pub(super) async fn attend(&self, ask: ConsoleAsk) -> Response {
-        let console = self.open().get(&ask.node).cloned();
+    /// Serves a client of one of this member's consoles. `key` is that of the node's definition.
+    pub(super) async fn attend(&self, key: Option<String>, ask: ConsoleAsk) -> Response {
+        let console = key.and_then(|key| self.open().get(&key).cloned());
         match console {
             Some(console) => Response::Console(console.attend(ask).await),
             None => {
@@ -205,8 +211,9 @@ impl Consoles {
     }
 
     /// Returns what this member has recorded.
-    pub(super) fn log(&self, node: &NodeName, since: &str, last: usize) -> Response {
-        match read_console(&self.state_dir, node, since, last) {
+    pub(super) fn log(&self, values: &Values, node: &NodeName, since: &str, last: usize) -> Response {
+        let recordings = recordings::of(&self.state_dir, values, node);
+        match read_console(&self.state_dir, &recordings, since, last) {
             Ok(lines) => Response::ConsoleLog(ConsoleLog { lines, ..ConsoleLog::default() }),
             Err(error) => {
                 let message = format!("cannot read the console log of {node}: {error}");

@@ -291,7 +291,7 @@ impl Invoker for Commands {
         }
         let (runner, stops, counts) = (self.runner.clone(), self.stops.clone(), self.counts.clone());
         let (monitors, passwords) = (self.monitors.clone(), self.passwords.clone());
-        let consoles = has_terminal.then(|| self.consoles.clone());
+        let console = has_terminal.then(|| self.consoles.clone()).zip(invocation.definition_key.clone());
         let is_recorded = !matches!(attribute("console.logging").as_deref(), Some("none" | "memory"));
         // A password change may have stored a password before its login.
         let may_be_repeated = !has_terminal && !bmc_passwords::is_change(&command);
@@ -305,10 +305,10 @@ impl Invoker for Commands {
                 unwanted.notified().await;
                 is_unwanted.store(true, Ordering::Relaxed);
             };
-            let outcome = match consoles {
-                Some(consoles) => {
+            let outcome = match console {
+                Some((consoles, key)) => {
                     let session = Session { command, login: login.clone(), is_recorded };
-                    consoles.hold(&runner, &invocation.node, session, until_unwanted, on_line).await
+                    consoles.hold(&runner, &key, session, until_unwanted, on_line).await
                 }
                 None if bmc_passwords::is_change(&command) => {
                     let (stream, mut summary) = (consoles::connect(&mut command), String::new());

@@ -484,6 +484,12 @@ impl Values {
         self.nodes.id_of(node)
     }
 
+    /// Returns `ID@TIME` for a node that exists. A rename keeps it, and a later node with the same ID gets another.
+    pub fn definition_key(&self, node: &NodeName) -> Option<String> {
+        let time = self.nodes.get(node)?.defined_at()?;
+        Some(format!("{}@{}", self.node_id(node), time.0))
+    }
+
     /// Returns the name of the node with this ID; none if it does not exist.
     pub fn node_name<'a>(&'a self, id: &'a NodeName) -> Option<&'a NodeName> {
         self.nodes.name_of(id)

@@ -5,7 +5,7 @@
 
 mod screen;
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use collective_api::ConsoleLine;
-use collective_types::name::NodeName;
 use collective_types::time::{WallTime, millis};
 
 use self::screen::{Line, Screen};
@@ -30,7 +29,7 @@ const ALL_BYTES: u64 = 256 << 20;
 #[derive(Debug)]
 pub struct ConsoleWriter {
     dir: PathBuf,
-    node: NodeName,
+    name: String,
     file: Option<LogFile>,
     screen: Screen,
 }
@@ -44,10 +43,10 @@ struct LogFile {
 }
 
 impl ConsoleWriter {
-    /// Creates the log writer for a node. Its file is created with the first line.
-    pub fn new(state_dir: &Path, node: &NodeName) -> Self {
+    /// Creates the writer of the recording with this name. Its file is created with the first line.
+    pub fn new(state_dir: &Path, name: &str) -> Self {
         let dir = state_dir.join(DIRECTORY);
-        Self { dir, node: node.clone(), file: None, screen: Screen::default() }
+        Self { dir, name: name.to_owned(), file: None, screen: Screen::default() }
     }
 
     /// Adds what a console has printed. It can be read at once, even if its line has not ended.
@@ -93,7 +92,7 @@ impl ConsoleWriter {
 
     /// Returns the file to write to, which is a new one if the last is full.
     fn take_file(&mut self) -> io::Result<LogFile> {
-        let (path, old) = paths(&self.dir, &self.node);
+        let (path, old) = paths(&self.dir, &self.name);
         match self.file.take() {
             Some(log) if log.finished_bytes < FILE_BYTES => return Ok(log),
             Some(full) => {
@@ -115,40 +114,81 @@ fn wall_time(time: SystemTime) -> WallTime {
     WallTime(time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, millis))
 }
 
-fn timestamped(lines: &[Line]) -> String {
-    let format = |line: &Line| {
-        let time = SystemTime::UNIX_EPOCH + Duration::from_millis(line.time.0);
-        format!("{} {}\n", humantime::format_rfc3339_millis(time), line.text)
-    };
-    lines.iter().map(format).collect()
+fn timestamp(time: WallTime) -> String {
+    humantime::format_rfc3339_millis(SystemTime::UNIX_EPOCH + Duration::from_millis(time.0)).to_string()
 }
 
-/// Returns what the console of a node has printed since a time, at most the last `last` lines.
+fn timestamped(lines: &[Line]) -> String {
+    lines.iter().map(|line| format!("{} {}\n", timestamp(line.time), line.text)).collect()
+}
+
+/// A recording, or a period of it.
+#[derive(Debug)]
+pub struct Recording {
+    /// The name that its writer was given.
+    pub name: String,
+    /// The time of the earliest line to read.
+    pub since: Option<WallTime>,
+    /// The time of the first line to leave out.
+    pub until: Option<WallTime>,
+}
+
+impl Recording {
+    /// Selects all lines of a recording.
+    pub const fn whole(name: String) -> Self {
+        Self { name, since: None, until: None }
+    }
+
+    fn read(&self, dir: &Path) -> io::Result<Vec<ConsoleLine>> {
+        let since = self.since.map(timestamp).unwrap_or_default();
+        let until = self.until.map(timestamp);
+        let mut lines = Vec::new();
+        let (path, old) = paths(dir, &self.name);
+        for path in [old, path] {
+            // The file is read in one piece, because its end may be replaced meanwhile.
+            let bytes = match std::fs::read(path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                bytes => bytes?,
+            };
+            for (at, text) in String::from_utf8_lossy(&bytes).lines().filter_map(|line| line.split_once(' ')) {
+                if at >= since.as_str() && until.as_deref().is_none_or(|until| at < until) {
+                    lines.push(ConsoleLine { at: at.to_owned(), member: None, text: text.to_owned() });
+                }
+            }
+        }
+        Ok(lines)
+    }
+}
+
+/// Returns the names of all recordings.
+pub fn recording_names(state_dir: &Path) -> BTreeSet<String> {
+    let files = std::fs::read_dir(state_dir.join(DIRECTORY)).into_iter().flatten().flatten();
+    files.filter_map(|file| Some(file.file_name().to_str()?.rsplit_once(".log")?.0.to_owned())).collect()
+}
+
+/// Returns what some recordings have since a time, at most the last `last` lines.
 ///
 /// # Errors
 /// When a file cannot be read.
-pub fn read_console(state_dir: &Path, node: &NodeName, since: &str, last: usize) -> io::Result<Vec<ConsoleLine>> {
-    let mut lines = VecDeque::new();
-    let (path, old) = paths(&state_dir.join(DIRECTORY), node);
-    for path in [old, path] {
-        // The file is read in one piece, because its end may be replaced meanwhile.
-        let bytes = match std::fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            bytes => bytes?,
-        };
-        for line in String::from_utf8_lossy(&bytes).lines() {
-            let Some((at, text)) = line.split_once(' ').filter(|(at, _)| *at >= since) else { continue };
-            lines.push_back(ConsoleLine { at: at.to_owned(), member: None, text: text.to_owned() });
-            if lines.len() > last {
-                lines.pop_front();
-            }
-        }
+pub fn read_console(
+    state_dir: &Path,
+    recordings: &[Recording],
+    since: &str,
+    last: usize,
+) -> io::Result<Vec<ConsoleLine>> {
+    let mut parts = Vec::new();
+    for recording in recordings {
+        parts.push(recording.read(&state_dir.join(DIRECTORY))?);
     }
-    Ok(lines.into())
+    // The lines of one recording keep their order, even if the clock has gone back.
+    parts.sort_by_key(|lines| lines.last().map(|line| line.at.clone()));
+
+    let mut lines: Vec<_> = parts.into_iter().flatten().filter(|line| line.at.as_str() >= since).collect();
+    Ok(lines.split_off(lines.len().saturating_sub(last)))
 }
 
-fn paths(dir: &Path, node: &NodeName) -> (PathBuf, PathBuf) {
-    (dir.join(format!("{node}.log")), dir.join(format!("{node}.log.old")))
+fn paths(dir: &Path, name: &str) -> (PathBuf, PathBuf) {
+    (dir.join(format!("{name}.log")), dir.join(format!("{name}.log.old")))
 }
 
 /// Deletes files until the total size is within the limit.
@@ -178,15 +218,14 @@ mod tests {
     #[test]
     fn console_lines_are_timestamped_plain_text_and_the_oldest_are_dropped() {
         let dir = tempfile::tempdir().expect("writable");
-        let node = NodeName::new("n1").expect("a name");
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let mut log = ConsoleWriter::new(dir.path(), &node);
+        let mut log = ConsoleWriter::new(dir.path(), "n1");
         log.append(b"\x1b[1mboo", at(1)).expect("written");
         log.append(b"t\x1b[0m\r\n10 %\r90 %\r\n\xc3", at(2)).expect("written");
         log.append(b"\xa9 login: ", at(3)).expect("written");
         log.finish(at(4)).expect("written");
         let texts = |since: &str, last| {
-            let lines = read_console(dir.path(), &node, since, last).expect("readable");
+            let lines = read_console(dir.path(), &[Recording::whole("n1".to_owned())], since, last).expect("readable");
             lines.into_iter().map(|line| format!("{} {}", line.at, line.text)).collect::<Vec<_>>()
         };
         let second = "1970-01-01T00:00:02.000Z 90 %";
@@ -207,28 +246,26 @@ mod tests {
     #[test]
     fn a_redrawn_status_line_changes_neither_the_lines_above_it_nor_their_times() {
         let dir = tempfile::tempdir().expect("writable");
-        let node = NodeName::new("n1").expect("a name");
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let mut log = ConsoleWriter::new(dir.path(), &node);
+        let mut log = ConsoleWriter::new(dir.path(), "n1");
         log.append(b"FAILED\r\nwaiting\r\n", at(1)).expect("written");
         for second in 2..50 {
             log.append(format!("\x1bM\r\x1b[Kwaiting {second}s\r\n").as_bytes(), at(second)).expect("written");
         }
         log.finish(at(59)).expect("written");
 
-        let stored = std::fs::read_to_string(paths(&log.dir, &node).0).expect("readable");
+        let stored = std::fs::read_to_string(paths(&log.dir, "n1").0).expect("readable");
         assert_eq!(stored, "1970-01-01T00:00:01.000Z FAILED\n1970-01-01T00:00:49.000Z waiting 49s\n");
     }
 
     #[test]
     fn a_waiting_prompt_is_readable_at_once_and_logged_once() {
         let dir = tempfile::tempdir().expect("writable");
-        let node = NodeName::new("n1").expect("a name");
         let texts = |last| {
-            let lines = read_console(dir.path(), &node, "", last).expect("readable");
+            let lines = read_console(dir.path(), &[Recording::whole("n1".to_owned())], "", last).expect("readable");
             lines.into_iter().map(|line| line.text).collect::<Vec<_>>().join("|")
         };
-        let mut log = ConsoleWriter::new(dir.path(), &node);
+        let mut log = ConsoleWriter::new(dir.path(), "n1");
         for (printed, expected) in [
             ("boot\r\nlogin: ", "boot|login:"),
             ("root", "boot|login: root"),
@@ -241,14 +278,14 @@ mod tests {
         }
 
         // The daemon was killed, and the next session begins.
-        let mut log = ConsoleWriter::new(dir.path(), &node);
+        let mut log = ConsoleWriter::new(dir.path(), "n1");
         log.append(b"again", SystemTime::UNIX_EPOCH).expect("written");
         assert_eq!(texts(9), "boot|login: root|#|again");
 
         let until_full = [b"\n".repeat(FILE_BYTES as usize / 20), b"one\ntw".to_vec()].concat();
         log.append(&until_full, SystemTime::UNIX_EPOCH).expect("written");
         log.append(b"o", SystemTime::UNIX_EPOCH).expect("written");
-        assert!(paths(&log.dir, &node).1.exists());
+        assert!(paths(&log.dir, "n1").1.exists());
         assert_eq!(texts(2), "one|two", "the rotated file keeps no unfinished line");
     }
 }

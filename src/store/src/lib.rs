@@ -43,7 +43,7 @@ pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
 pub use audit_log::{AuditAnswer, AuditComparison, AuditIndex, AuditQuestion, RestoredFile};
 pub use audit_log::{AuditLog, AuditRetention};
 pub use backend::BackendFactory;
-pub use console_log::{ConsoleWriter, read_console};
+pub use console_log::{ConsoleWriter, Recording, read_console, recording_names};
 pub use damage_report::DamageReport;
 pub use dir::{DirError, StateDir};
 pub use history::HistoryFile;

@@ -258,22 +258,26 @@ impl EventLoop {
             );
             return drop(answer.send(refusal.into()));
         };
-        tokio::spawn(async move {
-            let response = match request {
-                Request::Console(ask) => tokio::select! {
-                    biased;
-                    response = consoles.attend(ask) => Some(response),
-                    () = answer.closed() => return,
-                },
-                Request::ConsoleLog { node, since, last } => {
-                    tokio::task::spawn_blocking(move || consoles.log(&node, &since, last)).await.ok()
-                }
-                _ => None,
-            };
-            let _ = answer.send(
-                response.map_or_else(|| internal("internal error while handling the request").into(), Into::into),
-            );
-        });
+        let values = self.core.view().documents().values();
+        match request {
+            Request::Console(ask) => {
+                let key = values.definition_key(&ask.node);
+                tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        response = consoles.attend(key, ask) => drop(answer.send(response.into())),
+                        () = answer.closed() => {}
+                    }
+                });
+            }
+            Request::ConsoleLog { node, since, last } => {
+                let values = values.clone();
+                tokio::task::spawn_blocking(move || {
+                    let _ = answer.send(consoles.log(&values, &node, &since, last).into());
+                });
+            }
+            _ => drop(answer.send(internal("internal error while handling the request").into())),
+        }
     }
 
     /// Passes a request to the core.

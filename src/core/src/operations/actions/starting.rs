@@ -274,7 +274,9 @@ impl Actions {
         {
             self.resets.insert(id, reset);
         }
+        let definition_key = inputs.data.documents.values().definition_key(&node);
         let invocation = Invocation {
+            definition_key,
             anyway: by.anyway,
             // The power-off within a job's reboot does not count as fencing, even with `--anyway`.
             may_fence: by.anyway && by.attempt.is_none(),
