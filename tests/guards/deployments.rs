@@ -451,3 +451,33 @@ fn a_machine_that_was_replaced_concurrently_is_not_erased() {
     bench.prepare(&["start n1 t1"]);
     bench.assert_disarmed();
 }
+
+#[test]
+fn a_boot_that_nobody_started_replaces_only_a_key_that_is_neither_trusted_nor_set_by_hand() {
+    let mut bench = installing();
+    let mut boots = 0;
+    let mut boot = |bench: &mut Bench, key: &str| {
+        boots += 1;
+        let ticket = format!("b{boots}");
+        let start = json!({"node": "n2", "client": {"address": "10.0.0.2", "hwaddr": null}, "ticket": ticket});
+        bench.prepare(&[&format!("start-boot {start}"), &format!("report n2 {ticket} host-key ssh-ed25519 {key}")]);
+        bench.value("n2", "pubkeys.ssh").expect("it is set").replace("ssh-ed25519 ", "")
+    };
+    let trust = r#"trust-host-keys {"nodes":"n2"}"#;
+    bench.prepare(&["set n2 deployment.profile=live"]);
+    assert_eq!([boot(&mut bench, "A"), boot(&mut bench, "B")], ["A", "B"]);
+
+    bench.prepare(&[trust]);
+    assert_eq!([boot(&mut bench, "C"), boot(&mut bench, "D")], ["B", "B"]);
+    bench.prepare(&[trust]);
+    assert_eq!(bench.value("n2", "pubkeys.ssh"), Some("ssh-ed25519 D"));
+
+    bench.prepare(&["set n2 pubkeys.ssh=SHA256:pinned"]);
+    assert_eq!(boot(&mut bench, "E"), "SHA256:pinned");
+    // A key that is set after the boot is the one that the user means.
+    bench.prepare(&[r#"set-attributes {"target":{"nodes":"n2"},"assignments":["pubkeys.ssh=ssh-ed25519 F"]}"#, trust]);
+    assert_eq!(bench.value("n2", collective_db::internal_keys::TRUSTED_HOST_KEY), Some("ssh-ed25519 F"));
+
+    bench.prepare(&["deploy n2 live"]);
+    assert_eq!(boot(&mut bench, "G"), "G");
+}

@@ -62,7 +62,10 @@ impl Service {
     fn start_with(mut client: Command, dir: &Path) -> Self {
         let log = dir.with_extension("log");
         client.args(["os", "serve", "--listen", "127.0.0.1:0", "--state-dir"]).arg(dir);
-        client.env("COLLECTIVE_BOOT", "127.0.0.0/24").env("COLLECTIVE_BOOT_DHCP", "false");
+        if client.get_envs().all(|(name, value)| name != "COLLECTIVE_BOOT" || value.is_none()) {
+            client.env("COLLECTIVE_BOOT", "127.0.0.0/24");
+        }
+        client.env("COLLECTIVE_BOOT_DHCP", "false");
         let process = Process(client.stderr(File::create(&log).expect("our directory")).spawn().expect("it starts"));
         let url = wait_for("the boot service listens", PATIENCE, || {
             let log = fs::read_to_string(&log).ok()?;

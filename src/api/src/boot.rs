@@ -255,6 +255,9 @@ pub struct NodeSettings {
     pub secrets: Vec<String>,
     /// The last SSH host key that a trusted boot has reported. Secrets are sent only to this key.
     pub trusted_host_key: Option<String>,
+    /// The SSH host key of a boot that the collective did not start, if `pubkeys.ssh` keeps another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub untrusted_host_key: Option<String>,
     /// The end of the log of its last boot or installation, if that has failed.
     pub log: String,
 }

@@ -21,6 +21,7 @@ mod media;
 pub(crate) mod nodes;
 mod overlays;
 pub(crate) mod reports;
+mod running_system;
 pub(crate) mod status;
 mod tls;
 pub(crate) mod wire;
@@ -149,9 +150,7 @@ fn route(
             Response::line(403, format!("{client} is not in a boot network"))
         }
         // HEAD is not allowed here, because the request counts as a start of the installer.
-        ("GET", ["boot"]) => {
-            service.daemon.admit(|| boot::answer(&from_node(None), request.parameter("retry").is_some()))
-        }
+        ("GET", ["boot"]) => boot::answer(&from_node(None), request.parameter("retry").is_some()),
         ("GET", ["boot", "grub", hwaddr]) => {
             Response::Text(200, boot::grub_script(service, from_node(Some(hwaddr)).client, server))
         }

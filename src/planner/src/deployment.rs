@@ -148,11 +148,25 @@ pub struct BootRecord {
     pub(crate) attempts: u8,
     /// The hash of the host key that it has reported.
     pub(crate) host_key: Option<String>,
-    /// Whether that key is denied the secrets of an image.
+    /// The key itself, if the boot is untrusted and `pubkeys.ssh` has another one that it must not replace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) withheld_key: Option<WithheldKey>,
+    /// The hash of the key in `pubkeys.ssh`, if an earlier boot has put it there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_key: Option<String>,
+    /// Whether that key is denied the secrets of an image, or a place in `pubkeys.ssh`.
     pub is_untrusted: bool,
     /// None if a member of release 0.6 has written the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) observed: Option<Observed>,
+}
+
+/// A host key that waits for `os sync --trust`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WithheldKey {
+    pub(crate) key: String,
+    /// The hash of the value in `pubkeys.ssh` that it would replace.
+    pub(crate) instead_of: String,
 }
 
 /// The stored profiles and deployments at one moment.

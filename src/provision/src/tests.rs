@@ -141,6 +141,7 @@ impl Bench {
                     },
                     secrets: Vec::new(),
                     trusted_host_key: None,
+                    untrusted_host_key: None,
                     log: String::new(),
                 });
             }

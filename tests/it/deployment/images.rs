@@ -100,11 +100,19 @@ fn only_one_boot_that_the_collective_has_started_gets_secrets() {
     assert_eq!(rack.service.post(&format!("{own}/hostkey"), &rack.new_host_key()), 403, "a second key");
     assert_eq!(phase(member, "n1"), "running");
 
+    let trusted = member.attribute("n1", "pubkeys.ssh");
     assert!(!rack.boot(1), "anybody can claim to reboot");
+    assert_eq!(member.attribute("n1", "pubkeys.ssh"), trusted);
     assert!(ok(member, "deploy").contains("untrusted") && ok(member, "status").contains("got no secrets"));
-    assert_eq!(member.run(&["os", "sync", "n1"]).code, 1);
-    assert!(!rack.has_sent_secrets());
+    // If the claim was false, the node still has the trusted key. Otherwise the login fails.
+    ok(member, "os sync n1");
+    assert!(rack.has_sent_secrets());
+    fs::write(member.home().join("down"), "").expect("our directory");
+    let failed = member.run(&["os", "sync", "n1"]);
+    assert!(failed.code == 1 && (failed.stdout + &failed.stderr).contains("--trust"));
+    fs::remove_file(member.home().join("down")).expect("our file");
     ok(member, "os sync n1 --trust");
+    assert_ne!(member.attribute("n1", "pubkeys.ssh"), trusted);
     assert!(rack.has_sent_secrets() && !ok(member, "deploy").contains("untrusted"));
 
     // A key that an editor of attributes has set is not trusted either.

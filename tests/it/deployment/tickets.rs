@@ -52,3 +52,31 @@ fn a_ticket_opens_the_templates_and_reports_of_its_own_installation_until_that_e
         [403; 2]
     );
 }
+
+#[test]
+fn a_running_system_gets_no_ticket_and_uses_up_no_start_of_its_installer() {
+    test_support::require!("curl", "ip");
+    if !crate::namespaces::is_isolated() {
+        return;
+    }
+    let address = "192.0.2.1";
+    run(clean("ip").args(["address", "add", address, "dev", "lo"])).good();
+    let member = Plan::new("mgt1").wan().start();
+    let mut client = member.client();
+    client.env("COLLECTIVE_BOOT", "127.0.0.0/24,192.0.2.0/24");
+    let service = Service::start_with(client, &member.home().join("boot"));
+    prepare(&member);
+    ok(&member, &format!("attrib n1 net.ipv4_address={address}"));
+    ok(&member, "deploy n1 tiny -p");
+
+    let ssh_server = std::net::TcpListener::bind((address, 22)).expect("the namespace is ours");
+    let get = |path: &str| service.curl(address, path, &[]).1;
+    wait_until("the installer is refused", PATIENCE, || get("/boot").contains("accepts SSH connections"));
+    for path in ["/boot", "/boot?retry", "/boot/grub/02:00:00:00:00:01"] {
+        assert!(get(path).contains("accepts SSH connections"), "{path}");
+    }
+    assert_eq!(state(&member, "n1"), "waiting");
+
+    drop(ssh_server);
+    assert!(get("/boot").contains("INSTALLER"));
+}

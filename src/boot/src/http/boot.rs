@@ -2,10 +2,11 @@
 //!
 //! An installer's script cannot be served from this process's own data. The daemon hands out its template only for a
 //! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still
-//! armed.
+//! armed. A running system gets no ticket, because any of its users could read the root hash and report with it.
 
 use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use collective_api::{
     BOOT_SCRIPT, BootClient, BootNode, BootSettings, ErrorCode, GRUB_SCRIPT, OsProfile, ProfileKind, Refusal,
@@ -16,6 +17,7 @@ use ring::rand::{SystemRandom, generate};
 use serde::Deserialize;
 
 use super::nodes::NodeRequest;
+use super::running_system::is_running;
 use super::wire::Response;
 use crate::networks::network_of;
 use crate::peers::{SERVERS_MAX, Server, servers_for};
@@ -29,6 +31,13 @@ const ROUNDS: usize = 4;
 const SECONDS_BETWEEN_ROUNDS: u32 = 5;
 /// How long iPXE waits for one member.
 const CHAIN_TIMEOUT_MS: u32 = 20_000;
+
+/// What a node is to boot.
+enum Found {
+    Script(String),
+    /// The armed installer of this node, which has not been started yet.
+    Installer(Arc<BootNode>),
+}
 
 /// Why a node does not get the script of a profile.
 enum NoScript {
@@ -65,7 +74,7 @@ pub(super) fn answer(request: &NodeRequest<'_>, is_retry: bool) -> Response {
 /// Returns the script that [`grub_config`] loads. If the script returns, GRUB tries the next member.
 pub(crate) fn grub_script(service: &Service, client: BootClient, server: SocketAddr) -> String {
     let request = NodeRequest { service, client, server, ticket: None };
-    match service.daemon.admit(|| script(&request, GRUB_SCRIPT)) {
+    match script(&request, GRUB_SCRIPT) {
         Ok(script) => grub_variables(&request) + &script,
         Err(NoScript::NextDevice(reason)) => echo(&reason) + "exit\n",
         Err(NoScript::TryOthers(reason, _)) => echo(&reason),
@@ -96,7 +105,7 @@ fn grub_variables(request: &NodeRequest<'_>) -> String {
 
 /// Returns the script with this name, and remembers the outcome.
 fn script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript> {
-    let script = find_script(request, name);
+    let script = admitted_script(request, name);
     if let Some(hwaddr) = request.client.hwaddr.filter(|it| read(&request.service.table).by_hwaddr(*it).is_some()) {
         let outcome = match &script {
             Ok(_) => format!("got {name}"),
@@ -107,12 +116,31 @@ fn script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript> {
     script
 }
 
-fn find_script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript> {
+fn admitted_script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript> {
+    let daemon = &request.service.daemon;
+    let node = match daemon.admit(|| find_script(request, name))? {
+        Found::Script(script) => return Ok(script),
+        Found::Installer(node) => node,
+    };
+
+    // This waits for the node, so it must not count against the limit of concurrent requests.
+    if is_running(request.client.address) {
+        let reason = format!("{} accepts SSH connections, so it is not booting; reboot it to install", node.node);
+        eprintln!("{reason}");
+        return Err(NoScript::NextDevice(reason));
+    }
+    daemon.admit(|| start_installer(request, &node, name))
+}
+
+fn find_script(request: &NodeRequest<'_>, name: &str) -> Result<Found, NoScript> {
     let service = request.service;
     let Some(node) = request.find(|table| table.identify(request.client)) else {
         return match request.client.hwaddr {
             _ if !service.is_current() => Err(without_quorum(1)),
-            None => Ok(format!("#!ipxe\nchain --autofree {}/boot?mac=${{netX/mac:hexhyp}}\n", request.own_url())),
+            None => Ok(Found::Script(format!(
+                "#!ipxe\nchain --autofree {}/boot?mac=${{netX/mac:hexhyp}}\n",
+                request.own_url()
+            ))),
             Some(hwaddr) => {
                 let (hwaddr, address) = (hwaddr_text(hwaddr, ":"), request.client.address);
                 Err(NoScript::NextDevice(format!(
@@ -139,10 +167,10 @@ fn find_script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript
         ProfileKind::Diskless => {
             // The node boots whether or not that can be recorded. It can ask for a ticket later.
             let ticket = if settings.stale { None } else { start_boot(request, &node, Some(profile.version())).ok() };
-            render(request, &node, &settings, profile, ticket.as_deref(), name)
+            render(request, &node, &settings, profile, ticket.as_deref(), name).map(Found::Script)
         }
         ProfileKind::Install if settings.stale => Err(without_quorum(ROUNDS)),
-        ProfileKind::Install => start_installer(request, &node, name),
+        ProfileKind::Install => Ok(Found::Installer(node)),
     }
 }
 

@@ -103,6 +103,7 @@ impl ReadSnapshot {
                 secrets,
                 settings,
                 trusted_host_key: self.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
+                untrusted_host_key: data.withheld_host_key(&node),
                 log: log.unwrap_or_default(),
                 node,
             });

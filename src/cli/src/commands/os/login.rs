@@ -21,7 +21,7 @@ pub(crate) struct SshArgs {
 
 pub(crate) fn ssh(cx: &mut Context<'_, '_>, args: &SshArgs) -> Result<u8, Failure> {
     let name = one_node(&args.node)?;
-    let access = Access::load(cx, name.as_str())?;
+    let access = Access::load(cx, name.as_str(), false)?;
     let address = login_host(cx, &access.node)?;
     let failed = |error| refuse(ErrorCode::Failure, format!("cannot run ssh: {error}"), "");
     let keys = Keys::new().map_err(failed)?;

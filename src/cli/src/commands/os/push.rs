@@ -64,13 +64,17 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn load(cx: &mut Context<'_, '_>, name: &str) -> Result<Self, Failure> {
+    /// Reads it from the daemon. `is_for_boot` selects the key of the last boot, even if that is not trusted.
+    pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, is_for_boot: bool) -> Result<Self, Failure> {
         let request = call::ProfileSettings { profile: None, version: None, nodes: Some(name.to_owned()) };
         let nodes = cx.call(request, ANSWER_TIMEOUT)?.nodes;
-        let Some(node) = nodes.into_iter().find(|node| node.node.as_str() == name) else {
+        let Some(mut node) = nodes.into_iter().find(|node| node.node.as_str() == name) else {
             return Err(refuse(ErrorCode::Usage, format!("{name} is a group, not a node"), "specify a single node"));
         };
-        let Some(host_key) = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' ')).cloned() else {
+        // An untrusted boot must be told that it gets no secrets, or its units would wait for them.
+        let untrusted_key = if is_for_boot { node.untrusted_host_key.take() } else { None };
+        let whole_key = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' '));
+        let Some(host_key) = untrusted_key.or_else(|| whole_key.cloned()) else {
             let message = format!("the node has reported no host key to {HOST_KEY}; deploy an image to it first");
             return Err(refuse(ErrorCode::NotFound, message, ""));
         };
@@ -95,7 +99,16 @@ impl Access {
     fn run(&self, keys: &Keys, address: &str, script: &str) -> Result<String, Failure> {
         let authorities = [&self.authority].into_iter().chain(self.secrets.get(OLD_SSH_AUTHORITY));
         let mut ssh = keys.login(self.node.node.as_str(), address, &self.host_key, authorities, &[]).map_err(failed)?;
-        run_script(&mut ssh, script).map_err(failed)
+        run_script(&mut ssh, script).map_err(|error| {
+            if self.node.untrusted_host_key.is_none() {
+                return failed(error);
+            }
+            let message = format!(
+                "a boot that the collective did not start has reported another host key; reboot the node, or add \
+                 --trust: {error}"
+            );
+            refuse(ErrorCode::Failure, message, "")
+        })
     }
 
     /// Returns the public and the private files that the node is to get.
@@ -131,7 +144,7 @@ fn failed(error: io::Error) -> Failure {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failure> {
-    let access = Access::load(cx, &args.node)?;
+    let access = Access::load(cx, &args.node, args.part == Part::Boot)?;
     let keys = Keys::new().map_err(failed)?;
     let outcome = match args.part {
         Part::All | Part::Prune | Part::Boot => sync(cx, args, &access, &keys)?,

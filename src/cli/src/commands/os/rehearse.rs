@@ -271,6 +271,7 @@ fn example_node() -> NodeSettings {
         settings: BootSettings::default(),
         secrets: Vec::new(),
         trusted_host_key: None,
+        untrusted_host_key: None,
         log: String::new(),
     }
 }

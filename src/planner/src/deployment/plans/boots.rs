@@ -5,7 +5,8 @@
 //!                                                         └────── report, deadline ──> failed
 //! ```
 //! Anybody who knows a node's addresses can start a boot. Its host key is therefore trusted only if the collective has
-//! just started a boot of that node, and only one key for each such start.
+//! just started a boot of that node, and only one key for each such start. Any other key replaces neither a trusted one,
+//! nor what a user has put into `pubkeys.ssh`.
 
 use collective_api::revision::OMITTED_NODES;
 use collective_api::{BootClient, DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, STATE_UNTRUSTED};
@@ -18,7 +19,9 @@ use collective_types::name::NodeName;
 use crate::deployment::evidence::{Observed, parse_failed_units};
 use crate::deployment::plans::reports::{FailureReport, host_key, name_list, one_line};
 use crate::deployment::plans::{Deployer, HOST_KEY, plan};
-use crate::deployment::{BootRecord, DeploymentRecord, put, put_json, short_hash, trusts_every_boot};
+use crate::deployment::{
+    BootData, BootRecord, DeploymentRecord, WithheldKey, put, put_json, short_hash, trusts_every_boot, value_of,
+};
 use crate::jobs::withdrawals::Marks;
 use crate::plans::PlannedWrite;
 
@@ -27,6 +30,15 @@ use crate::plans::PlannedWrite;
 const ATTEMPTS_MAX: u8 = 3;
 const REBOOT_LOOP: &str = "it keeps rebooting before the OS is running; see the console";
 const NO_REPORTS: &str = "it has received its boot script; the profile does not report";
+
+impl BootData<'_> {
+    /// Returns the host key of an untrusted boot that was kept out of `pubkeys.ssh`, unless that attribute has changed
+    /// since.
+    pub(crate) fn withheld_host_key(self, node: &NodeName) -> Option<String> {
+        let withheld = self.stored_boot(node)?.withheld_key?;
+        (short_hash(value_of(self.values, node, HOST_KEY).as_bytes()) == withheld.instead_of).then_some(withheld.key)
+    }
+}
 
 impl Deployer<'_> {
     pub(super) fn start_boot(
@@ -140,8 +152,24 @@ impl Deployer<'_> {
             log: String::new(),
             attempts: 1,
             host_key: None,
+            withheld_key: None,
+            earlier_key: self.key_from_boot(node),
             is_untrusted: false,
         }
+    }
+
+    /// Returns the hash of the key in `pubkeys.ssh`, if a boot has reported that key.
+    fn key_from_boot(&self, node: &NodeName) -> Option<String> {
+        let hash = short_hash(self.data.values.node_attribute(node, HOST_KEY)?.as_bytes());
+        let last = self.data.stored_boot(node)?;
+        [last.host_key, last.earlier_key].into_iter().flatten().find(|reported| *reported == hash)
+    }
+
+    /// Returns whether an untrusted boot may put its key into `pubkeys.ssh`.
+    fn may_replace_host_key(&self, node: &NodeName, key: &str) -> bool {
+        let present = value_of(self.data.values, node, HOST_KEY);
+        let is_trusted = self.data.values.node_attribute(node, TRUSTED_HOST_KEY) == Some(present.as_str());
+        present.is_empty() || present == key || (!is_trusted && self.key_from_boot(node).is_some())
     }
 
     pub(super) fn report_boot(
@@ -242,9 +270,18 @@ impl Deployer<'_> {
             None => boot.host_key = Some(hash),
         }
         let is_trusted = self.data.is_boot_expected(node) || trusts_every_boot(self.data.values, node);
+        let mut puts = Vec::new();
+        if is_trusted || self.may_replace_host_key(node, key) {
+            puts.push(put(node, HOST_KEY, Some(key)));
+        } else {
+            // A user of the running node may only claim that it has booted.
+            let instead_of = short_hash(value_of(self.data.values, node, HOST_KEY).as_bytes());
+            boot.withheld_key = Some(WithheldKey { key: key.to_owned(), instead_of });
+        }
+
         // Only images have secrets to withhold.
-        boot.is_untrusted = !is_trusted && self.is_image(&boot);
-        let mut puts = vec![put_json(node, LAST_BOOT, &boot), put(node, HOST_KEY, Some(key))];
+        boot.is_untrusted = !is_trusted && (self.is_image(&boot) || boot.withheld_key.is_some());
+        puts.push(put_json(node, LAST_BOOT, &boot));
         puts.extend(self.clear(node, BOOT_STARTED));
         if is_trusted {
             puts.push(put(node, TRUSTED_HOST_KEY, Some(key)));
@@ -259,7 +296,9 @@ impl Deployer<'_> {
     pub(super) fn trust_host_keys(&self, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
         let mut puts = Vec::new();
         for node in nodes {
-            let key = host_key(self.data.values.node_attribute(node, HOST_KEY).unwrap_or_default()).map_err(|_| {
+            let withheld = self.data.withheld_host_key(node);
+            let present = self.data.values.node_attribute(node, HOST_KEY).unwrap_or_default();
+            let key = host_key(withheld.as_deref().unwrap_or(present)).map_err(|_| {
                 let message = format!("nothing was trusted: {node} has no public key in {HOST_KEY}");
                 Refusal::new(
                     ErrorCode::NotFound,
@@ -268,8 +307,11 @@ impl Deployer<'_> {
                 )
             })?;
             puts.push(put(node, TRUSTED_HOST_KEY, Some(&key)));
-            if let Some(boot) = self.data.last_boot(node).filter(|boot| boot.is_untrusted) {
-                puts.push(put_json(node, LAST_BOOT, &BootRecord { is_untrusted: false, ..boot }));
+            if withheld.is_some() {
+                puts.push(put(node, HOST_KEY, Some(&key)));
+            }
+            if let Some(boot) = self.data.stored_boot(node).filter(|boot| boot.is_untrusted) {
+                puts.push(put_json(node, LAST_BOOT, &BootRecord { is_untrusted: false, withheld_key: None, ..boot }));
             }
         }
         Ok(plan(puts, format!("{} trusted", count(nodes.len(), "host key"))))
