@@ -51,6 +51,7 @@ mod rebalance;
 mod recovery;
 mod redfish;
 mod relay;
+mod released;
 mod remote;
 mod repair;
 mod restoring;
