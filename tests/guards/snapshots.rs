@@ -26,7 +26,6 @@ pub(super) fn planner_of(bench: &Bench) -> Planner {
         roster: state.roster,
         now: bench.now.wall,
         may_delete_expired: true,
-        incompatibility: None,
         down: Default::default(),
         unfit: Default::default(),
         me: state.me,
@@ -43,7 +42,6 @@ pub(super) fn planner_of(bench: &Bench) -> Planner {
         actor: state.actor,
         requester: None,
         time: LogicalTime(u64::MAX / 2),
-        has_format_2: true,
         expects_late_writes: false,
     }
 }

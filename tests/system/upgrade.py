@@ -4,7 +4,7 @@
 usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/system/upgrade.py
 
 OLD contains the programs of the last release. Every acknowledged change must survive, also a downgrade, its backup
-must restore, and joining must work in both directions. UNSUPPORTED contains the programs of release 0.3. Its members must be
+must restore, and joining must work in both directions. UNSUPPORTED contains the programs of release 0.9. Its members must be
 refused with upgrade advice, and their data must survive when they are upgraded.
 """
 
@@ -249,7 +249,7 @@ def check_refused_joining(founder: Member, joiner: Member, programs: tuple[Path,
     founder.start(programs[0])
     joiner.start(programs[1])
     refused = join(joiner, founder)
-    assert refused.returncode == 76 and "upgrade it to 0.5" in refused.stderr, refused
+    assert refused.returncode == 76 and "upgrade through each release" in refused.stderr, refused
 
 
 def check_skipped_release(members: list[Member], spare: Member, programs: Path) -> None:
@@ -261,15 +261,14 @@ def check_skipped_release(members: list[Member], spare: Member, programs: Path) 
 
     first.stop()
     first.start(NEW, ready="show")
-    wait_until("the others are refused", lambda: first.run("check").stdout.count("upgrade it to 0.5") >= 2)
+    wait_until("the others are refused", lambda: first.run("check").stdout.count("upgrade through each release") >= 2)
     second.expect("attrib n1 custom.old=kept")
 
-    # A majority of this release works without the last member, but cannot migrate.
+    # A majority of this release works without the last member.
     second.stop()
     second.start(NEW)
-    wait_until("the third member is refused", lambda: "mgt3 runs release 0.3" in second.run("check").stdout)
+    wait_until("the third member is refused", lambda: "mgt3 runs release 0.9" in second.run("check").stdout)
     wait_until("writes work", lambda: second.run("attrib n1 custom.new=kept").returncode == 0)
-    second.expect("node rename kept other", 76)
 
     for member in members:
         member.stop(crash=member is third)

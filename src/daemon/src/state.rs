@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, anyhow};
 use collective_config::Config;
 use collective_core::life_cycle::Milestone;
-use collective_db::{Documents, Entity, Put};
+use collective_db::{Documents, Entity, LogicalTime, Put, WriteOptions};
 use collective_net::Identity;
 use collective_nodes::attributes::{EVERYTHING, PRESENT};
 use collective_nodes::schema::CANDIDATES;
@@ -289,14 +289,21 @@ pub(super) fn decoy(identity: &Identity) -> Seed {
 fn let_all_manage(documents: &mut Documents, me: MemberId, machine: &dyn Machine) -> anyhow::Result<Vec<StoredRecord>> {
     let group = Entity::Group(GroupName::new(EVERYTHING)?);
     let put = |attribute: &str, value: &str| Put::new(group.clone(), attribute, Some(value.to_owned()));
-    let puts = [put(PRESENT, "1"), put(CANDIDATES, EVERYTHING)];
-    let written = documents.write(&puts, Actor::new(me, random(machine)?), machine.now().wall)?;
-    written.changes.iter().for_each(|change| drop(documents.durable(&change.id)));
-    Ok(written
-        .changes
-        .into_iter()
-        .flat_map(|change| persist::encode(Record::Change { id: change.id, bytes: change.bytes }))
-        .collect())
+    let mut puts = vec![put(PRESENT, "1"), put(CANDIDATES, EVERYTHING)];
+    // With nothing to migrate, this only marks the documents as being in format 2.
+    puts.extend(documents.values().migration_step());
+
+    // The earliest logical time, so that the default loses against every other write.
+    let options = WriteOptions { time: LogicalTime::NONE.next(), ..WriteOptions::default() };
+    let actor = Actor::new(me, random(machine)?);
+    let mut records = Vec::from_iter(persist::encode(Record::DocumentFormat2));
+    for batch in documents.cut_with(puts, options)? {
+        for change in documents.write_batch(&batch, actor, machine.now().wall, None)?.changes {
+            documents.durable(&change.id);
+            records.extend(persist::encode(Record::Change { id: change.id, bytes: change.bytes }));
+        }
+    }
+    Ok(records)
 }
 
 /// Creates the first roster of a new collective.

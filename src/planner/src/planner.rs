@@ -53,8 +53,6 @@ pub struct Planner {
     pub now: WallTime,
     /// Whether `now` is reliable enough to delete records by their age.
     pub may_delete_expired: bool,
-    /// Why a member is refused because of its release, if any is.
-    pub incompatibility: Option<String>,
     /// The members that are down.
     pub down: BTreeSet<MemberId>,
     /// The members that run, but cannot do their work.
@@ -76,9 +74,8 @@ pub struct Planner {
     pub voter_pool: VoterPool,
     pub actor: Actor,
     pub requester: Option<Requester>,
-    /// The logical time of the write, and whether documents already have such times.
+    /// The logical time of the write.
     pub time: LogicalTime,
-    pub has_format_2: bool,
     /// Whether a member may have unconfirmed writes that are not here.
     pub expects_late_writes: bool,
 }
@@ -136,7 +133,8 @@ impl Planner {
         if is_job_request(request.previewed()) {
             return self.plan_job_request(request);
         }
-        if request.lock() == Some(Lock::Nodes) && self.is_migration_due(&request)? {
+        // Data in document format 1 may have unfinished renames, which a change of nodes must not meet.
+        if request.lock() == Some(Lock::Nodes) && !self.values.is_migrated() {
             return self.write_first(self.values.migration_step(), request);
         }
         if matches!(request, Request::AddSite { .. } | Request::ChangeSite { .. }) {
@@ -169,7 +167,7 @@ impl Planner {
         let is_import = matches!(request, Request::ImportParsed { .. });
         let changes_entities = request.lock() == Some(Lock::Nodes);
         // An import removes nothing, and is too large to copy.
-        let may_remove = (changes_entities && self.has_format_2 && !is_import).then(|| request.clone());
+        let may_remove = (changes_entities && !is_import).then(|| request.clone());
         let mut plan = match (self.plan_and_review(request), &copy) {
             (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),
             (planned, _) => planned?,
@@ -313,23 +311,6 @@ impl Planner {
         })
     }
 
-    /// Returns whether a step of the migration to document format 2 must be written before a request.
-    ///
-    /// The migration does not begin while a member is refused because of its release. That member may still be linked
-    /// to one of an older release, which would pass changes on to it that it misreads.
-    fn is_migration_due(&self, request: &Request) -> Result<bool, Refusal> {
-        match &self.incompatibility {
-            Some(advice) if !self.has_format_2 => match request {
-                // These need the stable IDs of format 2.
-                Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::AddSite { .. } => {
-                    Err(Refusal::new(ErrorCode::VersionMismatch, advice, "for details: collective check"))
-                }
-                _ => Ok(false),
-            },
-            _ => Ok(!self.values.is_migrated()),
-        }
-    }
-
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
         let changed = Some(self.would_change(&plan));
@@ -344,11 +325,7 @@ impl Planner {
         puts.splice(..0, redefined);
         puts.extend(plan.unreported);
         keep_newest_records(&mut puts, |node| self.record(node));
-        let options = if self.has_format_2 {
-            WriteOptions { time: self.time, leaves_tombstones: true, rewrites: !unchanged.is_empty() }
-        } else {
-            WriteOptions::default()
-        };
+        let options = WriteOptions { time: self.time, leaves_tombstones: true, rewrites: !unchanged.is_empty() };
         puts.extend(unchanged);
         let batches = self.values.cut(puts, options).map_err(|error| refuse_write(&error))?;
         let response = Done { message, notes, change, changed, ..Done::default() };
@@ -391,11 +368,6 @@ impl Planner {
             groups: groups.into_iter().map(str::to_owned).collect(),
             undo,
         }
-    }
-
-    /// Returns the logical time of the write, or none while the documents are in format 1.
-    pub(crate) const fn time_in_format(&self) -> LogicalTime {
-        if self.has_format_2 { self.time } else { LogicalTime::NONE }
     }
 
     /// Returns the user who sent the request; `None` for an administrator.

@@ -1,19 +1,27 @@
-//! Recognizes the releases that cannot work together with this one.
-//!
-//! They can only be recognized by their version. The features of a supported member follow from its capabilities.
+//! Recognizes the releases that cannot work together with this one. A member works with the previous release.
 
-/// The releases that elect other managers at sites, or cannot read the documents at all.
-const UNSUPPORTED: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];
+/// The oldest release whose members may be linked or admitted, as its major and minor number.
+const OLDEST: (u32, u32) = (0, 10);
 
-/// Returns whether a member that runs this release may be linked or admitted.
+/// Returns whether a member that runs this release may be linked or admitted. A later release decides that itself.
 pub fn is_supported(software: &str) -> bool {
-    !UNSUPPORTED.iter().any(|release| software.starts_with(release))
+    major_and_minor(software).is_none_or(|release| release >= OLDEST)
+}
+
+fn major_and_minor(software: &str) -> Option<(u32, u32)> {
+    let mut numbers = software.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// Returns why a member is refused, with upgrade advice; `None` if its release is supported.
 pub fn incompatibility(name: &str, software: &str) -> Option<String> {
-    (!is_supported(software))
-        .then(|| format!("{name} runs release {software}, which is no longer supported; upgrade it to 0.5 or later"))
+    let (major, minor) = OLDEST;
+    (!is_supported(software)).then(|| {
+        format!(
+            "{name} runs release {software}, which is older than {major}.{minor}; upgrade through each release, or stop \
+             all members and upgrade them together"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -21,11 +29,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases_before_0_5_are_unsupported() {
-        for software in ["0.1.0", "0.2.7", "0.3.0", "0.3.1-rc1", "0.4.0"] {
-            assert!(!is_supported(software), "{software}");
+    fn only_releases_before_the_previous_one_are_refused() {
+        for software in ["0.1.0", "0.3.1-rc1", "0.5.0", "0.9.0", "0.9.12"] {
+            assert!(incompatibility("mgt2", software).is_some(), "{software}");
         }
-        for software in ["0.5.0", "0.10.0", "0.31.0", "1.0.3"] {
+        for software in ["0.10.0", "0.10.0-rc1", env!("CARGO_PKG_VERSION"), "0.31.0", "1.0.3"] {
             assert_eq!(incompatibility("mgt2", software), None);
         }
     }

@@ -345,7 +345,7 @@ impl Core {
         let Some(Changes { status, pages }) = driver.rollout.take_changes(time.0, now, token_of) else { return };
         let pages = pages.into_iter().map(|(number, nodes)| driver.name.put_page(number, status.term, nodes));
         let puts = pages.chain([driver.name.put_status(&status)]).collect();
-        let options = WriteOptions { time: self.data.in_format(time), ..WriteOptions::default() };
+        let options = WriteOptions { time, ..WriteOptions::default() };
         let Ok(batches) = self.data.documents.cut_with(puts, options) else { return driver.on_stored(&self.cx, false) };
         let write = NewWrite {
             batches: requested_by(None, batches),

@@ -244,11 +244,6 @@ impl OnConfirmed {
 }
 
 impl Data {
-    /// Returns a logical time for a write, or none while the documents are in format 1.
-    pub(crate) fn in_format(&self, time: LogicalTime) -> LogicalTime {
-        if self.documents.has_logical_times() { time } else { LogicalTime::NONE }
-    }
-
     /// Writes a few internal values, and performs `then` once they are replicated as `wait` requires.
     ///
     /// A refusal when the puts cannot be written at all. Nothing is stored in this case.
@@ -279,7 +274,7 @@ impl Data {
             Entity::Node(node) => Some(values.node_id(node)),
             Entity::Group(_) | Entity::Settings => None,
         }));
-        match self.documents.cut_with(puts, WriteOptions { time: self.in_format(time), ..WriteOptions::default() }) {
+        match self.documents.cut_with(puts, WriteOptions { time, ..WriteOptions::default() }) {
             Ok(batches) => {
                 let batches = requested_by(then.request(), batches);
                 let until = cx.now.boot + within;

@@ -50,7 +50,6 @@ impl CoreView<'_> {
             roster: cx.roster.clone(),
             now: cx.now.wall,
             may_delete_expired: self.may_delete_expired(cx.now),
-            incompatibility: cx.incompatible.values().next().cloned(),
             down: cx.roster.ids().filter(|id| !self.is_live(*id)).collect(),
             unfit: cx.roster.ids().filter(|id| self.peers.condition(cx, *id).fitness.is_disabled()).collect(),
             me: cx.me,
@@ -68,7 +67,6 @@ impl CoreView<'_> {
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),
             time,
-            has_format_2: data.documents.has_logical_times(),
             expects_late_writes: cx.roster.ids().any(|id| self.is_silent(id)),
         }
     }

@@ -290,7 +290,7 @@ impl Planner {
         job: &StoredJob,
     ) -> Result<Plan, Refusal> {
         // Deleted jobs leave no tombstones. Any of their values that arrive late simply expire again.
-        let options = WriteOptions { time: self.time_in_format(), ..WriteOptions::default() };
+        let options = WriteOptions { time: self.time, ..WriteOptions::default() };
         Ok(Plan::Write(PreparedWrite {
             batches: self.values.cut(puts, options).map_err(|error| refuse_write(&error))?,
             wait: Wait::Majority,

@@ -59,11 +59,11 @@ fn link(lone: &mut Lone, software: &str) {
     lone.finish_saves();
 }
 
-/// Returns a member with the node n1 in document format 1, and the nonvoting member mgt2.
-fn unmigrated() -> Lone {
+/// Returns a member with the node n1, and the nonvoting member mgt2, whose release is too old.
+fn with_refused_member() -> Lone {
     let mut lone = Lone::start();
-    assert_eq!(join(&mut lone, "0.5.0"), None);
-    link(&mut lone, "0.3.0");
+    assert_eq!(join(&mut lone, "0.10.0"), None);
+    link(&mut lone, "0.9.0");
     lone.define("n1");
     lone.finish_saves();
     lone
@@ -78,14 +78,14 @@ fn version_skew(lone: &Lone) -> Vec<String> {
 fn the_timing_changes_although_a_member_is_away() {
     let mut lone = Lone::start();
     assert_eq!(set_timing(&mut lone, "moon"), Some(ErrorCode::Usage));
-    assert_eq!(join(&mut lone, "0.5.0"), None);
+    assert_eq!(join(&mut lone, "0.10.0"), None);
     assert_eq!(set_timing(&mut lone, "wan"), None);
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
 }
 
 #[test]
-fn a_release_before_0_5_cannot_join() {
-    for software in ["0.1.0", "0.2.0", "0.3.0", "0.4.0"] {
+fn a_release_before_0_10_cannot_join() {
+    for software in ["0.1.0", "0.5.0", "0.9.3"] {
         let mut lone = Lone::start();
         assert_eq!(join(&mut lone, software), Some(76));
         assert_eq!(lone.core.view().roster().len(), 1);
@@ -93,46 +93,34 @@ fn a_release_before_0_5_cannot_join() {
 }
 
 #[test]
-fn a_release_before_0_5_is_not_linked_until_it_is_upgraded() {
-    let mut lone = unmigrated();
+fn a_release_before_0_10_is_not_linked_until_it_is_upgraded() {
+    let mut lone = with_refused_member();
     assert!(lone.core.cx.links.is_empty());
-    let advice = "mgt2 runs release 0.3.0, which is no longer supported; upgrade it to 0.5 or later";
+    let advice = "mgt2 runs release 0.9.0, which is older than 0.10; upgrade through each release, or stop all members \
+                  and upgrade them together";
     assert_eq!(version_skew(&lone), [advice]);
     assert_eq!(lone.core.view().incompatible_majority(), None, "it has no vote");
 
-    link(&mut lone, "0.5.0");
+    link(&mut lone, "0.10.0");
     assert_eq!(lone.core.cx.links.len(), 1);
     assert!(version_skew(&lone).is_empty());
 }
 
 #[test]
 fn the_messages_and_gossip_of_a_refused_member_are_ignored() {
-    let mut lone = unmigrated();
+    let mut lone = with_refused_member();
     let newer = lone.core.view().roster().next(&Change::SetTiming { timing: Timing::WAN }, WallTime(1_000_000));
     let message = Message::Epoch(Box::new(EpochMessage::Decided { roster: newer.expect("a valid change") }));
     lone.handle(Event::Received { peer: OTHER_KEY, message: message.clone() });
-    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: Facts { software: "0.3.0".into(), ..Facts::default() } });
+    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: Facts { software: "0.9.0".into(), ..Facts::default() } });
     lone.finish_saves();
     assert_ne!(lone.core.view().roster().timing, Timing::WAN);
     assert!(lone.core.peers.facts.is_empty());
 
-    link(&mut lone, "0.5.0");
+    link(&mut lone, "0.10.0");
     lone.handle(Event::Received { peer: OTHER_KEY, message });
     lone.finish_saves();
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
-}
-
-#[test]
-fn the_migration_waits_for_the_upgrade_of_a_refused_member() {
-    let mut lone = unmigrated();
-    let rename = Request::RenameNode { node: "n1".parse().expect("a name"), to: "web".parse().expect("a name") };
-    let Response::Error(refused) = ask(&mut lone, rename.clone()) else { panic!("the node was renamed") };
-    assert_eq!(refused.error.code, ErrorCode::VersionMismatch);
-    assert!(!lone.core.view().documents().has_logical_times());
-
-    link(&mut lone, "0.5.0");
-    assert!(matches!(ask(&mut lone, rename), Response::Done(_)));
-    assert!(lone.core.view().documents().values().is_migrated());
 }
 
 #[test]

@@ -127,7 +127,7 @@ impl Core {
             }
             Plan::CreateKey(subject) => {
                 let puts = self.data.make_key(&self.cx, &self.peers)?;
-                let time = self.data.in_format(self.cx.clock.tick(self.cx.now.boot));
+                let time = self.cx.clock.tick(self.cx.now.boot);
                 let batches = self.data.documents.cut_with(puts, WriteOptions { time, ..WriteOptions::default() });
                 write.add_preparation(self.view(), request, batches.map_err(|error| refuse_write(&error))?)?;
                 entry.subject = Some(subject);

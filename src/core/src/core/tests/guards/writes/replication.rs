@@ -167,9 +167,9 @@ fn the_event_of_a_write_names_up_to_five_values_and_no_internal_ones() {
 }
 
 #[test]
-fn a_change_is_pushed_before_it_is_durable_and_keeps_the_documents_in_format_1() {
+fn a_change_is_pushed_before_it_is_durable_and_has_a_logical_time() {
     let mut core = linked(six_members());
     core.write_unchecked(vec![put_on_n1("custom.a")]);
     assert!(matches!(sent_to(&mut core, 6)[..], [SyncMessage::Changes(_)]));
-    assert!(!core.data.documents.has_logical_times());
+    assert!(core.data.documents.has_logical_times());
 }
