@@ -11,6 +11,7 @@ use collective_config::Profile;
 use collective_types::name::{GroupName, SiteName};
 use collective_types::planted::PlantedBug;
 use collective_types::roster::{Role, Timing};
+use collective_types::text::decode;
 use serde::{Deserialize, Serialize};
 
 use crate::check::Rule;
@@ -551,7 +552,8 @@ pub(crate) fn find(named: &str) -> anyhow::Result<Scenario> {
         let hint = like.map_or_else(String::new, |name| format!("did you mean {name}? "));
         bail!("there is no scenario and no file {named}; {hint}`collective-sim list` names the scenarios");
     }
-    let text = std::fs::read_to_string(named).with_context(|| format!("cannot read {named}"))?;
+    let bytes = std::fs::read(named).with_context(|| format!("cannot read {named}"))?;
+    let text = decode(&bytes).with_context(|| format!("cannot read {named}"))?;
     let mut scenario = parse_file(named, &text)?;
     if !scenario.source.has("name")
         && let Some(stem) = Path::new(named).file_stem()

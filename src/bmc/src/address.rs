@@ -1,6 +1,8 @@
 //! Parses a BMC address: a host with an optional port (`10.0.1.1:623`), or a URL
 //! (`redfish://bmc1/redfish/v1/Systems/1`).
 
+use collective_types::url::{UrlParts, split_port};
+
 use super::{CommandError, Method};
 
 /// The parts of a BMC address.
@@ -16,17 +18,17 @@ pub(super) struct Address<'a> {
 impl<'a> Address<'a> {
     /// Reads a host, perhaps with a port, or a URL.
     pub(super) fn parse(text: &'a str) -> Result<Self, CommandError> {
-        let Some((scheme, rest)) = text.split_once("://") else {
+        let url = UrlParts::split(text);
+        let Some(scheme) = url.scheme else {
             let (host, port) = with_port(text);
             return Ok(Self { host, port, method: None, system: None });
         };
         let wrong = |what: &str| Err(CommandError::Usage(format!("the BMC URL {what}")));
-        let rest = rest.split(['?', '#']).next().unwrap_or_default();
-        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-        if rest.contains('@') {
+        // A password may contain a slash.
+        if url.credentials.is_some() || url.path.contains('@') {
             return wrong("must not contain a user name; set bmcuser and bmcpass instead");
         }
-        let (host, port) = with_port(host);
+        let (host, port) = with_port(url.address);
         if host.is_empty() {
             return wrong("has no host name");
         }
@@ -40,21 +42,14 @@ impl<'a> Address<'a> {
         };
         // The password is never sent without TLS, so port 80 of an HTTP URL is ignored.
         let port = port.filter(|port| *port != 80 || !has("http"));
-        let system = path.split('/').skip_while(|part| !part.eq_ignore_ascii_case("Systems")).nth(1);
-        Ok(Self { host, port, method: Some(method), system: system.filter(|system| !system.is_empty()) })
+        Ok(Self { host, port, method: Some(method), system: url.redfish_system() })
     }
 }
 
-/// Separates a port from an address, as in `10.0.1.1:623` and `[2001:db8::1]:623`. A bare IPv6 address has none.
-fn with_port(host: &str) -> (&str, Option<u16>) {
-    let bare = |host: &str| host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).is_some();
-    match host.rsplit_once(':') {
-        Some((name, port)) if !name.contains(':') || bare(name) => match port.parse() {
-            Ok(port) => (name.trim_matches(['[', ']']), Some(port)),
-            Err(_) => (host, None),
-        },
-        _ => (host.trim_matches(['[', ']']), None),
-    }
+/// Separates the port from an address. With an invalid port, the whole text is the host, which then does not resolve.
+fn with_port(address: &str) -> (&str, Option<u16>) {
+    let (host, port) = split_port(address);
+    port.map(str::parse).transpose().map_or((address, None), |port| (host, port))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use collective_types::subnet::Subnet;
+use collective_types::url::UrlParts;
 use serde_json::{Value, json};
 
 use crate::{Answer, CommandError, IPMI_PORT, ipmi, redfish, usage};
@@ -153,8 +154,8 @@ fn announced_port(response: &str) -> Option<u16> {
     if !header("ST")?.starts_with(SSDP_SERVICE) {
         return None;
     }
-    let authority = header("AL").or_else(|| header("LOCATION")).and_then(|url| url.split('/').nth(2));
-    Some(authority.and_then(|authority| authority.rsplit_once(':')?.1.parse().ok()).unwrap_or(HTTPS_PORT))
+    let url = header("AL").or_else(|| header("LOCATION")).unwrap_or_default();
+    Some(UrlParts::split(url).port.and_then(|port| port.parse().ok()).unwrap_or(HTTPS_PORT))
 }
 
 #[cfg(test)]

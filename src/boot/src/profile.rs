@@ -1,11 +1,13 @@
 //! Reads a profile from a directory: `profile.toml`, the large files that it lists, and all other files as templates.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use collective_api::{OsProfile, ProfileFile, ProfileKind};
+use collective_types::text::decode;
 use serde::Deserialize;
 
 use crate::store::hash;
@@ -129,12 +131,14 @@ fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read = open_regular(path).and_then(|file| file.take(TEXT_BYTES_MAX + 1).read_to_end(&mut bytes));
     let length = read.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    match String::from_utf8(bytes) {
-        Ok(text) if length as u64 <= TEXT_BYTES_MAX => Ok(text.trim_start_matches('\u{feff}').to_owned()),
-        _ => Err(format!(
-            "{} is not UTF-8 text of up to {} KiB; list large files under [files] in {MANIFEST}",
-            path.display(),
-            TEXT_BYTES_MAX >> 10
-        )),
+    if length as u64 > TEXT_BYTES_MAX {
+        let limit = TEXT_BYTES_MAX >> 10;
+        return Err(format!(
+            "{} is larger than {limit} KiB; list large files under [files] in {MANIFEST}",
+            path.display()
+        ));
     }
+    decode(&bytes).map(Cow::into_owned).map_err(|error| {
+        format!("{}, {error}, or list it under [files] in {MANIFEST} to serve it unchanged", path.display())
+    })
 }

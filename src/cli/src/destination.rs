@@ -1,6 +1,6 @@
 //! Selects the daemon that commands talk to: the one at a local socket, or members on other hosts.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use collective_api::{ErrorCode, Refusal, TokenText, token_name};
@@ -9,6 +9,7 @@ use collective_client::tls::Trust;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_client::{Client, ClientError};
 use collective_config::{Environment, RUNTIME_DIR};
+use collective_types::text::decode;
 use serde::{Deserialize, Serialize};
 
 /// The client's configuration file, below the user's configuration directory.
@@ -123,7 +124,7 @@ fn read_token(path: &Path) -> Result<String, Refusal> {
         return Err(misconfigured(Path::new("the token file"), "the setting must name a file, not the token itself"));
     }
     let text = read_settings(path).map_err(|error| misconfigured(path, error))?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     match lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()[..] {
         [token] if token_name(token).is_some() => Ok(token.to_owned()),
         _ => Err(misconfigured(
@@ -144,11 +145,12 @@ fn misconfigured(path: &Path, cause: impl std::fmt::Display) -> Refusal {
 /// Reads a small file of settings.
 fn read_settings(path: &Path) -> std::io::Result<String> {
     const BYTES_MAX: u64 = 64 << 10;
-    let text = std::io::read_to_string(std::io::Read::take(std::fs::File::open(path)?, BYTES_MAX + 1))?;
-    if text.len() as u64 > BYTES_MAX {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
         return Err(std::io::Error::other(format!("it is larger than {} KiB", BYTES_MAX >> 10)));
     }
-    Ok(text)
+    Ok(decode(&bytes).map_err(std::io::Error::other)?.into_owned())
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Reads the input of commands: files, and lines on stdin.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use collective_api::ErrorCode;
 use collective_types::invite_token::{InviteToken, TokenError};
+use collective_types::text::{decode, with_line_feeds};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::context::{Context, Failure, refuse};
@@ -40,6 +42,14 @@ impl Read for TimedReader<'_> {
     }
 }
 
+/// Returns the text of a file, with line feeds as its line ends.
+fn decode_file(path: &Path, bytes: &[u8]) -> Result<String, Failure> {
+    match decode(bytes) {
+        Ok(text) => Ok(with_line_feeds(text).into_owned()),
+        Err(error) => Err(refuse(ErrorCode::BadData, format!("{}, {error}", path.display()), "")),
+    }
+}
+
 impl Context<'_, '_> {
     /// Reads a line of at most 64 KiB from stdin. The lines of a token that a mail program wrapped are joined.
     pub(super) fn read_line(&mut self) -> Result<String, Failure> {
@@ -62,18 +72,16 @@ impl Context<'_, '_> {
         while line.len() < 64 << 10 && self.io.stdin.read(&mut byte).map_err(failed)? == 1 && byte != *b"\n" {
             line.push(byte[0]);
         }
-        let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
-        let text = std::str::from_utf8(line).map(str::to_owned);
-        text.map_err(|_| refuse(ErrorCode::BadData, "stdin is not valid UTF-8 text", ""))
+        // A carriage return may be part of a password.
+        decode(&line)
+            .map(Cow::into_owned)
+            .map_err(|error| refuse(ErrorCode::BadData, format!("stdin is {}", error.cause()), ""))
     }
 
     /// Reads a whole text of at most `limit` bytes; `-` is stdin. Whatever editor saved it, lines end with a line feed.
     /// The lines of a wrapped token are joined.
     pub(super) fn read_file(&mut self, path: &Path, limit: u64) -> Result<String, Failure> {
-        let bytes = self.read_bytes(path, limit)?;
-        let text = collective_inventory::text_of(&bytes).map_err(|cause| {
-            refuse(ErrorCode::BadData, format!("{}: {cause}", path.display()), "save the file as plain text in UTF-8")
-        })?;
+        let text = decode_file(path, &self.read_bytes(path, limit)?)?;
         // Mail programs wrap a token, and begin each quoted line with a `>`.
         let joined: String = text.split_whitespace().filter(|word| *word != ">").collect();
         Ok(if joined.len() < 1024 && InviteToken::parse(&joined).is_ok() { joined } else { text })
@@ -85,9 +93,7 @@ impl Context<'_, '_> {
             let hint = "give the path of a file, such as one in /usr/share/doc/collective/examples";
             return Err(refuse(ErrorCode::BadData, format!("cannot read {}: no such file", path.display()), hint));
         }
-        String::from_utf8(self.read_bytes(path, DEFINITION_BYTES_MAX)?).map_err(|_| {
-            refuse(ErrorCode::BadData, format!("{}: the file is not valid UTF-8; save it as UTF-8", path.display()), "")
-        })
+        decode_file(path, &self.read_bytes(path, DEFINITION_BYTES_MAX)?)
     }
 
     /// Reads a whole file of at most `limit` bytes; `-` is stdin.

@@ -15,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal, Request, Response, TokenText, token_user};
+use collective_types::url::UrlParts;
 use hyper::header::HeaderValue;
 
 use crate::liveness::Probe;
@@ -36,11 +37,10 @@ impl FromStr for Host {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (user, address) = authority.rsplit_once('@').map_or((None, authority), |(user, rest)| (Some(user), rest));
-        let path = Some(path).filter(|path| path.len() > 1);
-        match (scheme, split_port(address)) {
+        let url = UrlParts::split(text);
+        let user = url.credentials;
+        let path = (url.path.len() > 1).then_some(url.path);
+        match (url.scheme.unwrap_or("https"), valid_address(&url)) {
             ("https", Some((host, port))) if user.is_none() && path.is_none() => {
                 Ok(Self::Https(host.to_owned(), port.unwrap_or(HTTPS_PORT)))
             }
@@ -53,13 +53,13 @@ impl FromStr for Host {
     }
 }
 
-/// Splits a host name or an IP address from its port. An IPv6 address needs brackets only before a port.
-fn split_port(address: &str) -> Option<(&str, Option<u16>)> {
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port.parse().ok()?)),
-        _ => (address, None),
-    };
-    let host = host.trim_matches(['[', ']']);
+/// Returns the host and the port of a URL that has neither a query nor a fragment.
+fn valid_address<'a>(url: &UrlParts<'a>) -> Option<(&'a str, Option<u16>)> {
+    if !url.query.is_empty() || !url.fragment.is_empty() {
+        return None;
+    }
+    let host = url.host;
+    let port = url.port.map(str::parse).transpose().ok()?;
     let is_valid = host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_:".contains(letter));
     (is_valid && !host.is_empty() && !host.starts_with('-')).then_some((host, port))
 }

@@ -5,19 +5,15 @@ use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use encoding_rs::Encoding;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::OFlags;
+use collective_types::text::decode;
+use rustix::fs::{OFlags, fcntl_setfl};
 use serde::Deserialize;
 
 use super::{ConfigError, FullLayer, address};
 
 /// The maximum size of a file in bytes. A real one has a few thousand.
 const BYTES_MAX: u64 = 1 << 20;
-/// How long to wait for the content of a pipe.
-const PIPE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Reads one configuration file.
 ///
@@ -35,9 +31,11 @@ pub(super) fn read(path: &Path) -> Result<FullLayer, ConfigError> {
             _ => error.to_string(),
         })
     })?;
-    let text = text_of(&bytes).map_err(|(at, message)| {
-        let (line, column) = place(&String::from_utf8_lossy(&bytes[..at]));
-        ConfigError::Parse { path: path.to_owned(), line, column, message }
+    let text = decode(&bytes).map_err(|error| ConfigError::Parse {
+        path: path.to_owned(),
+        line: error.line,
+        column: 1,
+        message: error.cause(),
     })?;
     parse(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
@@ -79,63 +77,28 @@ fn place(before: &str) -> (usize, usize) {
     (before.matches('\n').count() + 1, last.chars().count() + 1)
 }
 
-/// Reads all bytes, with limits on the size and the time.
+/// Reads all bytes, up to the limit.
 fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     // Without O_NONBLOCK, opening a pipe blocks until it has a writer.
-    let mut file = File::options().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)?;
+    let file = File::options().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)?;
+    fcntl_setfl(&file, OFlags::empty())?;
     let found = file.metadata()?;
     if found.is_dir() {
         return Err(io::Error::other("it is a directory; specify a file"));
     }
-    if found.len() > BYTES_MAX {
-        return Err(too_long());
-    }
+
     let mut bytes = Vec::new();
-    let until = Instant::now() + PIPE_WITHIN;
-    loop {
-        match (&mut file).take(BYTES_MAX + 1 - bytes.len() as u64).read_to_end(&mut bytes) {
-            Ok(_) if bytes.len() as u64 > BYTES_MAX => return Err(too_long()),
-            Ok(_) if bytes.is_empty() && found.file_type().is_fifo() => {
-                return Err(io::Error::other("it is a named pipe with no writer"));
-            }
-            Ok(_) => return Ok(bytes),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => wait_for_more(&file, until)?,
-            Err(error) => return Err(error),
-        }
+    file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "it exceeds the limit of {} MiB for a configuration file",
+            BYTES_MAX >> 20
+        )));
     }
-}
-
-fn too_long() -> io::Error {
-    io::Error::other(format!("it exceeds the limit of {} MiB for a configuration file", BYTES_MAX >> 20))
-}
-
-fn wait_for_more(file: &File, until: Instant) -> io::Result<()> {
-    let left = Timespec::try_from(until.saturating_duration_since(Instant::now())).map_err(io::Error::other)?;
-    if poll(&mut [PollFd::new(file, PollFlags::IN)], Some(&left))? == 0 {
-        return Err(io::Error::other(format!("no data arrived within {} s", PIPE_WITHIN.as_secs())));
+    if bytes.is_empty() && found.file_type().is_fifo() {
+        return Err(io::Error::other("it is a named pipe with no writer"));
     }
-    Ok(())
-}
-
-/// Returns the text without its byte-order mark, or the position where it is not text. Windows writes this mark, which
-/// also identifies UTF-16.
-fn text_of(bytes: &[u8]) -> Result<String, (usize, String)> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((encoding_rs::UTF_8, 0));
-    if let Some(at) = bytes.iter().position(|byte| *byte == 0)
-        && encoding == encoding_rs::UTF_8
-    {
-        return Err((at, "binary data; the configuration must be a UTF-8 text file".to_owned()));
-    }
-    if encoding == encoding_rs::UTF_8 {
-        return match std::str::from_utf8(&bytes[mark..]) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(error) => Err((mark + error.valid_up_to(), "invalid UTF-8; save the file as UTF-8".to_owned())),
-        };
-    }
-    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]) {
-        Some(text) => Ok(text.into_owned()),
-        None => Err((0, format!("invalid {}; save the file as UTF-8", encoding.name()))),
-    }
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -166,8 +129,8 @@ mod tests {
 
     #[test]
     fn an_invalid_file_is_rejected_with_the_cause() {
-        assert_eq!(wrong(b"\x7fELF\x02\x01\0"), "FILE:1:7: binary data; the configuration must be a UTF-8 text file");
-        assert_eq!(wrong(b"name = 'a'\n# f\xfcr\n"), "FILE:2:4: invalid UTF-8; save the file as UTF-8");
+        assert_eq!(wrong(b"\x7fELF\x02\x01\0"), "FILE:1:1: not UTF-8; save it as UTF-8");
+        assert_eq!(wrong(b"name = 'a'\n# f\xfcr\n"), "FILE:2:1: not UTF-8; save it as UTF-8");
         assert!(wrong(b"log = 'loud'\n").starts_with("FILE:1:7: unknown log level \"loud\"; use off, error,"));
         for (line, correction) in [
             ("log = info", "log = \"info\""),
@@ -199,7 +162,7 @@ mod tests {
         // Opened for reading and writing, so that opening does not block.
         let mut writer = File::options().read(true).write(true).open(&pipe).expect("a pipe");
         let late = std::thread::spawn(move || {
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(std::time::Duration::from_millis(50));
             io::Write::write_all(&mut writer, b"name = 'mgt7'\n").expect("there is room");
         });
         assert_eq!(read(&pipe).expect("valid").name.expect("given").as_str(), "mgt7");

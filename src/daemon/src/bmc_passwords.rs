@@ -21,6 +21,7 @@ use collective_nodes::noderange;
 use collective_nodes::schema::bmc_password::{ACTION, CHANGED, CURRENT, NEXT, PENDING, REQUESTED, SHARED_ACCOUNT};
 use collective_nodes::schema::{CONTROLLER, address};
 use collective_types::name::NodeName;
+use collective_types::url::UrlParts;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -230,14 +231,10 @@ fn value<'a>(node: &'a EntityAttributes, name: &str) -> Option<&'a str> {
 /// Returns one spelling for each BMC. Its accounts are the same over IPMI and Redfish, so their default ports are left
 /// out.
 fn bmc_address(host: &str, port: Option<&str>) -> String {
-    let host = address::without_url(host).split('/').next().unwrap_or_default().to_ascii_lowercase();
-    let (host, own_port) = match host.rsplit_once(':') {
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, Some(port)),
-        _ => (host.as_str(), None),
-    };
+    let url = UrlParts::split(host);
     let number = |port: Option<&str>| port?.parse::<u16>().ok();
-    let port = number(port).or(number(own_port)).filter(|port| ![443, 623].contains(port));
-    format!("{} {}", host.trim_matches(['[', ']']), port.unwrap_or(0))
+    let port = number(port).or(number(url.port)).filter(|port| ![443, 623].contains(port));
+    format!("{} {}", url.host.to_ascii_lowercase(), port.unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use std::time::Duration;
 use collective_api::{ErrorCode, LOGIN_PAUSED, Refusal};
 use collective_nodes::addresses::bmc_key;
 use collective_types::name::NodeName;
+use collective_types::url::UrlParts;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep};
 
@@ -111,7 +112,7 @@ impl Logins {
         let variable = |name: &str| invocation.env.get(name).map_or("", String::as_str);
         // An account may work with one protocol and not with the other.
         let is_redfish =
-            host.split_once("://").map_or(variable("BMC_METHOD") == "redfish", |(scheme, _)| scheme != "ipmi");
+            UrlParts::split(host).scheme.map_or(variable("BMC_METHOD") == "redfish", |scheme| scheme != "ipmi");
         let (bmc, protocol) = (bmc_key(host, variable("BMC_PORT")), if is_redfish { "redfish" } else { "ipmi" });
         let passwords = ["BMC_PASSWORD", "BMC_NEXT_PASSWORD", "BMC_KG"].map(variable);
         let key = [bmc.as_str(), protocol, user].into_iter().chain(passwords).map(str::to_owned).collect();

@@ -26,6 +26,7 @@ use collective_net::{Identity, NetConfig, Switch};
 use collective_protocols::fitness::Faults;
 use collective_store::{OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
 use collective_types::name::{MemberName, NodeName};
+use collective_types::text::decode;
 use collective_types::time::{Instant, Now, WallTime};
 use futures_util::future::BoxFuture;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -97,7 +98,7 @@ pub trait Machine: fmt::Debug + Send + Sync {
     /// # Errors
     /// When the file cannot be read.
     fn read_token(&self, file: &Path) -> io::Result<String> {
-        fs_err::read_to_string(file)
+        Ok(decode(&fs_err::read(file)?).map_err(io::Error::other)?.into_owned())
     }
 
     /// Returns when the daemon first started from this copy of its state directory; none if it is the original.

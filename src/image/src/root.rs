@@ -98,7 +98,8 @@ impl Root {
     /// Returns the text of a file; an empty one if it cannot be read.
     pub(crate) fn text(&self, path: &str) -> String {
         let content = self.find([path]).and_then(|path| read_limited(&path, fs::File::open(&path).ok()?).ok());
-        content.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default()
+        // A name in Latin-1 must not hide the rest of /etc/passwd.
+        String::from_utf8_lossy(&content.unwrap_or_default()).into_owned()
     }
 }
 

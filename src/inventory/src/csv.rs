@@ -1,5 +1,7 @@
 //! Imports text tables, and detects their delimiter: comma, semicolon, tab, pipe or aligned whitespace.
 
+use std::borrow::Cow;
+
 use super::builder::InventoryBuilder;
 use super::grid::{self, CELLS_MAX, HEADER_LINES, Line};
 use super::table::Table;
@@ -22,6 +24,7 @@ pub(super) enum Split {
 /// Finds the best way to split a text, and the number of known columns in its header. Returns `None` if it is not a
 /// table.
 pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)> {
+    let text = &*without_row_quotes(text);
     let separators = named_separator(text).map_or(SEPARATORS.to_vec(), |named| vec![named]).into_iter().map(Split::At);
     let judged = separators.chain((0..5).map(Split::Aligned)).filter_map(|split| {
         let (lines, _) = lines(text, split, 2 * HEADER_LINES);
@@ -42,6 +45,7 @@ pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)>
 /// [`InventoryError`] with the line where the text cannot be read as a table.
 pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("a table", true);
+    let text = &*without_row_quotes(text);
     // An export of RackTables has no header: `OBJECT;SERVER;name;label;asset number;...`.
     if text.trim_start().starts_with("OBJECT;") {
         let mut table = Table::of_format(&[]);
@@ -74,6 +78,28 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     grid::read(grid::tables(lines, "line", builder)?, builder)
 }
 
+/// Removes the quotes of a table whose rows were quoted as a whole, as in `"Hostname;IP"`. A spreadsheet does that if it
+/// expected another separator.
+fn without_row_quotes(text: &str) -> Cow<'_, str> {
+    let has_cells = text.lines().next().and_then(unquoted_row).is_some_and(|first| first.contains([',', ';', '\t']));
+    if !has_cells {
+        return text.into();
+    }
+    match text.lines().map(unquoted_row).collect::<Option<Vec<_>>>() {
+        Some(rows) if rows.len() > 1 => Cow::Owned(rows.join("\n") + "\n"),
+        _ => text.into(),
+    }
+}
+
+/// Returns the content of a line that is empty, or one quoted cell.
+fn unquoted_row(line: &str) -> Option<String> {
+    if line.trim().is_empty() {
+        return Some(String::new());
+    }
+    let inner = line.trim().strip_prefix('"')?.strip_suffix('"')?;
+    (!inner.replace("\"\"", "").contains('"')).then(|| inner.replace("\"\"", "\""))
+}
+
 /// Returns the separator that the first line names, as Excel's `sep=;` does.
 fn named_separator(text: &str) -> Option<char> {
     Some(text.lines().next()?.trim().trim_matches('"').strip_prefix("sep=")?.chars().next().unwrap_or('\t'))
@@ -86,6 +112,8 @@ fn lines(text: &str, split: Split, most: usize) -> (Vec<Line>, Option<InventoryE
     match split {
         Split::At(separator) => separated(text, separator, most),
         Split::Aligned(titles) => {
+            // A web page pads its columns with no-break spaces. A single one may be part of a value.
+            let text = text.replace("\u{a0}\u{a0}", "  ").replace(" \u{a0}", "  ").replace("\u{a0} ", "  ");
             let lines = (1..).zip(text.lines()).filter(|(_, line)| !grid::is_rule(line));
             let lines: Vec<_> = lines.skip(titles).take(most).collect();
             let widths = lines.iter().map(|(_, line)| line.split_whitespace().count());
@@ -181,6 +209,20 @@ fn separated(text: &str, separator: char, most: usize) -> (Vec<Line>, Option<Inv
 #[cfg(test)]
 mod tests {
     use super::super::testing::{read, refusal, warnings_of};
+
+    #[test]
+    fn a_table_is_cleaned_up_except_for_its_secrets() {
+        let values = |text: &str| super::super::testing::plan_of(text.as_bytes()).expect(text).assignments;
+        let clean = values("node;Room Name;bmcpass\nn1;Hall A;open\u{a0}sesame\n");
+        assert!(clean.values().flatten().any(|(_, value)| value == "open\u{a0}sesame"), "{clean:?}");
+        for saved in [
+            "node;Room\u{a0}Name;bmcpass\nn1\u{a0};Hall\u{a0}A;open\u{a0}sesame\n",
+            "\"node;Room Name;bmcpass\"\n\"n1;Hall A;open\u{a0}sesame\"\n",
+            "```csv\nnode;Room Name;bmcpass\nn1;Hall A;open\u{a0}sesame\n```\n",
+        ] {
+            assert_eq!(values(saved), clean, "{saved}");
+        }
+    }
 
     #[test]
     fn each_csv_row_defines_a_node() {

@@ -21,9 +21,10 @@ pub(super) fn filled(cells: &[String]) -> impl Iterator<Item = &str> {
     cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
 }
 
-/// Returns whether a text is a horizontal rule, such as the line below a header.
+/// Returns whether a text is a horizontal rule, such as the line below a header, or the fence of a code block.
 pub(super) fn is_rule(text: &str) -> bool {
-    text.chars().all(|sign| matches!(sign, '-' | ':' | '=' | '+' | '|' | ' ' | '\u{2500}'..='\u{257f}'))
+    text.starts_with("```")
+        || text.chars().all(|sign| matches!(sign, '-' | ':' | '=' | '+' | '|' | ' ' | '\u{2500}'..='\u{257f}'))
 }
 
 /// Returns how many columns of a header are known; 0 unless one of them names the nodes.

@@ -139,18 +139,6 @@ pub fn read_classified(import: &Import, memory: &Allowance) -> Result<(Inventory
     Ok((inventory, kinds))
 }
 
-/// Returns the text of a file that is not an inventory, whichever editor saved it.
-///
-/// # Errors
-/// [`InventoryProblem::Format`] if it is not text, or if its encoding would have to be guessed.
-pub fn text_of(bytes: &[u8]) -> Result<String, InventoryProblem> {
-    let read = text::read(bytes, None)?;
-    match read.assumed {
-        None => Ok(read.text.into_owned()),
-        Some(_) => Err(InventoryProblem::Format("it is not valid UTF-8".to_owned())),
-    }
-}
-
 #[cfg(test)]
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
     Ok(read_bytes_within(bytes, reading, &Allowance::default())?.0)
@@ -179,16 +167,9 @@ fn build(bytes: &[u8], reading: &Reading, memory: &Memory) -> Result<(Inventory,
         workbook::read(bytes, &mut builder)?;
         return builder.finish();
     }
-    let read = text::read(bytes, reading.encoding.as_deref()).map_err(|problem| InventoryError::at("", problem))?;
-    if let Some(assumed) = &read.assumed {
-        builder.report(Severity::Note, "", assumed.clone());
-    }
-    memory.spend(footprint::of_text(&read.text))?;
-    format::read(&read.text, &mut builder).map_err(|error| match (error.problem, read.assumed) {
-        // In the wrong encoding, letters may decode as characters that the format does not allow.
-        (InventoryProblem::Format(cause), Some(assumed)) => refuse(error.place, format!("{cause}\n  {assumed}")),
-        (problem, _) => InventoryError { problem, ..error },
-    })?;
+    let text = text::read(bytes, reading.encoding.as_deref())?;
+    memory.spend(footprint::of_text(&text))?;
+    format::read(&text, &mut builder)?;
     builder.finish()
 }
 

@@ -258,9 +258,12 @@ fn import_cell(
     builder: &mut InventoryBuilder,
 ) {
     let (row, bmc_address) = row;
-    let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
+    let (to, place) = (column.to.as_deref(), &format_args!("{row}, {name}"));
     let attribute = to.unwrap_or_default();
     let is_checked = cell.is_typed && !column.is_secret && to != Some("");
+    // Text that was copied from a web page has no-break spaces. In a secret, every character counts.
+    let spaced = (is_checked && cell.text.contains('\u{a0}')).then(|| cell.text.replace('\u{a0}', " "));
+    let text = spaced.as_deref().unwrap_or(&cell.text);
     let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
     let is_bmc_address =
         |item: &str| is_address && !column.is_specified && bmc_address.is_some() && ip(item) == bmc_address;

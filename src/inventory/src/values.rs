@@ -7,6 +7,7 @@ use collective_nodes::addresses::BMC_SYSTEM;
 use collective_nodes::expression::Expression;
 pub use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER};
+use collective_types::url::{UrlParts, split_port};
 
 use super::builder::cut;
 use super::fields::{ADDRESS, METHOD};
@@ -58,8 +59,9 @@ pub(super) fn address_in(text: &str) -> Option<&str> {
     let words: Vec<&str> = text.split([' ', ',', ';', '(', ')', '=']).filter(|word| !word.is_empty()).collect();
     let mut found = words.iter().flat_map(|word| {
         let host = schema::address::without_url(word).split('%').next().unwrap_or_default();
-        let bare = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(bare, _)| bare);
-        [host, bare.trim_matches(['[', ']'])].into_iter().find(|host| schema::address::read(host).is_some())
+        let (bare, port) = split_port(host);
+        let bare = if port.is_none_or(|port| port.parse::<u16>().is_ok()) { bare } else { host };
+        [host, bare].into_iter().find(|host| schema::address::read(host).is_some())
     });
     // A sentence only mentions an address.
     let first = found.next()?;
@@ -123,16 +125,11 @@ pub(super) fn reached_at(value: &str) -> Option<&'static str> {
 /// Splits a BMC address that a program wrote as a URL, such as `redfish://10.0.0.1/redfish/v1`,
 /// into the address and the method. A port that is not the usual one stays with the address.
 pub(super) fn bmc_url(value: &str) -> Option<(&str, &'static str)> {
-    let (scheme, rest) = value.split_once("://")?;
-    let host = rest.split(['/', '?', '#']).next()?;
-    let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-    let (bare, port) = match host.strip_prefix('[') {
-        Some(inner) => inner.split_once(']')?,
-        None => host.split_once(':').unwrap_or((host, "")),
-    };
-    let is_usual = matches!(port.trim_start_matches(':'), "" | "443" | "623")
-        || port.trim_start_matches(':') == "80" && is_plain_http(scheme);
-    let host = if is_usual { bare } else { host };
+    let url = UrlParts::split(value);
+    let scheme = url.scheme?;
+    let is_usual =
+        matches!(url.port, None | Some("" | "443" | "623")) || url.port == Some("80") && is_plain_http(scheme);
+    let host = if is_usual { url.host } else { url.address };
     let method = if scheme.starts_with("ipmi") || scheme == "libvirt" { "ipmi" } else { "redfish" };
     (!host.is_empty()).then_some((host, method))
 }
@@ -143,14 +140,13 @@ fn is_plain_http(scheme: &str) -> bool {
 
 /// Describes the parts of a BMC's URL that no attribute holds. Their values may be secrets, and are not shown.
 pub(super) fn unused_in_url(value: &str) -> Vec<String> {
-    let Some((scheme, rest)) = value.split_once("://") else { return Vec::new() };
-    let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let is_usual = |step: &str| ["", "redfish", "v1", "Systems"].contains(&step) || Some(step) == system_id(rest);
+    let UrlParts { scheme: Some(scheme), credentials, path, query, fragment, .. } = UrlParts::split(value) else {
+        return Vec::new();
+    };
+    let is_usual = |step: &str| ["", "redfish", "v1", "Systems"].contains(&step) || Some(step) == system_id(path);
     let parts = [
         (is_plain_http(scheme), "plain HTTP (BMCs are always reached over HTTPS)"),
-        (host.contains('@'), "the credentials (set bmcuser and bmcpass)"),
+        (credentials.is_some(), "the credentials (set bmcuser and bmcpass)"),
         (!path.split('/').all(is_usual), "the path"),
         (!fragment.is_empty(), "the fragment"),
     ];

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::subnet::Subnet;
+use crate::url::split_port;
 
 /// An entry of the configuration key `advertise`.
 #[derive(Debug)]
@@ -47,15 +48,17 @@ pub fn parse_seed(seed: &str, port: u16) -> Result<String, String> {
 /// Formats an address or host name with its port, which defaults to `port`. Returns none if it cannot be called.
 pub fn host_port(text: &str, port: u16) -> Option<String> {
     let text = text.trim();
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    let address = text.parse::<SocketAddr>().ok().or_else(|| Some(SocketAddr::new(bare.parse().ok()?, port)));
+    let (host, own_port) = split_port(text);
+    let port = own_port.map_or(Ok(port), str::parse).ok()?;
+    // Only a socket address may have the number of an interface.
+    let address = text.parse::<SocketAddr>().ok().or_else(|| Some(SocketAddr::new(host.parse().ok()?, port)));
     if let Some(address) = address {
         return is_callable(address).then(|| address.to_string());
     }
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0)?),
-        None => (text, port),
-    };
+    if text.starts_with('[') || (own_port.is_some() && port == 0) {
+        return None;
+    }
+
     let is_label = |label: &str| {
         !label.is_empty()
             && label.len() <= 63

@@ -21,4 +21,6 @@ pub mod release;
 pub mod roster;
 pub mod safeguards;
 pub mod subnet;
+pub mod text;
 pub mod time;
+pub mod url;

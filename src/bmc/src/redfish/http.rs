@@ -2,11 +2,15 @@
 
 use std::io::{self, BufRead, ErrorKind, Read as _};
 
+use httparse::{ParserConfig, Status};
+
 use crate::CommandError;
 
 /// The maximum sizes of a response's header and body. Event logs have the largest bodies.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
 pub(super) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The most headers in a response.
+const HEADERS_MAX: usize = 256;
 /// The most JSON values in a body. Parsed, each takes up to 700 bytes, however short its text is.
 pub(super) const VALUES_MAX: usize = 250_000;
 /// The kind of error for a body that exceeds a limit.
@@ -57,26 +61,21 @@ impl Answer {
     }
 
     fn read_head(stream: &mut impl BufRead) -> io::Result<Self> {
-        let mut head = stream.by_ref().take(HEAD_BYTES_MAX);
-        let first = read_line(&mut head)?;
-        let mut words = first.split(' ');
-        let version = words.next().unwrap_or_default();
-        let status = words.next().and_then(|status| status.parse().ok()).filter(|status| (100..600).contains(status));
-        let status = match status {
-            Some(status) if version.starts_with("HTTP/1.") => status,
-            _ => return Err(nonsense()),
+        let head = read_until_empty_line(stream)?;
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut response = httparse::Response::new(&mut headers);
+        // Some BMCs put a space before the colon of a header.
+        let parsed = ParserConfig::default()
+            .allow_spaces_after_header_name_in_responses(true)
+            .parse_response(&mut response, &head);
+        let (Ok(Status::Complete(_)), Some(status @ 100..600)) = (parsed, response.code) else {
+            return Err(nonsense());
         };
-        let mut headers = Vec::new();
-        loop {
-            let line = read_line(&mut head)?;
-            if line.is_empty() {
-                break;
-            }
-            let (name, value) = line.split_once(':').ok_or_else(nonsense)?;
-            headers.push((name.trim().to_owned(), value.trim().to_owned()));
-        }
-        let mut answer = Self { status, headers, ..Self::default() };
-        answer.keeps_open = version != "HTTP/1.0"
+
+        let headers =
+            response.headers.iter().map(|it| (it.name.to_owned(), String::from_utf8_lossy(it.value).into_owned()));
+        let mut answer = Self { status, headers: headers.collect(), ..Self::default() };
+        answer.keeps_open = response.version == Some(1)
             && !answer.header("Connection").is_some_and(|word| word.eq_ignore_ascii_case("close"));
         Ok(answer)
     }
@@ -112,12 +111,25 @@ fn nonsense() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "the response is not valid HTTP, or is too long")
 }
 
-/// Reads a line without its end. The end of the stream within a line is an error.
-fn read_line(stream: &mut impl BufRead) -> io::Result<String> {
+/// Reads the lines of a header or a trailer, including the empty one at its end.
+fn read_until_empty_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    let mut limited = stream.by_ref().take(HEAD_BYTES_MAX);
+    let mut lines = Vec::new();
+    loop {
+        let line = read_line(&mut limited)?;
+        lines.extend(&line);
+        if line.trim_ascii().is_empty() {
+            return Ok(lines);
+        }
+    }
+}
+
+/// Reads a line with its end. The end of the stream within a line is an error.
+fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     stream.by_ref().take(HEAD_BYTES_MAX).read_until(b'\n', &mut line)?;
-    match line.pop() {
-        Some(b'\n') => Ok(String::from_utf8_lossy(&line).trim_end_matches('\r').to_owned()),
+    match line.last() {
+        Some(b'\n') => Ok(line),
         Some(_) => Err(nonsense()),
         None => Err(ErrorKind::UnexpectedEof.into()),
     }
@@ -136,9 +148,9 @@ fn read_exactly(stream: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
 fn read_chunks(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let line = read_line(stream)?;
-        let size = line.split(';').next().unwrap_or_default().trim();
-        let size = u64::from_str_radix(size, 16).map_err(|_| nonsense())?;
+        // The parser insists on a carriage return, which not every BMC sends.
+        let line = [read_line(stream)?.trim_ascii(), b"\r\n"].concat();
+        let Ok(Status::Complete((_, size))) = httparse::parse_chunk_size(&line) else { return Err(nonsense()) };
         if size.saturating_add(body.len() as u64) > BODY_BYTES_MAX {
             return Err(TOO_LARGE.into());
         }
@@ -146,13 +158,12 @@ fn read_chunks(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
             break;
         }
         body.extend(read_exactly(stream, size)?);
-        if !read_line(stream)?.is_empty() {
+        if !read_line(stream)?.trim_ascii().is_empty() {
             return Err(nonsense());
         }
     }
     // Headers may follow the last chunk.
-    let mut rest = stream.by_ref().take(HEAD_BYTES_MAX);
-    while !read_line(&mut rest)?.is_empty() {}
+    read_until_empty_line(stream)?;
     Ok(body)
 }
 
@@ -168,6 +179,8 @@ mod tests {
     fn bodies_have_a_length_or_chunks_or_end_with_the_connection() {
         for (text, keeps_open) in [
             ("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello", true),
+            ("HTTP/1.1 200 \r\nServer: Zoë\r\nContent-Length : 5 \r\n\r\nhello", true),
+            ("HTTP/1.1 200 OK\nTransfer-Encoding: chunked\n\n5 \nhello\n0\n\n", true),
             ("HTTP/1.1 200\nContent-Length:5\n\nhello, and more", true),
             ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;x=y\r\nhe\r\n3\r\nllo\r\n0\r\nX: y\r\n\r\n", true),
             (

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use collective_types::url::UrlParts;
 use serde_json::{Value, json};
 
 use super::document::Fields as _;
@@ -175,7 +176,8 @@ fn image(drive: &Resource) -> Option<&str> {
 
 /// Removes the user and password from a URL that another tool has attached.
 fn without_credentials(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-    let authority = rest.split('/').next().unwrap_or_default();
-    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
+    match UrlParts::split(url).credentials {
+        Some(credentials) => url.replacen(&format!("{credentials}@"), "", 1),
+        None => url.to_owned(),
+    }
 }

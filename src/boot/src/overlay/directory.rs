@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use collective_types::text::decode;
 use nix::unistd::{Gid, Group, Uid, User};
 
 use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX, appends_to, is_shadow_file};
@@ -32,7 +33,7 @@ impl Overlay {
         if fs::metadata(&path).is_ok_and(|found| !found.is_file() || found.len() > TEXT_BYTES_MAX) {
             return Err(format!("{} must be a regular file of at most {} MiB", path.display(), TEXT_BYTES_MAX >> 20));
         }
-        match fs::read_to_string(&path) {
+        match read_text(&path) {
             Ok(text) => reader.overlay.apply_permissions(&text).map_err(|why| format!("{}, {why}", path.display()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(unreadable(&path, &error)),
@@ -57,7 +58,7 @@ impl Overlay {
 
     /// Applies lines of the form `[if-new] MODE USER:GROUP PATH`.
     fn apply_permissions(&mut self, text: &str) -> Result<(), String> {
-        for (index, line) in text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate() {
+        for (index, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -137,7 +138,7 @@ impl Reader {
                 return Err(format!("the template {} is larger than {} MiB", source.display(), TEXT_BYTES_MAX >> 20));
             }
             path.truncate(path.len() - TEMPLATE_SUFFIX.len());
-            Content::Template(fs::read_to_string(source).map_err(failed)?.trim_start_matches('\u{feff}').into())
+            Content::Template(read_text(source).map_err(failed)?)
         } else {
             Content::File(fs::read(source).map_err(failed)?)
         };
@@ -157,6 +158,10 @@ impl Reader {
             Group::from_gid(Gid::from_raw(gid)).ok().flatten().map_or_else(|| gid.to_string(), |group| group.name);
         format!("{user}:{group}")
     }
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    Ok(decode(&fs::read(path)?).map_err(io::Error::other)?.into_owned())
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> String {

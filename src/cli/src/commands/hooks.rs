@@ -100,8 +100,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, F
             Ok(0)
         }
         HooksAction::Add { file, batch, service } => {
-            // Windows editors add a byte-order mark and CRLF line endings, which shells reject.
-            let script = cx.read_definition(&file)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+            let script = cx.read_definition(&file)?;
             let whole = std::path::absolute(&file).unwrap_or_default();
             let is_in = |dir: &str| !(batch || service) && whole.parent().is_some_and(|parent| parent.ends_with(dir));
             let kinds = [(BATCH_DIR, batch), (SERVICE_DIR, service)];

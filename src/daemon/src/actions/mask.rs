@@ -1,13 +1,16 @@
 //! Masks the secrets that an invocation was given wherever its output repeats them, verbatim or in a common encoding.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use collective_nodes::secrets::HIDDEN;
 use data_encoding::BASE64_NOPAD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
+
+/// All characters but the unreserved ones of RFC 3986.
+const RESERVED_IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A shorter text is masked only as a whole word. Otherwise the user name `admin` would garble `administrator`.
 const ANYWHERE_FROM_BYTES: usize = 6;
@@ -81,24 +84,11 @@ fn spellings(secret: &str) -> Vec<String> {
     let mut found = Vec::new();
     for line in lines {
         let json = serde_json::Value::from(line).to_string();
-        let url = percent_encoded(line);
+        let url = utf8_percent_encode(line, RESERVED_IN_URLS).to_string();
         found.extend([line.to_owned(), json[1..json.len() - 1].to_owned(), line.replace('\'', r"'\''")]);
         found.extend([url.replace("%20", "+"), url]);
     }
     found
-}
-
-fn percent_encoded(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    encoded
 }
 
 /// Returns the characters that a secret determines within a longer base64 text, such as an `Authorization: Basic`

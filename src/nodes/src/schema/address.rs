@@ -5,6 +5,8 @@
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr};
 
+use collective_types::url::UrlParts;
+
 /// The characters that separate the addresses in a list.
 const SEPARATORS: [char; 6] = [',', ';', ' ', '\t', '\n', '\r'];
 /// The error for a value without a valid host.
@@ -66,18 +68,12 @@ impl<'a> Endpoint<'a> {
         {
             return None;
         }
-        let rest = match text.split_once("://") {
-            Some((_, rest)) => rest.split(['?', '#']).next()?,
-            None => text,
-        };
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (host, port) = match authority.rsplit_once(':') {
-            Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, Some(port.parse().ok()?)),
-            _ => (authority, None),
-        };
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let system = path.split('/').skip_while(|part| !part.eq_ignore_ascii_case("Systems")).nth(1);
-        Some(Self { host: Address::host(host)?, port, system: system.filter(|system| !system.is_empty()) })
+        let url = UrlParts::split(text);
+        if url.credentials.is_some() {
+            return None;
+        }
+        let port = url.port.map(str::parse).transpose().ok()?;
+        Some(Self { host: Address::host(url.host)?, port, system: url.redfish_system() })
     }
 }
 
@@ -111,7 +107,8 @@ pub fn read(text: &str) -> Option<IpAddr> {
 
 /// Returns the host of a URL, with its port if it has one. Any other value is returned unchanged.
 pub fn without_url(value: &str) -> &str {
-    value.split_once("://").and_then(|(_, rest)| rest.split(['/', '?', '#']).next()).unwrap_or(value)
+    let url = UrlParts::split(value);
+    if url.scheme.is_some() { url.address } else { value }
 }
 
 /// Checks one address or host name.

@@ -56,7 +56,7 @@ pub(crate) struct ImportArgs {
     /// File format [default: detected from the content]
     #[arg(long)]
     format: Option<ImportArg>,
-    /// Character encoding, such as windows-1252 or macintosh, if it cannot be detected
+    /// Character encoding, such as windows-1252, if the file is not in UTF-8 or UTF-16
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     /// Map a column or key: 'VM=node', 'Cabinet=rack', 'Host=custom.host'; 'Comment=' skips it

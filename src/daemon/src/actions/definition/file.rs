@@ -8,6 +8,7 @@ use std::time::Duration;
 use collective_api::CONSOLE_ACTION;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
+use collective_types::text::decode;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -83,16 +84,13 @@ pub(super) fn load(path: &Path) -> Result<Action, Problem> {
         return Err(problem(None, format!("the file is larger than {FILE_BYTES_MAX} bytes")));
     }
     let bytes = std::fs::read(&path).map_err(|error| problem(None, error.to_string()))?;
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let line = 1 + error.as_bytes()[..error.utf8_error().valid_up_to()].iter().filter(|b| **b == b'\n').count();
-        problem(Some(line), "the file is not valid UTF-8; save it as UTF-8".to_owned())
-    })?;
+    let text = decode(&bytes).map_err(|error| problem(Some(error.line), error.cause()))?;
     of_text(&path, name, &text)
 }
 
 /// Reads a definition. `path` only names it in errors.
 pub fn of_text(path: &Path, name: &str, text: &str) -> Result<Action, Problem> {
-    // Editors on Windows put a byte-order mark before the text.
+    // A stored definition may begin with a byte-order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let line_of = |start: usize| 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
     parse(name, text).map_err(|(at, reason)| Problem { path: path.to_owned(), line: at.map(line_of), reason })

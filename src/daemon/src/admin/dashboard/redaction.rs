@@ -10,6 +10,7 @@ use collective_api::{
     Check, JOB_STATE, MachineStatus, MachineSummary, Request, Response, STATE_UNKNOWN, Status, Target,
 };
 use collective_nodes::schema::CONTROLLER;
+use collective_types::url::UrlParts;
 
 use super::NODES_WITHIN;
 use super::viewer::Viewer;
@@ -78,19 +79,6 @@ async fn bmc_hosts(viewer: &Viewer, nodes: &[&str]) -> BTreeMap<String, String> 
     hosts
 }
 
-/// Returns the host in a URL or an address, without its port.
-fn host_of(address: &str) -> &str {
-    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    if let Some(bracketed) = authority.strip_prefix('[') {
-        return bracketed.split(']').next().unwrap_or_default();
-    }
-    match authority.split_once(':') {
-        Some((host, port)) if !port.contains(':') => host,
-        _ => authority,
-    }
-}
-
 fn redact(detail: &str, host: &str, is_error: bool) -> String {
     let mut clauses = Vec::new();
     let mut rest = detail.split(": ").peekable();
@@ -134,7 +122,7 @@ mod tests {
             ("", "hardwaremanagement.manager is not set", "hardwaremanagement.manager is not set"),
             ("b1", "b10 is busy since 12:30:01", "b10 is busy since 12:30:01"),
         ] {
-            assert_eq!(redact(error, host_of(bmc), true), shown.replace('#', PLACEHOLDER));
+            assert_eq!(redact(error, UrlParts::split(bmc).host, true), shown.replace('#', PLACEHOLDER));
         }
     }
 

@@ -6,6 +6,7 @@ use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange;
 use collective_nodes::schema::{CANDIDATES, CONTROLLER, INDEX};
 use collective_types::name::MemberName;
+use collective_types::url::UrlParts;
 use data_encoding::{BASE64, BASE64_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
 use ring::digest::{SHA512, digest};
 
@@ -49,24 +50,15 @@ fn candidates(typed: &str, members: &BTreeSet<MemberName>) -> Option<String> {
 pub(super) fn bmc_host(address: &str) -> Option<&str> {
     // The colons and slashes within an expression separate nothing.
     let outline = without_expressions(address);
-    let mut host = 0..address.len();
-    if let Some(scheme) = outline.find("://") {
-        host.start = scheme + "://".len();
-        host.end = outline[host.start..].find(['/', '?']).map_or(host.end, |length| host.start + length);
-        if outline[host.end..].to_ascii_lowercase().trim_end_matches('/').contains("/systems/") {
-            return None;
-        }
+    let url = UrlParts::split(&outline);
+    if url.redfish_system().is_some() || url.port.is_some_and(|port| !USUAL_PORTS.contains(&port)) {
+        return None;
     }
 
-    if let Some((name, port)) = outline[host.clone()].rsplit_once(':')
-        && (!name.contains(':') || name.ends_with(']'))
-    {
-        if !USUAL_PORTS.contains(&port) {
-            return None;
-        }
-        host.end = host.start + name.len();
-    }
-    Some(address[host].trim_start_matches('[').trim_end_matches(']'))
+    // The outline has the same length as the address.
+    let after_scheme = url.scheme.map_or(0, |scheme| scheme.len() + "://".len());
+    let start = after_scheme + outline[after_scheme..].find(url.host)?;
+    address.get(start..start + url.host.len())
 }
 
 /// Replaces each byte within braces by a letter.
@@ -81,7 +73,7 @@ fn without_expressions(text: &str) -> String {
 }
 
 pub(super) fn is_redfish_url(address: &str) -> bool {
-    address.split_once("://").is_some_and(|(scheme, _)| !scheme.to_ascii_lowercase().contains("ipmi"))
+    UrlParts::split(address).scheme.is_some_and(|scheme| !scheme.to_ascii_lowercase().contains("ipmi"))
 }
 
 /// Returns whether `hardwaremanagement.port` is a number that Confluent would ignore.

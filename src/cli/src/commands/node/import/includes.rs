@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use collective_types::text::decode;
+
 use super::IMPORT_BYTES_MAX;
 
 /// Returns the contents of a file with those that it includes. Only files in or below its directory are read, so that
@@ -22,7 +24,7 @@ pub(super) fn resolve(file: &Path, contents: Vec<u8>) -> Vec<u8> {
             .filter_map(|path| path.canonicalize().ok())
             .find(|it| it.starts_with(directory) && it.is_file())?;
         bytes_left = bytes_left.checked_sub(path.metadata().ok()?.len())?;
-        fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        Some(decode(&fs::read(path).ok()?).ok()?.into_owned())
     };
     collective_inventory::with_includes(text, &mut read).map_or(contents, String::into_bytes)
 }
