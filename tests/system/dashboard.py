@@ -11,10 +11,12 @@ import socket
 import sys
 import traceback
 from functools import partial
+from pathlib import Path
 
+from confluent_api import start_bmc
 from dashboard_lab import DESKTOP, PHONE, Lab, calls, launch, url_of
 from playwright.sync_api import expect, sync_playwright
-from sandbox import attempt, create_certificate, enter, run, spawn, wait_until, write
+from sandbox import TOP, attempt, create_certificate, enter, run, spawn, wait_until, write
 
 MARKUP = "<img src=x onerror=alert(1)><b id=injected>bold</b>"
 FITS_80_COLUMNS = """block => {
@@ -409,10 +411,63 @@ def test_jobs(lab: Lab) -> None:
     for order, state in ("Pause", "paused"), ("Resume", "running"), ("Cancel", "cancelled"):
         tab.click("Jobs")
         tab.click(f"{order} {job}")
+        tab.shows("dialog .preview", f"): {state}")
         tab.finish(f"): {state}")
     hold.unlink()
     assert lab.document(f"jobs watch {job}")["jobs"][0]["state"] == "cancelled"
     assert [len(calls(node)) for node in ("g1", "g2", "g3")] == [2, 1, 0]
+
+
+def test_job_list_refreshes(lab: Lab) -> None:
+    lab.define("listed1")
+    hold = write("machines/listed1.hold", "")
+    job = lab.document("power listed1 reset --detach -y")["jobs"][0]["id"]
+    tab = lab.sign_in("lister all")
+    tab.click("Jobs")
+    expect(tab.button(f"Pause {job}")).to_be_visible()
+    hold.unlink()
+    expect(tab.button(f"Pause {job}")).to_have_count(0)
+    tab.shows("dialog", "listed1: 1 done")
+
+
+def test_link_to_a_removed_node(lab: Lab) -> None:
+    lab.define("web1,web10")
+    tab = lab.sign_in("linker switch", "?node=web1")
+    expect(tab.button("Power web1")).to_be_visible()
+    lab.cli("node remove web1 -y")
+    expect(tab.page.locator("#details h2")).to_have_text("Not found")
+    tab.page.get_by_label("Find a node").fill("web1")
+    tab.page.keyboard.press("Enter")
+    expect(tab.page.locator("#details h2")).to_have_text("web10")
+
+
+def test_filter_and_names_in_a_narrow_window(lab: Lab) -> None:
+    lab.define("compute-rack12-n[041-044]")
+    tab = lab.open("http://127.0.9.1:7462/?filter=compute-rack12&status=warning", PHONE)
+    tab.shows(".chips .current", "Warning", "0")
+    tab.page.locator(".chips a").first.click()
+    expect(tab.page.locator("#rows th.name")).to_have_count(4)
+    for cell in tab.page.locator("#rows th.name").all():
+        assert cell.evaluate("cell => cell.scrollWidth <= cell.clientWidth")
+    tab.assert_fits()
+
+
+def test_ipmi_and_redfish(lab: Lab) -> None:
+    start_bmc(1)
+    spawn("redfish", f"{sys.executable} -B {TOP}/tests/system/running_bmc.py proxy.pem 127.0.8.2")
+    tab = lab.sign_in("protocols switch")
+    for node, number in ("ipmi", 1), ("redfish", 2):
+        write(f"machines/{node}.real", "")
+        lab.define(node, f"bmc=127.0.8.{number} hardwaremanagement.method={node} bmcuser=admin bmcpass=hush")
+        lab.repeat(f"certificate {node} --trust -y" if node == "redfish" else f"power {node} status")
+        tab.find(node)
+        tab.choose_power("Reset", node)
+        tab.finish("done")
+    tab.find("ipmi")
+    tab.inspect("Sensors", "CPU Temp", "50")
+    tab.choose_power("Power off", "ipmi")
+    tab.finish("done")
+    assert Path("bmc1/power").read_text().strip() == "0"
 
 
 def test_power_off_during_a_job(lab: Lab) -> None:
@@ -636,7 +691,7 @@ def passes(lab: Lab, name: str) -> bool:
 
 
 def main() -> None:
-    enter("chromium", "haproxy", "nginx", "nft", "openssl")
+    enter("chromium", "haproxy", "ipmi_sim", "nginx", "nft", "openssl")
     run("mount -t tmpfs tmpfs /var/lib/nginx")
     create_certificate("proxy")
     spawn("nginx", f"nginx -e stderr -c {write('nginx.conf', NGINX)}")

@@ -49,6 +49,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use self::node_status::Tally;
+use self::search::Matching;
 pub(super) use self::viewer::Caches;
 use self::viewer::Viewer;
 use super::api::Api;
@@ -99,8 +100,10 @@ impl Nodes {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Selection {
-    /// The search text.
+    /// The exact name of a node.
     node: String,
+    /// The search text.
+    find: String,
     /// The name of a rack, in `room` and `row`. It is empty for the nodes that are in no rack.
     rack: Option<String>,
     room: String,
@@ -191,11 +194,13 @@ pub(super) async fn page(
     assets::respond(assets::HTML, html::page(&content))
 }
 
-/// Returns the content of the details panel, if the query selects a search or a rack.
+/// Returns the content of the details panel, if the query selects a node, a search or a rack.
 async fn draw_details(viewer: &Viewer, overview: &Overview, selection: &Selection) -> Option<Markup> {
-    let search_text = selection.node.trim();
-    if !search_text.is_empty() {
-        return Some(details::found(&search::find(viewer, search_text, overview).await, viewer.is_signed_in()));
+    for (text, matching) in [(&selection.node, Matching::Name), (&selection.find, Matching::AnyIdentifier)] {
+        if !text.trim().is_empty() {
+            let found = search::find(viewer, text.trim(), matching, overview).await;
+            return Some(details::found(&found, matching, viewer.is_signed_in()));
+        }
     }
     let rack = selection.rack.as_ref()?;
     Some(racks::details(overview, [&selection.room, &selection.row, rack], viewer.is_signed_in()))

@@ -1,6 +1,6 @@
 //! The dashboard's alerts. Root causes come before their effects.
 
-use collective_api::{Check, Health, NodesInState, Phase, Status, Tolerance};
+use collective_api::{Check, Health, NodesInState, Phase, Status, Tolerance, MemberStatus, Unmanaged};
 use maud::{Markup, html};
 
 use super::deployments::Group;
@@ -90,7 +90,7 @@ impl Alert {
 pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
     let services = status.machines.service_checks();
     let checks = status.health.iter().chain(&services).filter(|check| !sites::explains(status, check));
-    let mut alerts: Vec<_> = checks.map(Alert::of_check).collect();
+    let mut alerts: Vec<_> = checks.map(|check| of_intended_state(status, check).unwrap_or_else(|| Alert::of_check(check))).collect();
     if !status.quorum.quorate {
         // The others may be healthy, and this member the one that is partitioned.
         alerts.iter_mut().filter(|alert| alert.check == Some(Check::MemberDown)).for_each(|alert| alert.cause = None);
@@ -121,6 +121,27 @@ pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
         }
     }
     alerts
+}
+
+/// Returns a note in place of a health check that only shows the effect of a drain, or of `jobs pause`.
+fn of_intended_state(status: &Status, finding: &Health) -> Option<Alert> {
+    match finding.check()? {
+        Check::UnmanagedNodes if is_handing_over(status) => {
+            let message = format!("handover of {} in progress", node_count(status.unmanaged.moving));
+            Some(Alert::note(message, &finding.hint))
+        }
+        // A job that has paused itself has a failure.
+        Check::JobStalled if status.machines.jobs.iter().all(|job| job.counts.failed + job.counts.unknown == 0) => {
+            Some(Alert::note(finding.message.clone(), &finding.hint))
+        }
+        _ => None,
+    }
+}
+
+/// Returns whether all nodes without a manager are about to get one, and no member has failed.
+fn is_handing_over(status: &Status) -> bool {
+    let Unmanaged { moving, stranded, unassigned, .. } = status.unmanaged;
+    moving > 0 && stranded + unassigned == 0 && status.members.iter().all(MemberStatus::is_alive)
 }
 
 /// Lists the alerts, each with the next step.

@@ -5,17 +5,21 @@ use maud::{Markup, html};
 
 use super::monitors::reservation;
 use super::node_status::HEALTH;
-use super::search::{Found, FoundNode};
+use super::search::{Found, FoundNode, Matching};
 use super::text::{self, Tone, node_count};
 use super::{controls, deployments};
 
-pub(super) fn found(found: &Result<Found, String>, is_signed_in: bool) -> Markup {
+pub(super) fn found(found: &Result<Found, String>, matching: Matching, is_signed_in: bool) -> Markup {
     let found = match found {
         Ok(found) => found,
         Err(failure) => return html! { h2 { "Search failed" } p { (failure) } },
     };
     html! {
         @match &found.nodes[..] {
+            [] if matching == Matching::Name => {
+                h2 { "Not found" }
+                p { "No node is named " strong { (found.text) } ". It may have been renamed or removed." }
+            }
             [] => {
                 h2 { "Not found" }
                 p { "No node has " strong { (found.text) } " as its name, group, rack, IP address, MAC address or \

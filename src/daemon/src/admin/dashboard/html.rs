@@ -189,7 +189,7 @@ fn top_bar(content: &Content) -> Markup {
                 time datetime=(status.time) { (status.time.get(11..19).unwrap_or_default()) " UTC" }
             }
             form method="get" action="./" role="search" {
-                input #node name="node" type="search" value=(content.selection.node.trim()) aria-label="Find a node"
+                input #node name="find" type="search" value=(content.selection.find.trim()) aria-label="Find a node"
                     placeholder="Find a node: name, IP, MAC, serial" autocapitalize="none" autocomplete="off"
                     spellcheck="false";
             }

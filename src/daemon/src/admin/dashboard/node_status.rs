@@ -23,6 +23,12 @@ pub(super) enum NodeStatus {
 }
 
 impl NodeStatus {
+    /// Returns the status with this [class](Self::class).
+    pub(super) fn of_class(class: &str) -> Option<Self> {
+        let all = [Self::Critical, Self::Unmanaged, Self::DeploymentFailed, Self::Warning, Self::Unknown, Self::Deploying, Self::AwaitingBoot, Self::Off, Self::Ok, Self::Unmonitored];
+        all.into_iter().find(|status| status.class() == class)
+    }
+
     pub(super) fn of(node: &RackedNode) -> Self {
         let condition = match node.condition {
             // The deployment may have moved on behind the partition, too.

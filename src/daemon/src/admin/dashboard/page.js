@@ -13,12 +13,14 @@ const TYPING_MS = 200;
 // The parameters of the node table. Any of them selects the view of the nodes.
 const TABLE = ["filter", "status", "sort", "page"];
 // The parameters that open the details panel.
-const DETAILS = ["node", "rack"];
+const DETAILS = ["node", "find", "rack"];
 
 const root = document.documentElement;
 let updatedAt = Date.now();
 // Why the last refresh has failed; empty if it has succeeded.
 let failure = "";
+// When the oldest refresh without a result began.
+let askedAt;
 let isStarted = false;
 let request;
 let timer;
@@ -104,11 +106,13 @@ function linkOtherMembers() {
 
 function showAge() {
   const age = Date.now() - updatedAt;
-  const isStale = failure !== "" || age > STALE_MS;
+  // The signed-in page waits longer for a response, because that may name the cause.
+  const isOverdue = Date.now() - askedAt > TIMEOUT_MS;
+  const isStale = failure !== "" || isOverdue || age > STALE_MS;
   const banner = document.getElementById("stale");
   const seconds = Math.round(age / 1000);
   const ago = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
-  const cause = failure || "Updates are paused.";
+  const cause = failure || (isOverdue ? "This member is not responding." : "Updates are paused.");
   if (isStale && banner.hidden) linkOtherMembers();
   banner.hidden = !isStale;
   document.getElementById("stale-cause").textContent = `${cause} Last update ${ago} ago.`;
@@ -120,6 +124,7 @@ async function refresh() {
   clearTimeout(timer);
   request?.abort();
   const own = (request = new AbortController());
+  askedAt ??= Date.now();
   try {
     apply(await dashboard.fetchPage(location.href, own.signal));
     updatedAt = Date.now();
@@ -128,6 +133,7 @@ async function refresh() {
     if (own === request) failure = dashboard.describeFailure(error);
   }
   if (own !== request) return;
+  askedAt = undefined;
   showAge();
   schedule();
 }
@@ -228,7 +234,10 @@ function onSubmit(event) {
 
 function onKey(event) {
   if (event.key !== "Escape" || document.querySelector("dialog[open]")) return;
-  if (document.querySelector("#details .close")) navigate("./");
+  if (!document.querySelector("#details .close")) return;
+  // Otherwise the same key would also clear the filter.
+  event.preventDefault();
+  navigate("./");
 }
 
 function start() {

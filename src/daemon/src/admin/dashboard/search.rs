@@ -33,6 +33,15 @@ const NOTE: &str = "info.note";
 /// How many of the nodes that were found are described.
 const DESCRIBED_MAX: usize = 60;
 
+/// What a text is compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Matching {
+    /// The exact name. A link to a node that was removed must not offer the controls of a similar one.
+    Name,
+    /// A name, a part of it, a group, or the value of an attribute that identifies a node.
+    AnyIdentifier,
+}
+
 /// The result of a search.
 #[derive(Debug, Default)]
 pub(super) struct Found {
@@ -65,9 +74,12 @@ struct Search<'a> {
 }
 
 /// Searches among all nodes. The error is the message of a request that failed.
-pub(super) async fn find(viewer: &Viewer, text: &str, all: &Overview) -> Result<Found, String> {
+pub(super) async fn find(viewer: &Viewer, text: &str, matching: Matching, all: &Overview) -> Result<Found, String> {
     let search = Search { viewer };
-    let (by, mut names) = search.names(text, all).await?;
+    let (by, mut names) = match matching {
+        Matching::Name => (String::new(), named(all, |name| name == text)),
+        Matching::AnyIdentifier => search.names(text, all).await?,
+    };
     let mut found = Found { text: text.to_owned(), by, count: names.len(), ..Found::default() };
     if names.len() > DESCRIBED_MAX {
         names.select_nth_unstable(DESCRIBED_MAX);

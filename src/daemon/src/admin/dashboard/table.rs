@@ -103,9 +103,13 @@ impl Table {
         is_signed_in: bool,
     ) -> Self {
         let mut rows = filter.apply(overview, all_cells);
-        let tally = Tally::of(rows.iter().map(|row| row.node));
+        let mut tally = Tally::of(rows.iter().map(|row| row.node));
         let explanation = filter.explain(overview, &rows, is_signed_in);
-        rows.retain(|row| selection.status.is_empty() || NodeStatus::of(row.node).class() == selection.status);
+        if let Some(status) = NodeStatus::of_class(&selection.status) {
+            rows.retain(|row| NodeStatus::of(row.node) == status);
+            // Its chip is the only sign of this filter, so it stays even without any node.
+            tally.0.entry(status).or_default();
+        }
         let order = Order::parse(&selection.sort, is_signed_in);
         let rows = order.sort(rows, all_cells);
 
@@ -166,7 +170,7 @@ impl Table {
         let current = &self.selection.status;
         html! {
             nav .chips aria-label="Status" {
-                a .current[current.is_empty()] href=(self.link("", self.order, 1)) {
+                a .current[NodeStatus::of_class(current).is_none()] href=(self.link("", self.order, 1)) {
                     "All " b { (number(self.tally.total())) }
                 }
                 @for (status, nodes) in &self.tally.0 {

@@ -178,6 +178,29 @@ fn the_root_cause_comes_before_its_more_severe_effect() {
 }
 
 #[test]
+fn a_handover_is_no_degradation_unless_a_member_has_failed_or_nodes_are_stranded() {
+    for (state, stranded, title) in [("alive", 0, "Healthy"), ("suspect", 0, "Degraded"), ("alive", 1, "Degraded")] {
+        let mut status = seated();
+        status.members = vec![member("mgt1", "alive"), member("mgt2", state)];
+        status.health = vec![check("unmanaged-nodes", "warning", "2 of 4 nodes have no manager")];
+        (status.unmanaged.moving, status.unmanaged.stranded) = (2, stranded);
+        assert_shows(&render(status, Vec::new()), &[&format!("<h1>{title}</h1>")], &[]);
+    }
+}
+
+#[test]
+fn a_paused_job_is_a_degradation_only_after_a_failure() {
+    for (failed, title) in [(0, "Healthy"), (1, "Degraded")] {
+        let counts = json!({"done": 1, "running": 0, "failed": failed, "unknown": 0, "waiting": 1});
+        let job = json!({"id": "1a", "operation": "power on", "state": "paused", "counts": counts});
+        let mut status = seated();
+        status.machines.jobs = vec![serde_json::from_value(job).expect("a job")];
+        status.health = vec![check("job-stalled", "warning", "job 1a (power on) is paused")];
+        assert_shows(&render(status, Vec::new()), &[&format!("<h1>{title}</h1>"), "is paused"], &[]);
+    }
+}
+
+#[test]
 fn suspect_members_are_reported_as_the_cause_of_a_lost_quorum() {
     let status = Status {
         members: vec![member("mgt1", "alive"), member("mgt2", "suspect"), member("mgt3", "suspect")],

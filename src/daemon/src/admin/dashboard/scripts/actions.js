@@ -3,11 +3,11 @@
 // An action has a `label`, perhaps the `fields` of its form, and `plan(subject, values)`. That changes nothing, and
 // returns the `request` to send, the `preview` to show, and the `label` of the button that confirms it. Its
 // `namedAt` changes when one of the names passes to another node. It may also have `isDestructive`, and the `nodes` that
-// the request names, if it skips others.
+// the request names and the `exceptions` for its result, if it skips others.
 
 import { ApiError, BMC_DEADLINE_MS, send, sendChange, sleep } from "./api.js";
 import { element, note, warning } from "./dom.js";
-import { drawJob, drawResults, readJob } from "./jobs.js";
+import { drawNodes, drawResults, drawState, readJob } from "./jobs.js";
 import { drawNames, fold, withDashes } from "./names.js";
 import { describeReservation, previewReservations, readReservations } from "./reservations.js";
 
@@ -84,11 +84,13 @@ async function withoutSkipped(found, reserved = []) {
 // because a job repeats some steps with an unknown outcome, and cannot power off a node that another job holds.
 async function planPower(subject, { command, anyway }) {
   const found = await expand(subject);
+  const call = { action: "power", arguments: [POWER_COMMANDS[command]] };
+  // Reading the reservations needs a lesser right, which is not the one that the user should ask for.
+  await send({ request: "may", question: { request: "run", nodes: found.folded, ...call } });
   const reservations = await previewReservations(found.folded, Boolean(anyway));
   const { nodes, folded } = await withoutSkipped(found, reservations.refusing);
   const exceptions = [reservations.warnings, skipped(found)];
 
-  const call = { action: "power", arguments: [POWER_COMMANDS[command]] };
   // If all nodes are skipped, the preview still finds out whether the member would refuse anyway.
   const target = { nodes: folded || found.folded, anyway: Boolean(anyway) };
   const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run: call } };
@@ -99,6 +101,7 @@ async function planPower(subject, { command, anyway }) {
     request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...call },
     namedAt: found.named_at,
     nodes,
+    exceptions: reservations.refusing.length > 0 && warning(`Not changed, because they are reserved: ${fold(reservations.refusing)}`),
     label: command,
     isDestructive: command in DESTRUCTIVE,
     preview: [
@@ -130,11 +133,14 @@ async function planRelease(subject, { anyway }) {
   return { request, namedAt: found.named_at, preview: [await preview(request), await reservationsOf(found.folded)] };
 }
 
-function jobAction(label, order, effect) {
+// `state` is the one that the job has after the order.
+function jobAction(label, order, state, effect) {
   async function plan(job) {
     const request = { request: "control-job", job, order };
     await send({ request: "may", question: request });
-    return { request, isDestructive: order === "cancel", preview: [drawJob(await readJob(job)), note(effect)] };
+    const found = await readJob(job);
+    const preview = [drawState(found, state), note(effect), element("h3", "Its nodes at this moment"), drawNodes(found)];
+    return { request, isDestructive: order === "cancel", preview };
   }
   return { label, plan };
 }
@@ -179,10 +185,10 @@ export const ACTIONS = {
     fields: [{ name: "anyway", type: "checkbox", label: "Also end the reservations of other users" }],
     plan: planRelease,
   },
-  pause: jobAction("Pause job", "pause", "No further node begins until the job is resumed."),
-  resume: jobAction("Resume job", "resume", "The job continues with the waiting nodes."),
-  retry: jobAction("Retry job", "retry", RETRY_EFFECT),
-  cancel: jobAction("Cancel job", "cancel", "The waiting nodes will never begin. Nodes in progress finish."),
+  pause: jobAction("Pause job", "pause", "paused", "No further node begins until the job is resumed."),
+  resume: jobAction("Resume job", "resume", "running", "The job continues with the waiting nodes."),
+  retry: jobAction("Retry job", "retry", "running", RETRY_EFFECT),
+  cancel: jobAction("Cancel job", "cancel", "cancelled", "The waiting nodes will never begin. Nodes in progress finish."),
   drain: memberAction("Drain", true),
   undrain: memberAction("Undrain", false),
 };

@@ -149,13 +149,14 @@ class Confirmation {
     this.fields.disabled = false;
     if (!plan) return;
     if (termsOf(plan) === this.terms) {
-      return sendOnce(this.confirmButton.textContent, plan.request, { ...this.state, subject: this.subjectOf(plan) });
+      return sendOnce(this.confirmButton.textContent, plan.request, { ...this.state, subject: this.subjectOf(plan) }, plan.exceptions);
     }
     this.offer(plan, warning("Nothing was sent, because a node was renamed or the warnings have changed. Review and confirm again."));
   }
 }
 
-async function sendOnce(title, request, state) {
+// `exceptions` describe the selected nodes that the request leaves out.
+async function sendOnce(title, request, state, exceptions) {
   const { subject } = state;
   store("dialog", { title, subject, isPending: true });
   const bar = element("div", progress());
@@ -170,11 +171,19 @@ async function sendOnce(title, request, state) {
   }
   // A dialog that was closed comes back with its result, but does not replace another one.
   while (dialog.open && !region.isConnected) await sleep(POLL_MS);
-  if (result.job) return followJob(title, result.job, result.content);
+  if (result.job) return followJob(title, result.job, [result.content, exceptions]);
   if (!result.isUnknown) store("dialog", undefined);
   if (!dialog.open) open(title, region);
-  fill(region, result.content);
+  fill(region, result.content, exceptions);
+  showChanges();
+}
+
+// The manager records a new state just after it has answered, so the page is read twice.
+async function showChanges() {
   dashboard.refresh();
+  await sleep(POLL_MS);
+  dashboard.refresh();
+  dispatchEvent(new Event("changed"));
 }
 
 async function followJob(title, id, notes) {
@@ -189,7 +198,7 @@ async function followJob(title, id, notes) {
       const next = liveRegion(!isAtRest(job) && [bar, note("The job continues if you close this dialog.")], drawJob(job));
       if (!next.isEqualNode(region)) fill(region, [...next.childNodes]);
       fill(contact);
-      if (isAtRest(job)) return dashboard.refresh();
+      if (isAtRest(job)) return showChanges();
       // A large job is expensive to read, so each node adds a millisecond.
       await sleep(POLL_MS + job.nodes.length);
     } catch (error) {
@@ -209,7 +218,19 @@ export async function openJobList() {
   store("dialog", { isJobList: true });
   const list = element("div", note("Loading…"));
   open("Jobs", list);
-  fill(list, await listJobs((id) => followJob(`Job ${id}`, id)).catch(problem));
+  while (list.isConnected) {
+    const next = element("div", await listJobs((id) => followJob(`Job ${id}`, id)).catch(problem));
+    // An update must not swallow a click.
+    if (!next.isEqualNode(list) && !list.matches(":active")) replaceKeepingFocus(list, next);
+    await sleep(POLL_MS);
+  }
+}
+
+// Gives the focus to the button with the same label, or to the first one of the dialog if that is gone.
+function replaceKeepingFocus(list, next) {
+  const label = list.contains(document.activeElement) && document.activeElement.ariaLabel;
+  fill(list, [...next.childNodes]);
+  if (label) (list.querySelector(`[aria-label="${CSS.escape(label)}"]`) ?? dialog.querySelector("button")).focus();
 }
 
 export function openMessage(title, message) {
@@ -230,7 +251,8 @@ function onClose() {
   if (dialog.open) return;
   fill(dialog);
   store("dialog", undefined);
-  document.getElementById(openerId)?.focus({ preventScroll: true });
+  // An action may replace its own button, as "Drain" does.
+  (document.getElementById(openerId) ?? document.getElementById("list-jobs")).focus({ preventScroll: true });
 }
 
 // The second half of a double click, or a key that is held, would hit whatever has appeared in that place.

@@ -129,8 +129,10 @@ function latest(entries, heading, row) {
 }
 
 function auditRow(line) {
+  // An outage concerns a member, and not the node.
+  const words = [line.command, line.kind === "member" && line.target, ...line.arguments].filter(Boolean);
   const details = [line.result, line.user && `by ${line.user}`].filter(Boolean).join(", ");
-  return [element("time", time(line.time)), [[line.command, ...line.arguments].join(" "), element("small", details)]];
+  return [element("time", time(line.time)), [words.join(" "), element("small", details)]];
 }
 
 function changeRow(change) {
@@ -167,6 +169,11 @@ async function showTab(name) {
   fill(content, parts);
   fill(footer.firstElementChild, `Read at ${time(new Date().toISOString())} UTC`);
   for (const block of content.querySelectorAll("pre")) block.scrollTop = block.scrollHeight;
+}
+
+// Reads the open tab again if an action may have added to it.
+export function updateHistory() {
+  if (shownNode && shownTab === "History") showTab(shownTab);
 }
 
 // Follows the node that the details panel shows.

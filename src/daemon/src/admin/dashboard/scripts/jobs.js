@@ -5,7 +5,7 @@ import { button, element, nodeCount, note, table, time, warning } from "./dom.js
 import { drawNames, withDashes } from "./names.js";
 
 // The tone of each state of a node, the most urgent one first.
-const TONES = { unknown: "warning", failed: "critical", running: "busy", waiting: "waiting", done: "good" };
+const TONES = { unknown: "warning", failed: "critical", running: "busy", waiting: "waiting", skipped: "waiting", done: "good" };
 // The number of different messages beyond which nodes are grouped by their state alone.
 const MESSAGES_MAX = 200;
 
@@ -45,14 +45,23 @@ function operationOf({ run, deploy }) {
   return run.action === "power" ? ["power", ...(run.arguments ?? [])].join(" ") : run.action;
 }
 
+export function drawState(job, state) {
+  return element("p", `Job ${job.id} (${operationOf(job.spec)}, by ${job.owner}): `, element("strong", state));
+}
+
+export function drawNodes(job) {
+  const nodes = job.nodes.map((node) => ({ ...node, state: stateIn(job, node.state) }));
+  return [job.stale && warning("The job may have advanced behind a partition."), drawResults(nodes)];
+}
+
+// The waiting nodes of a cancelled job will never begin.
+function stateIn(job, state) {
+  return job.state === "cancelled" && state === "waiting" ? "skipped" : state;
+}
+
 export function drawJob(job) {
   const state = job.pending ? `${job.state}, ${job.pending} pending` : job.state;
-  return [
-    element("p", `Job ${job.id} (${operationOf(job.spec)}, by ${job.owner}): `, element("strong", state)),
-    job.reason && note(withDashes(job.reason)),
-    job.stale && warning("The job may have advanced behind a partition."),
-    drawResults(job.nodes),
-  ];
+  return [drawState(job, state), job.reason && note(withDashes(job.reason)), drawNodes(job)];
 }
 
 function ordersFor({ state, counts }) {
@@ -73,7 +82,7 @@ function jobRow(job, onShow) {
     buttons.push(control);
   }
   for (const control of buttons) control.setAttribute("aria-label", `${control.textContent} ${job.id}`);
-  const counts = Object.keys(TONES).filter((state) => job.counts[state] > 0).map((state) => `${job.counts[state]} ${state}`);
+  const counts = Object.keys(TONES).filter((state) => job.counts[state] > 0).map((state) => `${job.counts[state]} ${stateIn(job, state)}`);
   return [
     element(`span.state.${TONES[job.state] ?? "warning"}`, job.state),
     [

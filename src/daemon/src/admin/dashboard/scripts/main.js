@@ -2,7 +2,7 @@
 
 import { describeFailure, fetchPage, send, sleep } from "./api.js";
 import { openAction, openJobList, startDialog } from "./dialog.js";
-import { updateInspector } from "./inspector.js";
+import { updateHistory, updateInspector } from "./inspector.js";
 import { selectedNodes, startSelection } from "./selection.js";
 import { load, signOut, store } from "./session.js";
 
@@ -30,6 +30,7 @@ function show(page) {
   Object.assign(dashboard, { fetchPage, describeFailure });
   dashboard.start();
   addEventListener("refreshed", updateInspector);
+  addEventListener("changed", updateHistory);
   updateInspector();
   startSelection();
   startDialog();

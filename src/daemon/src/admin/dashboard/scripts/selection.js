@@ -88,12 +88,18 @@ function selectRack(nodes) {
   document.getElementById("selection-power").focus({ preventScroll: true });
 }
 
+function clearSelection() {
+  setSelected(selectedNodes(), false);
+  // The bar with the button that had the focus is hidden now.
+  (document.getElementById("nodes") ?? document.getElementById("list-jobs")).focus({ preventScroll: true });
+}
+
 function onClick({ target }) {
   if (target.dataset.select) setSelected([target.dataset.select], target.checked);
   else if (target.id === "select-page") selectPage(target.checked);
   else if (target.id === "select-matching") selectMatching(Number(target.dataset.count));
   else if (target.id === "select-rack") selectRack(target.dataset.nodes.split(","));
-  else if (target.id === "clear-selection") setSelected(selectedNodes(), false);
+  else if (target.id === "clear-selection") clearSelection();
 }
 
 export function startSelection() {
