@@ -96,6 +96,9 @@ impl Interpreter {
         let grid = &mut self.grid;
         let count = first.max(1);
         let Cursor { row, column } = grid.cursor();
+        if matches!(action, b'B' | b'e' | b'E') && grid.move_lost_cursor_down(count) {
+            return;
+        }
 
         match (action, first) {
             (b'H' | b'f', _) => grid.jump_to(count - 1, second.saturating_sub(1)),
@@ -151,7 +154,9 @@ impl Interpreter {
 
     fn line_feed(&mut self) {
         self.line_drawing.end_line();
-        self.grid.line_feed();
+        if !self.grid.move_lost_cursor_down(1) {
+            self.grid.line_feed();
+        }
     }
 }
 

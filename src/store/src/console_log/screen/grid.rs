@@ -191,11 +191,6 @@ impl Grid {
         }
     }
 
-    pub(super) fn move_up(&mut self, count: usize) {
-        self.detect_wrap_before_moving_up();
-        self.move_to_row(self.cursor.row.saturating_sub(count));
-    }
-
     pub(super) fn move_to_row(&mut self, row: usize) {
         let row = row.min(ROWS_MAX - 1);
         if row == self.cursor.row {
@@ -297,6 +292,11 @@ impl Grid {
     pub(super) fn print(&mut self, letter: char, is_inserting: bool) {
         let cells: &[char] = if is_wide(letter) { &[letter, WIDE_TAIL] } else { &[letter] };
         self.detect_wrap_before_printing(letter);
+        self.recognize_redraw(Some(letter));
+        if self.log_edit_apart(Some(letter)) {
+            return;
+        }
+
         self.make_room(cells.len());
         if is_inserting {
             self.insert_blanks(cells.len());
@@ -316,6 +316,11 @@ impl Grid {
     }
 
     pub(super) fn erase(&mut self, columns: Range<usize>) {
+        self.recognize_redraw(None);
+        if self.log_edit_apart(None) {
+            return;
+        }
+
         // The cursor is behind the last character of a full row, which stays.
         let is_behind_row = self.wrapping.width() == Some(self.cursor.column) && columns.start > 0;
         if is_behind_row {
@@ -336,6 +341,9 @@ impl Grid {
 
     pub(super) fn insert_blanks(&mut self, count: usize) {
         self.detect_wrap_after_return();
+        if self.log_edit_apart(None) {
+            return;
+        }
         let column = self.cursor().column;
         let width_max = self.wrapping.width().unwrap_or(LINE_CHARS_MAX);
         self.edit(column..column).insert_blanks(column, count.min(COLUMNS_MAX), width_max);
@@ -343,6 +351,9 @@ impl Grid {
 
     pub(super) fn delete_characters(&mut self, count: usize) {
         self.detect_wrap_after_return();
+        if self.log_edit_apart(None) {
+            return;
+        }
         let column = self.cursor().column;
         self.edit(column..column + count).delete(column, count);
     }

@@ -91,18 +91,8 @@ fn a_long_line_wraps_only_where_a_line_editor_shows_the_edge() {
         assert_eq!(lines(output.as_bytes(), 1), ["kept", "# ok"]);
     }
 
-    // A command from the history is printed without any sign of the edge.
     let row = format!("# {}", "x".repeat(78));
-    for (editing, expected) in [
-        ("tail^A^2Dy\r\n\r\n".to_owned(), format!("# y{}tail", "x".repeat(77))),
-        ("tail\r^A^2Cy\r\n\r\n".to_owned(), format!("# y{}tail", "x".repeat(77))),
-        ("tail\r^Py\r\n".to_owned(), format!("{row}yil")),
-        ("tail^A\r^2C^77P\r\n^K^A\r\n".to_owned(), "# x".to_owned()),
-        (" \r".to_owned(), row.clone()),
-    ] {
-        let output = format!("^?2004h{row}{editing}^?2004l\rdone");
-        assert_eq!(lines(output.as_bytes(), 1), [expected, "done".to_owned()], "{editing:?}");
-    }
+    assert_eq!(lines(format!("^?2004h{row} \r^?2004l\rdone").as_bytes(), 1), [&row, "done"]);
 
     for width in [80, 81, 82, 161] {
         let bar = |percent: usize| format!("{:width$}\r", format!("[{percent} %]"));
@@ -110,6 +100,32 @@ fn a_long_line_wraps_only_where_a_line_editor_shows_the_edge() {
         let framed = |percent: usize| format!("|{percent:0$}|\r", width - 2);
         assert_eq!(lines([framed(1), framed(100)].concat().as_bytes(), 1), [framed(100).trim_end()]);
     }
+}
+
+#[test]
+fn an_edit_at_an_unknown_position_is_a_line_of_its_own() {
+    // A command that is pasted or recalled is printed without any sign of the edge, whatever the width is.
+    let typed = format!("^?2004h# {} \r\r\n^?2004l\r", "t".repeat(78));
+    for (earlier, width) in [("", 80), ("", 132), (&typed, 132)] {
+        let command = format!("# {}tail", "x".repeat(width - 2));
+        for (editing, edit) in [
+            ("^A\r^2C^2@-n\r\n^2@xx^A\r\n\r\n", Some("[edited] -nxx")),
+            ("\r^A^2Cy^B\r\n", Some("[edited] y")),
+            ("\r^2Cy\r\n", Some("[edited] y")),
+            ("\r^P\r\n", Some("[edited]")),
+            ("^A\r^2C^77P\r\n^K^A\r\n", Some("[edited]")),
+            ("^A\r^2C\r\n\r\n", None),
+        ] {
+            let logged = lines(format!("{earlier}^?2004h{command}{editing}^?2004l\rdone").as_bytes(), 1);
+            let expected = Vec::from_iter([Some(&*command), edit, Some("done")].into_iter().flatten());
+            assert_eq!(logged[logged.len() - expected.len()..], expected, "{width} {editing:?}");
+        }
+    }
+
+    // Backspaces and a redrawn prompt need no width.
+    let command = format!("# {}", "x".repeat(100));
+    assert_eq!(lines(format!("^?2004h{command}\x08y\r\n").as_bytes(), 1), [format!("{}y", &command[..101])]);
+    assert_eq!(lines(format!("^?2004h{command}\r# ls^K\r\n").as_bytes(), 1), ["# ls"]);
 }
 
 /// Generates the output of typical programs on a terminal of 24 rows.

@@ -1,19 +1,30 @@
 //! Follows a line editor, such as that of bash, through a command that is wider than the screen.
 //!
 //! The width of the screen is unknown, and a wrong guess would break wide progress bars apart. So a line is one row,
-//! however long it is, until the editor shows that it has wrapped:
+//! however long it is, until the editor shows that it has wrapped. At the right edge, it prints a space to force the wrap,
+//! and then a carriage return. In a locale without UTF-8, it prints the next character in place of the space, and repeats
+//! it after the carriage return. The line is then split into rows of that width, and wraps like on a terminal until it
+//! ends.
 //!
-//! - At the right edge, it prints a space to force the wrap, and then a carriage return. In a locale without UTF-8, it
-//!   prints the next character in place of the space, and repeats it after the carriage return.
-//! - It moves up from a column beyond the edge, with or without a carriage return.
-//! - It returns from such a column, and inserts or deletes a character where the prompt would be.
-//!
-//! The line is then split into rows of that width, and wraps like on a terminal until it ends.
+//! A command that is pasted or recalled shows no edge. If the cursor then returns or moves up, its position in the line
+//! is lost. An edit there is logged as a line of its own, because at a guessed position it would form another command.
 
-use super::{COLUMNS_MAX, Grid, LINE_CHARS_MAX};
+use super::{COLUMNS_MAX, Grid, LINE_CHARS_MAX, ROWS_MAX};
 
 /// The width that programs assume for a serial terminal, unless a user has set another.
 const USUAL_WIDTH: usize = 80;
+
+/// Begins the line with the echo of an edit whose position is unknown.
+const EDIT_MARK: &str = "[edited] ";
+
+/// A cursor whose position in a long line is unknown.
+#[derive(Clone, Copy, Debug, Default)]
+struct LostCursor {
+    /// How many rows it has moved up.
+    rows_up: usize,
+    /// Whether the line of the edit has begun.
+    is_edited: bool,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Wrapping {
@@ -26,8 +37,7 @@ pub(super) struct Wrapping {
     follows_printing: bool,
     /// The column of a character that was followed by a carriage return, if the next character must show what they meant.
     possible_edge: Option<usize>,
-    /// The column before a carriage return that nothing has followed yet.
-    returned_from: Option<usize>,
+    lost: Option<LostCursor>,
 }
 
 impl Wrapping {
@@ -46,17 +56,16 @@ impl Wrapping {
 
     pub(super) const fn on_printed(&mut self) {
         self.follows_printing = true;
-        self.returned_from = None;
     }
 
     pub(super) const fn on_cursor_moved(&mut self) {
         self.follows_printing = false;
         self.possible_edge = None;
-        self.returned_from = None;
     }
 
     pub(super) const fn end_line(&mut self) {
         self.width = None;
+        self.lost = None;
         self.on_cursor_moved();
     }
 }
@@ -64,6 +73,10 @@ impl Wrapping {
 impl Grid {
     pub(crate) fn set_line_editing(&mut self, is_editing: bool) {
         self.wrapping.is_editing = is_editing;
+        // The line feed at the end of the command was taken for a move within it.
+        if self.wrapping.lost.is_some() {
+            self.line_feed();
+        }
         self.wrapping.end_line();
         // After a command that exactly fills its rows, the cursor is already in the next one.
         if let Some(above) = self.cursor.row.checked_sub(1).and_then(|row| self.rows.get_mut(row))
@@ -81,9 +94,8 @@ impl Grid {
             && edge >= USUAL_WIDTH;
         let likely_width = self.wrapping.likely_width();
         let is_space_at_likely_edge = edge.is_multiple_of(likely_width) && self.cell_at(edge) == Some(' ');
-        let column = self.cursor.column;
+        self.lose_cursor_beyond(likely_width);
         self.move_to_column(0);
-        self.wrapping.returned_from = Some(column);
 
         if may_force_wrap && self.wrapping.expects_wraps() && is_space_at_likely_edge {
             self.wrap_row(likely_width, edge);
@@ -108,35 +120,70 @@ impl Grid {
         }
     }
 
-    pub(super) fn detect_wrap_before_moving_up(&mut self) {
-        self.detect_wrap_after_return();
-        self.wrap_if_beyond_edge(self.cursor.column);
-    }
-
-    /// Takes a carriage return that has just happened for one to the beginning of the last row, if the line has wrapped.
+    /// Takes a space and a carriage return that have just been printed for the edge.
     pub(super) fn detect_wrap_after_return(&mut self) {
-        let returned_from = self.wrapping.returned_from.take();
         if let Some(edge) = self.wrapping.possible_edge.take()
             && self.cell_at(edge) == Some(' ')
         {
             self.wrap_row(edge, edge);
-        } else if let Some(column) = returned_from {
-            self.wrap_if_beyond_edge(column - column % self.wrapping.likely_width());
         }
     }
 
-    fn wrap_if_beyond_edge(&mut self, column: usize) {
-        let width = self.wrapping.likely_width();
+    /// Gives up the position of the cursor if it is about to leave a column that may be beyond the edge.
+    fn lose_cursor_beyond(&mut self, width: usize) {
         let is_undecided = self.wrapping.expects_wraps() && !self.is_addressed && self.wrapping.width.is_none();
-        if is_undecided && column >= width && self.row_width() > width {
-            self.wrap_row(width, column);
+        if is_undecided && self.cursor.column >= width && self.row_width() > width {
+            self.wrapping.lost.get_or_insert_default();
         }
+    }
+
+    pub(crate) fn move_up(&mut self, count: usize) {
+        self.detect_wrap_after_return();
+        // The line has several rows, however wide an earlier one was.
+        self.lose_cursor_beyond(USUAL_WIDTH);
+        match &mut self.wrapping.lost {
+            Some(lost) => lost.rows_up = (lost.rows_up + count).min(ROWS_MAX),
+            None => self.move_to_row(self.cursor.row.saturating_sub(count)),
+        }
+    }
+
+    /// Follows a lost cursor down, and returns whether it is still within its line.
+    pub(crate) fn move_lost_cursor_down(&mut self, count: usize) -> bool {
+        let Some(lost) = &mut self.wrapping.lost else { return false };
+        let Some(rows_up) = lost.rows_up.checked_sub(count) else { return false };
+        lost.rows_up = rows_up;
+        true
+    }
+
+    /// Keeps the cursor at the beginning of the row if its carriage return only starts to redraw the line.
+    pub(super) fn recognize_redraw(&mut self, letter: Option<char>) {
+        let has_only_returned = self.wrapping.lost.is_some_and(|lost| lost.rows_up == 0 && !lost.is_edited);
+        // A progress bar may begin with anything, and a prompt begins as it did before.
+        let is_prompt = self.cursor.column == 0 && letter.is_some() && self.cell_at(0) == letter;
+        if has_only_returned && (!self.wrapping.is_editing || is_prompt) {
+            self.wrapping.lost = None;
+        }
+    }
+
+    /// If the cursor is lost, logs an edit and any letter that it prints below the line, and returns true.
+    pub(super) fn log_edit_apart(&mut self, letter: Option<char>) -> bool {
+        let Some(lost) = self.wrapping.lost else { return false };
+        if !lost.is_edited || self.row_width() >= LINE_CHARS_MAX {
+            self.line_feed();
+            EDIT_MARK.chars().for_each(|cell| self.put(cell));
+            self.wrapping.lost = Some(LostCursor { is_edited: true, ..lost });
+        }
+
+        self.cursor.column = self.row_width();
+        letter.into_iter().for_each(|cell| self.put(cell));
+        true
     }
 
     /// Splits the row of the cursor into rows of this width, and puts the cursor where `column` is then.
     fn wrap_row(&mut self, width: usize, column: usize) {
         let last_part = (self.row_width() - 1) / width;
         let tail = self.row_mut().split_off(width);
+        self.wrapping.lost = None;
         self.wrapping.width = Some(width);
         self.wrapping.last_width = Some(width);
         self.cursor.column = width;
