@@ -4,7 +4,8 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use collective_api::{Refusal, Right, WARNING_PREFIX};
+use collective_api::text::{fold_for_people, shell_word};
+use collective_api::{Refusal, Right, WARNING_PREFIX, Phase};
 use collective_db::Values;
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
@@ -13,6 +14,7 @@ use collective_nodes::interfaces::BMC;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::WallTime;
 
+use crate::deployment::BootData;
 use crate::deployment::networks::MemberNetworks;
 use crate::discovery::leases::temporary_lease;
 use crate::placement::eligibility::RosterPlacement;
@@ -55,10 +57,15 @@ pub(super) fn review(
     let after = AddressReader::new(&effect.after, placement);
     let mut acquired = Vec::new();
     let mut in_use = BTreeSet::new();
+    let boots = BootData { values: effect.before, generation: context.roster.version.generation, now: context.now };
+    let mut outdated = Vec::new();
     for node in nodes {
         let Some(new) = &node.new else { continue };
         let old = node.old.as_ref().map(|old| before.addresses_of(old)).unwrap_or_default();
         let own = after.addresses_of(new);
+        if host_ips(&old) != host_ips(&own) && node.old.as_ref().is_some_and(|old| runs_diskless(boots, old)) {
+            outdated.push(new.as_str());
+        }
         for usage in &own {
             let at_old_site = old.iter().find(|old| old.has_same_target(usage)).cloned();
             if at_old_site.as_ref().is_none_or(|old| old.site != usage.site) {
@@ -78,6 +85,14 @@ pub(super) fn review(
         }
     }
     let mut warnings = abridge(side_effects(effect, nodes), "addresses change as a side effect");
+    if !outdated.is_empty() {
+        let nodes = fold_for_people(outdated);
+        warnings.push(format!(
+            "{WARNING_PREFIX}the addresses of {nodes} change at the next boot, and commands cannot reach a running node until \
+             then; to reboot: collective power {} reset",
+            shell_word(&nodes)
+        ));
+    }
     let wanted: BTreeSet<_> = acquired.iter().map(|found| &found.usage.address).collect();
     let is_small = wanted.len() <= LOOKUPS_MAX;
     let compared =
@@ -103,6 +118,21 @@ pub(super) fn review(
     lines.extend(in_use);
     warnings.extend(abridge(lines, "duplicate addresses"));
     Ok(Review { warnings, compared, ..Review::default() })
+}
+
+/// Returns the IP addresses that the operating system of a node configures.
+fn host_ips(usages: &[Usage<'_>]) -> BTreeSet<IpAddr> {
+    let of_host = usages.iter().filter(|usage| usage.role == Role::Interface && !is_of_bmc(usage));
+    of_host.filter_map(exclusive_ip).collect()
+}
+
+fn is_of_bmc(usage: &Usage<'_>) -> bool {
+    usage.role == Role::Bmc || usage.attribute.split('.').nth(1) == Some(BMC)
+}
+
+/// Returns whether a node was last known to run a system that gets its addresses when it boots.
+fn runs_diskless(boots: BootData<'_>, node: &NodeName) -> bool {
+    boots.stored_boot(node).is_some_and(|boot| boot.is_diskless && matches!(boot.phase, Phase::Running | Phase::Started))
 }
 
 /// Checks that a user with `edit` for some nodes takes no address of another node, and no name of a member.
@@ -204,7 +234,6 @@ fn use_by_pool(
 /// Returns whether an address of the host is, among the addresses of one node, both that of the host and that of its
 /// BMC.
 fn shares_address_with_bmc(usage: &Usage<'_>, all: &[Usage<'_>]) -> bool {
-    let is_of_bmc = |it: &Usage<'_>| it.role == Role::Bmc || it.attribute.split('.').nth(1) == Some(BMC);
     if usage.role != Role::Interface || is_of_bmc(usage) {
         return false;
     }

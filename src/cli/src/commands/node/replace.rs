@@ -3,6 +3,7 @@
 use clap::Args;
 use collective_api::{EntityAttributes, ErrorCode, Ran, Request, Target, Wait, call};
 use collective_nodes::attributes::assigned_name;
+use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER, bmc_password};
 
@@ -57,17 +58,30 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     let name = one_node(&args.node)?.to_string();
     let node = attributes_of(cx, &name)?;
     let clear = attributes_to_clear(&node, &args.assignments, &args.keep)?;
+    let hwaddrs = clear.iter().filter(|name| is_hwaddr(name));
+    let old_hwaddrs: Vec<_> = hwaddrs.filter_map(|name| Some((name.clone(), value(&node, name)?))).collect();
+    let old_interfaces = interfaces_of(&node);
+
+    // No BMC reports an InfiniBand adapter, so its address would not come back.
+    for (attribute, address) in &old_hwaddrs {
+        if let Some(adapter) = old_interfaces.iter().find(|it| it.is_infiniband() && it.attribute("hwaddr") == *attribute) {
+            cx.note(&format!("! {name} loses {attribute}={address}; if that InfiniBand adapter stays, use --keep {}", adapter.name))?;
+        }
+    }
     if !clear.is_empty() && !args.yes && !args.dry_run && is_interactive(cx) {
         let question = format!("{name} will lose {}. Continue?", clear.join(", "));
         if !cx.confirm(&question)? {
             return Err(refuse(ErrorCode::NeedsForce, "nothing was changed", ""));
         }
     }
-    let hwaddrs = clear.iter().filter(|name| is_hwaddr(name));
-    let old_hwaddrs: Vec<_> = hwaddrs.filter_map(|name| Some((name.clone(), value(&node, name)?))).collect();
+
     if !clear.is_empty() || !args.assignments.is_empty() {
-        cx.change(&write(&name, args.assignments.clone(), clear, args.dry_run), MANY_TIMEOUT)?;
+        cx.change(&write(&name, args.assignments.clone(), clear.clone(), args.dry_run), MANY_TIMEOUT)?;
     }
+    if !clear.is_empty() && !args.dry_run {
+        cx.note(&format!("cleared: {}", clear.join(", ")))?;
+    }
+
     let now = attributes_of(cx, &name)?;
     if args.dry_run || args.no_inventory || value(&now, CONTROLLER).is_none() {
         return Ok(0);
@@ -86,6 +100,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         let hint = format!("once it is connected: collective node replace {name} bmcpass=PASSWORD");
         return Err(refuse(ErrorCode::Failure, message, hint));
     }
+    if let Some(boot) = boot_attribute(&old_interfaces, &old_hwaddrs) {
+        keep_boot_interface(cx, &now, &staying, &boot)?;
+    }
+
     if value(&node, bmc_password::CHANGED).is_some() {
         let code = bmcpassword(cx, BmcpasswordArgs::confirmed(name.clone()))?;
         if code != 0 {
@@ -133,6 +151,35 @@ fn staying_hwaddrs(old: &[(String, &str)], reported: &[String]) -> Vec<String> {
         }
     }
     assignments
+}
+
+fn interfaces_of(node: &EntityAttributes) -> Vec<Interface> {
+    let values = node.attributes.iter().filter_map(|(name, held)| Some((name.as_str(), held.value.as_deref()?)));
+    interfaces::interfaces(&node.node, values, &mut Vec::new())
+}
+
+/// Returns the attribute that had the MAC address of the boot interface, if it was cleared.
+fn boot_attribute(interfaces: &[Interface], cleared: &[(String, &str)]) -> Option<String> {
+    let primary = interfaces::primary(interfaces).map(|index| interfaces[index].attribute("hwaddr"));
+    let mut attributes = primary.into_iter().chain(["net.hwaddr".to_owned()]);
+    attributes.find(|attribute| cleared.iter().any(|(name, _)| name == attribute))
+}
+
+/// Moves the MAC addresses that the new BMC has reported to the boot interface. It gets all of them, because no BMC
+/// tells which port boots.
+fn keep_boot_interface(cx: &mut Context<'_, '_>, old: &EntityAttributes, staying: &[String], boot: &str) -> Result<(), Failure> {
+    let node = attributes_of(cx, &old.node)?;
+    let is_new = |name: &&str| is_hwaddr(name) && value(old, name).is_none() && staying.iter().all(|kept| assigned_name(kept) != *name);
+    let added: Vec<_> = node.attributes.iter().map(|(name, _)| name.as_str()).filter(is_new).collect();
+    let addresses: Vec<_> = added.iter().filter_map(|name| value(&node, name)).collect();
+    if addresses.is_empty() || value(&node, boot).is_some() {
+        return Ok(());
+    }
+
+    let assignment = format!("{boot}={}", addresses.join(","));
+    let clear = added.into_iter().map(str::to_owned).collect();
+    cx.request(&write(&old.node, vec![assignment.clone()], clear, false), MANY_TIMEOUT)?;
+    cx.note(&format!("the boot interface keeps its name: {assignment}"))
 }
 
 fn is_hwaddr(attribute: &str) -> bool {
@@ -194,6 +241,18 @@ mod tests {
         assert_eq!(cleared(&[], &[]).as_deref(), Some("id.serial net.eth0.hwaddr net.hwaddr net.ib0.hwaddr"));
         assert_eq!(cleared(&["net.eth0.hwaddr=new"], &["ib0"]).as_deref(), Some("id.serial net.hwaddr"));
         assert_eq!(cleared(&[], &["ib1"]), None);
+    }
+
+    #[test]
+    fn the_boot_interface_is_the_one_with_the_address() {
+        let boot = |values: &[(&str, &str)], cleared: &str| {
+            let interfaces = interfaces::interfaces("n1", values.iter().copied(), &mut Vec::new());
+            boot_attribute(&interfaces, &[(cleared.to_owned(), "")])
+        };
+        let named = [("net.eth0.ipv4_address", "10.0.0.1"), ("net.eth0.hwaddr", "02:00:00:00:00:01")];
+        assert_eq!(boot(&named, "net.eth0.hwaddr").as_deref(), Some("net.eth0.hwaddr"));
+        assert_eq!(boot(&named, "net.eth1.hwaddr"), None);
+        assert_eq!(boot(&[("net.hwaddr", "02:00:00:00:00:01")], "net.hwaddr").as_deref(), Some("net.hwaddr"));
     }
 
     #[test]
