@@ -454,12 +454,14 @@ def test_filter_and_names_in_a_narrow_window(lab: Lab) -> None:
 
 def test_ipmi_and_redfish(lab: Lab) -> None:
     start_bmc(1)
-    spawn("redfish", f"{sys.executable} -B {TOP}/tests/system/running_bmc.py proxy.pem 127.0.8.2")
     tab = lab.sign_in("protocols switch")
     for node, number in ("ipmi", 1), ("redfish", 2):
         write(f"machines/{node}.real", "")
         lab.define(node, f"bmc=127.0.8.{number} hardwaremanagement.method={node} bmcuser=admin bmcpass=hush")
-        lab.repeat(f"certificate {node} --trust -y" if node == "redfish" else f"power {node} status")
+        if node == "redfish":
+            lab.cli(f"attrib redfish pubkeys.tls_hardwaremanager=sha256\\${create_certificate('bmc')}")
+            spawn("redfish", f"{sys.executable} -B {TOP}/tests/system/running_bmc.py bmc.pem 127.0.8.2")
+        lab.repeat(f"power {node} status")
         tab.find(node)
         tab.choose_power("Reset", node)
         tab.finish("done")

@@ -31,7 +31,7 @@ pub struct Refusal {
     pub needs_flag: bool,
 }
 
-/// The JSON form of a [`Refusal`]. A cause is sent together with its general code, which is all that release 0.5 reads.
+/// The JSON form of a [`Refusal`]. A cause is sent together with its general code, so that a client need not know all causes.
 #[derive(Serialize, Deserialize)]
 struct WireRefusal<Text> {
     code: ErrorCode,
@@ -82,18 +82,10 @@ impl Refusal {
         Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }
     }
 
-    /// Returns whether a limit on open consoles is reached.
-    pub fn is_console_limit(&self) -> bool {
-        // Release 0.6 neither sends nor relays this cause, so its message is part of the protocol.
-        self.code == ErrorCode::ConsoleLimit || self.message.contains(crate::TOO_MANY_CONSOLES)
-    }
-
     /// Returns whether the daemon runs a release that does not know the request.
     pub fn is_unknown_request(&self) -> bool {
-        // Those releases have no code for it, so their message is part of the protocol.
-        let is_of_0_5 = self.message.contains("unknown variant") && self.message.contains("`status`");
-        let is_since_0_6 = self.message.starts_with("invalid request: there is none named ");
-        self.code == ErrorCode::Usage && (is_of_0_5 || is_since_0_6)
+        // Release 0.10 has no code for it, so its message is part of the protocol.
+        self.code == ErrorCode::Usage && self.message.starts_with("invalid request: there is none named ")
     }
 }
 
@@ -225,14 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_console_limit_is_recognized_by_its_cause_or_the_message_of_release_0_6() {
-        assert!(Refusal::new(ErrorCode::ConsoleLimit, "any words", "").is_console_limit());
-        assert!(Refusal::new(ErrorCode::TryAgain, "too many open consoles: the limit is 9", "").is_console_limit());
-        assert!(!Refusal::new(ErrorCode::TryAgain, "too many connections", "").is_console_limit());
-    }
-
-    #[test]
-    fn an_error_cause_is_sent_with_the_general_code_for_older_members() {
+    fn an_error_cause_is_sent_with_the_general_code() {
         let refusal = Refusal::new(ErrorCode::Withdrawn, "no", "");
         let mut wire = json!(refusal);
         assert_eq!(

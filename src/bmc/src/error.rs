@@ -2,50 +2,9 @@
 
 use collective_types::bmc::ExitStatus;
 
-/// Why a BMC command failed.
+/// Why a command did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BmcError {
-    /// The BMC rejected the command, or does not support it.
-    #[error("{0}")]
-    Refused(String),
-    /// The BMC did not respond.
-    #[error("{0}")]
-    Silent(String),
-    /// User or password are wrong.
-    #[error("wrong user or password")]
-    Login,
-    /// The password is right, and the key K_G of IPMI is wrong or missing.
-    #[error(
-        "the password is correct, but the IPMI key K_G is wrong or missing; set it with: collective \
-        attrib NODE -p secret.ipmikg"
-    )]
-    Key,
-    /// No user is set, but the BMC requires one.
-    #[error(
-        "no user is set for the BMC; run collective attrib NODE bmcuser=NAME, then collective attrib NODE -p bmcpass"
-    )]
-    NoUser,
-    /// The command line or the environment is wrong.
-    #[error("{0}")]
-    Usage(String),
-}
-
-impl BmcError {
-    /// Returns the exit code of the program.
-    pub const fn exit_code(&self) -> u8 {
-        let status = match self {
-            Self::Refused(_) => ExitStatus::Refused,
-            Self::Usage(_) => ExitStatus::Usage,
-            Self::Silent(_) => ExitStatus::Unreachable,
-            Self::Login | Self::Key | Self::NoUser => ExitStatus::Login,
-        };
-        status as u8
-    }
-}
-
-/// Why a command did not succeed. It has more cases than [`BmcError`], which is released and cannot grow.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CommandError {
+pub enum CommandError {
     /// The BMC refused the command, or cannot do this.
     #[error("{0}")]
     Refused(String),
@@ -66,11 +25,19 @@ pub(crate) enum CommandError {
     /// The BMC shows this evidence that it has got the wrong firmware.
     #[error("the file is not the baseline: {0}")]
     WrongFile(String),
-    #[error("{}", BmcError::Login)]
+    /// User or password are wrong.
+    #[error("wrong user or password")]
     Login,
-    #[error("{}", BmcError::Key)]
+    /// The password is right, and the key K_G of IPMI is wrong or missing.
+    #[error(
+        "the password is correct, but the IPMI key K_G is wrong or missing; set it with: collective \
+        attrib NODE -p secret.ipmikg"
+    )]
     Key,
-    #[error("{}", BmcError::NoUser)]
+    /// No user is set, but the BMC requires one.
+    #[error(
+        "no user is set for the BMC; run collective attrib NODE bmcuser=NAME, then collective attrib NODE -p bmcpass"
+    )]
     NoUser,
     /// The command line or the environment is wrong.
     #[error("{0}")]
@@ -105,27 +72,17 @@ impl CommandError {
         if self == Self::Login { Self::NoUser } else { self }
     }
 
-    pub(crate) fn exit_code(&self) -> u8 {
-        match self {
-            Self::Unanswered(_) => ExitStatus::Unanswered as u8,
-            Self::Updating(_) | Self::Busy => ExitStatus::Updating as u8,
-            Self::WrongFile(_) => ExitStatus::WrongFile as u8,
-            _ => BmcError::from(self.clone()).exit_code(),
-        }
-    }
-}
-
-impl From<CommandError> for BmcError {
-    fn from(error: CommandError) -> Self {
-        match error {
-            CommandError::Refused(_) | CommandError::Updating(_) | CommandError::Busy | CommandError::WrongFile(_) => {
-                Self::Refused(error.to_string())
-            }
-            CommandError::Unreachable(why) | CommandError::Unanswered(why) => Self::Silent(why),
-            CommandError::Login => Self::Login,
-            CommandError::Key => Self::Key,
-            CommandError::NoUser => Self::NoUser,
-            CommandError::Usage(why) => Self::Usage(why),
-        }
+    /// Returns the exit code of the program.
+    pub const fn exit_code(&self) -> u8 {
+        let status = match self {
+            Self::Refused(_) => ExitStatus::Refused,
+            Self::Unreachable(_) => ExitStatus::Unreachable,
+            Self::Unanswered(_) => ExitStatus::Unanswered,
+            Self::Updating(_) | Self::Busy => ExitStatus::Updating,
+            Self::WrongFile(_) => ExitStatus::WrongFile,
+            Self::Login | Self::Key | Self::NoUser => ExitStatus::Login,
+            Self::Usage(_) => ExitStatus::Usage,
+        };
+        status as u8
     }
 }

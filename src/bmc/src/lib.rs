@@ -53,8 +53,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::Address;
-pub use error::BmcError;
-use error::CommandError;
+pub use error::CommandError;
 use interface::Controller;
 use interrupt::Interrupt;
 use redfish::update::{self, Order};
@@ -237,38 +236,18 @@ fn usage(what: &str) -> CommandError {
 /// nothing is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an unknown outcome.
 pub type Answer = (String, u8);
 
-/// Runs the command in the arguments.
+/// Runs the command in the arguments, on the main thread of a process. It reads the environment, and closes the BMC
+/// session on SIGINT, SIGTERM and SIGHUP before the signal terminates the process.
 ///
 /// # Errors
-/// [`BmcError`] when the BMC does not do it.
-pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, BmcError> {
-    Ok(run_with(arguments, variable, Arc::default())?)
-}
-
-/// Like [`run`], for the main thread of a process: it reads the environment, and closes the BMC session on SIGINT,
-/// SIGTERM and SIGHUP before the signal terminates the process.
-///
-/// # Errors
-/// [`BmcError`] when the BMC does not carry out the command. An error whose exit code that type cannot express is
-/// printed on standard error instead, and the answer has the code.
-pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
+/// [`CommandError`] when the BMC does not carry out the command.
+pub fn run_as_program(arguments: &[String]) -> Result<Answer, CommandError> {
     if let Ok(password) = std::env::var(ssh::ASKPASS_VARIABLE) {
         return Ok((password + "\n", 0));
     }
     let interrupt = Arc::<Interrupt>::default();
     Arc::clone(&interrupt).watch();
-    match run_with(arguments, |name| std::env::var(name).ok(), interrupt) {
-        Err(
-            error @ (CommandError::Unanswered(_)
-            | CommandError::Updating(_)
-            | CommandError::Busy
-            | CommandError::WrongFile(_)),
-        ) => {
-            eprintln!("{error}");
-            Ok((String::new(), error.exit_code()))
-        }
-        result => Ok(result?),
-    }
+    run_with(arguments, |name| std::env::var(name).ok(), interrupt)
 }
 
 fn run_with(
@@ -411,7 +390,10 @@ mod tests {
 
     #[test]
     fn help_and_version_need_no_bmc() {
-        assert_eq!(run(&["--help".to_owned()], |_| None), Ok((format!("{USAGE}\n"), 0)));
-        assert_eq!(run(&["--version".to_owned()], |_| None), Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)));
+        assert_eq!(run_with(&["--help".to_owned()], |_| None, Arc::default()), Ok((format!("{USAGE}\n"), 0)));
+        assert_eq!(
+            run_with(&["--version".to_owned()], |_| None, Arc::default()),
+            Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0))
+        );
     }
 }

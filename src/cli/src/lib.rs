@@ -8,7 +8,6 @@ mod aliases;
 mod args;
 mod attribute_names;
 mod boot_networks;
-mod capabilities;
 mod changes;
 mod commands;
 mod completion;

@@ -12,24 +12,13 @@ use self::known_faults::KnownFaults;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::render::shortened;
 
-/// Notes which nodes nobody can take over from a member, before it gives them up.
-pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName, keeps_vote: bool) -> Result<(), Failure> {
+/// Notes which nodes nobody can take over from a member, before it leaves.
+pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
     // The note is only advice, so the command goes on without it.
     let Ok(mut forecast) = cx.call(call::WhatIf { lose: vec![name.clone()] }, ANSWER_TIMEOUT) else { return Ok(()) };
-    // No site loses its quorum: a draining member keeps its vote, and one that leaves ends its site first.
+    // No site loses its quorum: a member that leaves ends its site first.
     forecast.stranded.retain(|group| group.site.is_none());
-    if keeps_vote && !forecast.stranded.is_empty() && is_needed_for_its_vote(cx, &forecast, name) {
-        // The forecast is that of a failure, but the other candidates keep their quorum.
-        forecast.stranded.retain(|group| group.allowed == name.as_str() || !group.draining.is_empty());
-    }
     describe_stranded(cx, &forecast).iter().try_for_each(|line| cx.note(line))
-}
-
-/// Returns whether the failure of a member would take the quorum from some of the others, but not from all.
-fn is_needed_for_its_vote(cx: &mut Context<'_, '_>, forecast: &Forecast, name: &MemberName) -> bool {
-    let report = cx.call_optional(call::Quorum { without: Some(name.to_string()) }, ANSWER_TIMEOUT);
-    forecast.quorum.is_some_and(|most| most.quorate)
-        && report.and_then(|report| report.then).is_some_and(|fewest| !fewest.quorate)
 }
 
 /// Returns one line for each group of nodes that would have no manager.

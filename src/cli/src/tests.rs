@@ -6,7 +6,6 @@ mod hints;
 mod imports;
 mod input;
 mod mistakes;
-mod older_members;
 mod outcomes;
 mod printing;
 mod rebalance;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
 
-/// The stored versions, the newest of each name first. A member of release 0.7 lists none.
+/// The stored versions, the newest of each name first.
 pub(crate) struct Versions(Vec<VersionStatus>);
 
 impl Versions {

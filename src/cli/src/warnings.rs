@@ -23,7 +23,7 @@ pub(crate) fn confirm_warnings(cx: &mut Context<'_, '_>, request: &Request, limi
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Unreachable => {
             return Err(Failure::Refused(refusal));
         }
-        // The change itself reports any other error. A daemon of an earlier release may not know this dry run.
+        // The change itself reports any other error.
         _ => return Ok(false),
     };
     if done.warnings().next().is_none() {

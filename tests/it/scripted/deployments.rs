@@ -98,9 +98,8 @@ fn nodedeploy_shows_a_diskless_profile_as_pending_until_the_node_has_booted() {
 }
 
 /// Starts a member with the node n1, which refuses to store jobs.
-fn refusing_jobs(capabilities: Option<Response>) -> ScriptedMember {
+fn refusing_jobs() -> ScriptedMember {
     ScriptedMember::start(move |request| match request {
-        Request::Capabilities => capabilities.clone(),
         Request::May { .. } => Some(Response::done("allowed")),
         Request::Expand { .. } => Some(Response::Nodes(Nodes {
             nodes: vec!["n1".parse().expect("a name")],
@@ -129,23 +128,16 @@ fn a_firmware_update_reboots_or_stages_only_on_request() {
         (" --reboot --force", Some("reboot force")),
         (" --force", None),
     ] {
-        let arguments = submitted(&refusing_jobs(Some(Response::done(""))), &format!("{UPDATE}{options}"));
+        let arguments = submitted(&refusing_jobs(), &format!("{UPDATE}{options}"));
         assert_eq!(arguments.map(|all| all[1..].join(" ")).as_deref().map(str::trim), expected, "{options}");
     }
-    assert_shows(&refusing_jobs(None).run("firmware n1 --reboot").refused(64), &["expected only a noderange"], &[]);
-}
-
-#[test]
-fn a_firmware_update_with_a_reboot_is_not_sent_to_an_older_member() {
-    let line = format!("{UPDATE} --reboot");
-    assert_eq!(submitted(&refusing_jobs(None), &line), None);
-    assert!(submitted(&refusing_jobs(Some(refusal(ErrorCode::Permission))), &line).is_some());
+    assert_shows(&refusing_jobs().run("firmware n1 --reboot").refused(64), &["expected only a noderange"], &[]);
 }
 
 #[test]
 fn a_power_cycle_falls_back_to_a_direct_call_but_a_reboot_needs_its_job() {
     for (word, calls_directly) in [("cycle", true), ("reboot", false)] {
-        let member = refusing_jobs(None);
+        let member = refusing_jobs();
         assert_eq!(submitted(&member, &format!("power n1 {word}")).expect("a job"), [word]);
         assert_eq!(!member.received("run").is_empty(), calls_directly, "{word}");
     }
@@ -154,7 +146,7 @@ fn a_power_cycle_falls_back_to_a_direct_call_but_a_reboot_needs_its_job() {
 #[test]
 fn only_a_change_of_power_looks_for_armed_installers() {
     for (word, looks) in [("status", false), ("on", true)] {
-        let member = refusing_jobs(None);
+        let member = refusing_jobs();
         member.run(&format!("power n1 {word}"));
         assert_eq!(!member.received("deployments").is_empty(), looks, "{word}");
     }

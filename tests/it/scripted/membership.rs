@@ -109,7 +109,7 @@ fn a_replacement_keeps_its_role_unless_the_invitation_names_one() {
 
 /// Starts a member that forecasts whether any and whether all others keep their quorum without mgt1, and that three
 /// nodes lose their manager: n1 has no other candidate, that of n2 is draining, and that of n3 may lose its quorum.
-fn with_forecast(capabilities: Option<Response>, any_quorate: bool, all_quorate: bool) -> ScriptedMember {
+fn with_forecast(all_quorate: bool) -> ScriptedMember {
     let stranded = json!([
         { "nodes": ["n1"], "folded": "n1", "allowed": "mgt1" },
         { "nodes": ["n2"], "folded": "n2", "allowed": "mgt[1-2]", "draining": ["mgt2"] },
@@ -117,9 +117,8 @@ fn with_forecast(capabilities: Option<Response>, any_quorate: bool, all_quorate:
     ]);
     let votes = |quorate| Some(Votes { quorate, ..Votes::default() });
     let forecast =
-        Forecast { quorum: votes(any_quorate), stranded: from_value(stranded).expect("nodes"), ..Forecast::default() };
+        Forecast { quorum: votes(true), stranded: from_value(stranded).expect("nodes"), ..Forecast::default() };
     ScriptedMember::start(move |request| match request {
-        Request::Capabilities => capabilities.clone(),
         Request::WhatIf { .. } => Some(Response::Forecast(forecast.clone())),
         Request::Quorum { .. } => {
             Some(Response::Quorum(QuorumReport { then: votes(all_quorate), ..QuorumReport::default() }))
@@ -130,36 +129,16 @@ fn with_forecast(capabilities: Option<Response>, any_quorate: bool, all_quorate:
 }
 
 #[test]
-fn a_drain_through_an_older_member_warns_of_the_nodes_that_its_remaining_vote_does_not_save() {
-    for (any_quorate, all_quorate, names_n3) in [(true, true, true), (true, false, false), (false, false, true)] {
-        let notes = with_forecast(None, any_quorate, all_quorate).run("member drain mgt1").stderr;
-        assert_eq!(["n1", "n2", "n3"].map(|node| notes.contains(node)), [true, true, names_n3], "{notes}");
-    }
-}
-
-#[test]
-fn the_client_leaves_its_checks_to_a_member_only_if_that_has_the_capability() {
-    for (capability, client_checks) in [(PREFLIGHT_CAPABILITY, false), ("another", true)] {
-        let capabilities = Response::Done(Done { changes: vec![capability.to_owned()], ..Done::default() });
-        let notes = with_forecast(Some(capabilities), true, true).run("member drain mgt1").stderr;
-        assert_eq!(notes.contains("no manager"), client_checks, "{notes}");
-    }
-    let failing = with_forecast(Some(refusal(ErrorCode::Failure)), true, true);
-    failing.run("member drain mgt1").refused(1);
-    assert_eq!(failing.received("drain"), []);
-}
-
-#[test]
 fn a_forecast_warns_if_only_some_members_would_keep_their_quorum() {
     for all_quorate in [false, true] {
-        let text = with_forecast(None, true, all_quorate).run("what-if --lose mgt1").stdout;
+        let text = with_forecast(all_quorate).run("what-if --lose mgt1").stdout;
         assert_eq!(text.contains("lose their quorum"), !all_quorate, "{text}");
     }
 }
 
 #[test]
 fn a_member_that_leaves_takes_its_vote_along_and_warns_of_all_stranded_nodes() {
-    assert_shows(&with_forecast(None, true, false).run("leave").stderr, &["n1", "n2", "n3"], &[]);
+    assert_shows(&with_forecast(false).run("leave").stderr, &["n1", "n2", "n3"], &[]);
 }
 
 #[test]

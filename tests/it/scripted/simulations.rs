@@ -158,15 +158,6 @@ fn the_scenario_starts_from_the_known_faults_and_warns_of_those_that_it_lacks() 
 }
 
 #[test]
-fn the_faults_that_an_older_member_only_reports_are_named_in_a_warning() {
-    let alert = json!({ "code": "member-store", "severity": "warning", "message": "mgt1 cannot write", "hint": "" });
-    let status = Status { health: vec![from_value(alert).expect("an alert")], ..healthy(3) };
-    let warnings = |settings| start(status.clone(), Some(settings)).run("what-if --print-scenario").stderr;
-    assert_shows(&warnings(""), &["not simulated", "mgt1 cannot write"], &[]);
-    assert_eq!(warnings("full_disks=mgt1"), "");
-}
-
-#[test]
 fn a_forecast_blames_the_fault_of_a_standby_and_not_the_list_of_candidates() {
     let stranded = json!([
         { "nodes": ["n1"], "folded": "n1", "allowed": "mgt1,mgt2" },

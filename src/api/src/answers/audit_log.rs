@@ -25,7 +25,7 @@ pub enum AuditCoverage {
 }
 
 impl AuditCoverage {
-    /// Reads it from the notes of a response. Release 0.8 sends only the warning.
+    /// Reads it from the notes of a response.
     fn of(done: &Done) -> Self {
         if done.warnings().next().is_some() {
             Self::Damaged

@@ -24,7 +24,7 @@ pub struct Sensor {
     /// The thresholds that the BMC reports as crossed, such as `upper critical`.
     #[serde(default, skip_serializing)]
     pub crossed: Vec<String>,
-    /// `None` from a custom action, or a manager of 0.8.
+    /// `None` from a custom action.
     #[serde(skip_serializing)]
     pub protocol: Option<Protocol>,
     /// Its cell in a table: the number, or else the state in words.

@@ -181,7 +181,7 @@ impl Visit<'_> {
                 Next::Leave => return Ok(0),
                 Next::Fail(refusal) => return Err(refusal.into()),
                 // Only a console that was open before waits for a free slot.
-                Next::Again(refusal) if refusal.is_console_limit() && !was_open => {
+                Next::Again(refusal) if refusal.code == ErrorCode::ConsoleLimit && !was_open => {
                     return Err(refuse(ErrorCode::TryAgain, refusal.message, refusal.hint));
                 }
                 Next::Again(refusal) => {
@@ -280,7 +280,7 @@ impl Visit<'_> {
                     {
                         return Ok(Next::Fail(error));
                     }
-                    Ok(Response::Error(Refused { error })) if error.is_console_limit() => return Ok(Next::Again(error)),
+                    Ok(Response::Error(Refused { error })) if error.code == ErrorCode::ConsoleLimit => return Ok(Next::Again(error)),
                     // The console is not open yet.
                     Ok(_) => {
                         sleep(pause).await;

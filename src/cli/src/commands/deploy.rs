@@ -25,7 +25,6 @@ use serde_json::json;
 
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::aliases::formats::ConfluentFormat;
-use crate::capabilities::has_preflight;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
@@ -175,18 +174,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         Some(_) => BootMethod::VirtualMedia,
         None => BootMethod::Pxe,
     };
-    if released {
-        // A member of release 0.7 would only report an unknown profile. It does not know this request.
-        cx.call(call::ProfileVersions { job: None }, MANY_TIMEOUT)?;
-    }
     let selection = if released { Channel::Released } else { Channel::Newest }.name_for(&profile);
     let dry_run = arming(&noderange, &selection, &run_options, true);
     check_permission(cx, dry_run.clone())?;
-    if !has_preflight(cx)? {
-        cx.request(&dry_run, MANY_TIMEOUT)?;
-        Preflight::Deployment { nodes: noderange.clone(), profile: profile.clone(), boot, anyway: run_options.anyway }
-            .run(cx)?;
-    }
     // A profile that was just added may not have reached this member. The dry run waits for it, so retry after that.
     let stored = match stored_profile(cx, &profile, None) {
         Ok(stored) => stored,

@@ -9,11 +9,9 @@ use collective_types::count::count;
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
-use crate::capabilities::has_preflight;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};
 use crate::membership::for_each_member;
 use crate::prompts::is_interactive;
-use crate::stranded::note_stranded;
 use crate::timeouts::EPOCH_TIMEOUT;
 
 /// How long a member may take to be drained, and how often this is checked. Actions may take long.
@@ -77,10 +75,6 @@ fn can_take_over(member: &MemberStatus) -> bool {
 /// there end first.
 fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
     let target = member(name)?;
-    if !has_preflight(cx)? {
-        note_stranded(cx, &target, true)?;
-        note_last_of_site(cx, &target)?;
-    }
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
     let mut drained = Done::try_from(cx.request(&Request::Drain { member: target, drain: true, now }, EPOCH_TIMEOUT)?)?;
     // Print the notes before waiting, because they may make the user cancel the drain.
@@ -119,18 +113,6 @@ fn note_stuck_services(cx: &mut Context<'_, '_>) -> Result<bool, Failure> {
         cx.note(&format!("! {}. {}", alert.message, alert.hint))?;
     }
     Ok(!alerts.is_empty())
-}
-
-/// Notes if no other member of its site can take over the site's nodes.
-fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
-    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
-    let mut known = status.sites.iter().filter(|site| site.state != SiteState::Unreachable);
-    let Some(site) = known.find(|site| site.members.contains(name)) else { return Ok(()) };
-    let mut others = status.members.iter().filter(|other| other.name != *name && site.members.contains(&other.name));
-    if site.defined == 0 || others.any(can_take_over) {
-        return Ok(());
-    }
-    cx.note(&last_of_site_note(&site.name, site.defined, name))
 }
 
 /// Returns the running actions of a member. A member that is down reports none.

@@ -1,6 +1,6 @@
 //! The hardware commands, such as `power`, `setboot` and `alive`. Each runs a built-in action on the nodes' managers.
 //!
-//! An administrator may override a built-in action, and a manager may run an older release. So arguments are passed to
+//! An administrator may override a built-in action. So arguments are passed to
 //! the action as typed, and options operate on the lines that it prints.
 
 mod alive;

@@ -15,7 +15,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     if let Some(me) = &status.me
         && status.members.len() > 1
     {
-        note_stranded(cx, me, false)?;
+        note_stranded(cx, me)?;
         // Afterwards this member knows nothing of the others.
         warning = even_votes(cx, Some(me.to_string()));
     }

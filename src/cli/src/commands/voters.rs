@@ -47,12 +47,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
     Ok(code)
 }
 
-/// Prints the report on the voters with the named keys of `voter-settings`, if the member knows that request.
+/// Prints the report on the voters with the named keys of `voter-settings`.
 fn show_as_json(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let report = cx.call(call::Voters { ideal: None, replace_after_ms: None }, EPOCH_TIMEOUT)?;
-    let Some(settings) = cx.call_optional(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT) else {
-        return cx.print_change(&Response::Done(report));
-    };
+    let settings = cx.call(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT)?;
     report.notes.iter().try_for_each(|note| cx.note(note))?;
     cx.print_with_named_keys(report, settings)?;
     Ok(0)

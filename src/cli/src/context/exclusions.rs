@@ -80,11 +80,6 @@ impl Context<'_, '_> {
                     self.printed.insert(note);
                 }
             }
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => {
-                if may_exclude_by_attribute(noderange) {
-                    self.warn("! this member runs an older release, which does not report mistyped exclusions")?;
-                }
-            }
             // The request itself reports the error, or does not depend on the check.
             Err(Failure::Refused(refusal))
                 if self.is_relayed() || (refusal.code != ErrorCode::Unreachable && !may_exclude(noderange)) => {}

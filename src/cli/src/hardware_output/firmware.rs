@@ -14,7 +14,7 @@ pub(crate) struct Firmware {
     pub(crate) version: String,
     /// `active`, `backup` or `pending`.
     state: String,
-    /// `None` from a custom action, or a manager of 0.8.
+    /// `None` from a custom action.
     #[serde(skip_serializing)]
     pub(crate) protocol: Option<Protocol>,
 }

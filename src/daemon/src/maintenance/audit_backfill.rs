@@ -38,8 +38,6 @@ pub(super) struct Backfill {
     damage: Option<String>,
     /// The sources whose records were copied since then.
     copied: BTreeMap<MemberName, AuditCoverage>,
-    /// The files that were copied from each member of release 0.8, as it has listed them.
-    copied_files: BTreeSet<(MemberName, ListedAuditFile)>,
     attempts: u32,
     /// None once nothing is left to do.
     next_attempt: Option<Instant>,
@@ -64,7 +62,6 @@ impl Backfill {
             sources: AuditSources::default(),
             damage: None,
             copied: BTreeMap::new(),
-            copied_files: BTreeSet::new(),
             attempts: 0,
             next_attempt: None,
         }
@@ -73,9 +70,6 @@ impl Backfill {
     /// Makes an attempt, if one is due.
     pub(super) async fn update(&mut self, state: &MemberState) {
         let Ok(damage) = self.records.access(|records| Ok(records.audit_log.damage().read())).await else { return };
-        if self.damage != damage {
-            self.copied_files.clear();
-        }
         if self.sources != state.audit_sources || self.damage != damage {
             self.sources = state.audit_sources.clone();
             self.damage = damage;
@@ -156,15 +150,10 @@ impl Backfill {
             .await
     }
 
-    async fn copy_from(&mut self, member: &MemberName, expired_ms: u64) -> anyhow::Result<AuditCoverage> {
+    async fn copy_from(&self, member: &MemberName, expired_ms: u64) -> anyhow::Result<AuditCoverage> {
         let comparison = AuditComparison::since(expired_ms);
-        let (coverage, lines) = match self.query(member, request_for(AuditQuestion::default())).await {
-            Ok(streams) => self.copy_ranges(member, comparison, streams).await?,
-            Err(error) if error.downcast_ref().is_some_and(|it: &Refusal| it.code == ErrorCode::VersionMismatch) => {
-                self.copy_files(member, comparison).await?
-            }
-            Err(error) => return Err(error),
-        };
+        let streams = self.query(member, request_for(AuditQuestion::default())).await?;
+        let (coverage, lines) = self.copy_ranges(member, comparison, streams).await?;
         if lines > 0 {
             tracing::info!(%member, lines, "copied the audit records that this member lacked");
         }
@@ -194,31 +183,6 @@ impl Backfill {
             }
             response = self.query(member, request_for(question)).await?;
         }
-    }
-
-    /// Copies the new and changed files of a member of release 0.8, which cannot compare ranges.
-    async fn copy_files(
-        &mut self,
-        member: &MemberName,
-        mut comparison: AuditComparison,
-    ) -> anyhow::Result<(AuditCoverage, usize)> {
-        let listing = self.query(member, Decoded(call::AuditFiles)).await?;
-        self.copied_files.retain(|(source, file)| source != member || listing.files.contains(file));
-        for file in &listing.files {
-            let listed = (member.clone(), file.clone());
-            if self.copied_files.contains(&listed) {
-                continue;
-            }
-            if file.bytes >= REPORTED_BYTES {
-                self.report(true);
-            }
-            let exported = self.query(member, Decoded(call::AuditFile { file: file.name.clone() })).await?.content;
-            let add = move |it: &Records| comparison.add_file(&mut it.audit_index(), &exported).map(|()| comparison);
-            comparison = self.records.access(add).await?;
-            self.copied_files.insert(listed);
-            pace(file.bytes).await;
-        }
-        Ok((listing.coverage, comparison.added))
     }
 
     async fn query<C: Call>(&self, member: &MemberName, call: C) -> anyhow::Result<C::Output> {

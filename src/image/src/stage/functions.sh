@@ -30,13 +30,12 @@ request() { # SECONDS PATH WGET-OPTION...
 }
 
 # Sends a request to each server in turn, until one gives a final answer. Succeeds if that is 200.
-# `also_final` may name one more status that is final.
 request_any() { # SECONDS PATH WGET-OPTION...
     for _ in $servers; do
         request "$@"
         case $status in
             200) return 0 ;;
-            400 | 403 | 500 | 502 | "${also_final:-}") return 1 ;;
+            400 | 403 | 500 | 502) return 1 ;;
         esac
         next_server
     done

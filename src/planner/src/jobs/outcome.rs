@@ -40,7 +40,7 @@ impl Outcome {
         let failure = Failure::new(step, error.code, &error.message);
         // The token is set only by the daemon that was to run the action, or by a manager whose records are complete.
         let has_token = result.token.is_some();
-        match cause_of(error) {
+        match error.code {
             ErrorCode::Withdrawn => Self::Withdrawn,
             // One member has managed the node throughout, so the attempt has never arrived.
             ErrorCode::NoRecord if has_token && result.token.as_deref() == token => Self::Withdrawn,
@@ -57,16 +57,7 @@ impl Outcome {
     }
 }
 
-/// Returns the cause of an error. A manager of release 0.5 sends none, so it is inferred from the message.
-fn cause_of(error: &Refusal) -> ErrorCode {
-    match error.code {
-        ErrorCode::ConditionFailed if error.message == WITHDRAWN => ErrorCode::Withdrawn,
-        ErrorCode::Indeterminate if error.message == NO_RECORD => ErrorCode::NoRecord,
-        code => code,
-    }
-}
-
-/// The message of [`ErrorCode::Withdrawn`]. Members of release 0.5 decide by this text, and by the next.
+/// The message of [`ErrorCode::Withdrawn`].
 pub const WITHDRAWN: &str = "the step was withdrawn before it started";
 /// The message of [`ErrorCode::NoRecord`].
 pub const NO_RECORD: &str = "the node's manager failed or changed; the action may or may not have completed";
@@ -88,11 +79,5 @@ mod tests {
         assert_eq!(outcome(ErrorCode::NoRecord, "reworded", Some("0.1.7")), Outcome::Withdrawn);
         assert!(matches!(outcome(ErrorCode::NoRecord, "reworded", Some("0.1.8")), Outcome::Unknown(_)));
         assert!(matches!(outcome(ErrorCode::NoRecord, "reworded", None), Outcome::Unknown(_)));
-    }
-
-    #[test]
-    fn the_answers_of_release_0_5_are_understood() {
-        assert_eq!(outcome(ErrorCode::ConditionFailed, WITHDRAWN, None), Outcome::Withdrawn);
-        assert!(matches!(outcome(ErrorCode::Indeterminate, NO_RECORD, None), Outcome::Unknown(_)));
     }
 }

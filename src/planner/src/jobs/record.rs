@@ -5,7 +5,7 @@
 //!
 //! | key | value | written by |
 //! |---|---|---|
-//! | `!job` or `!job/2` | [`Definition`] | the submission |
+//! | `!job/5` | [`Definition`] | the submission |
 //! | `!job/nodes/N` | a piece of the JSON list of [`Target`]s | the submission |
 //! | `!job/order` | [`Order`] | pause, resume, retry and cancel, under a write lock |
 //! | `!job/progress/N` | the [`Progress`] of `PAGE_NODES` nodes | the lease holder |
@@ -13,9 +13,6 @@
 //!
 //! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest
 //! counts.
-//!
-//! A job with steps that release 0.5 does not know has its definition under `!job/2`, so that no such member drives it.
-//! `!job/3` does the same for release 0.6, `!job/4` for release 0.7, and `!job/5` for release 0.8.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,11 +28,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::jobs::convergence::Convergence;
 use crate::jobs::steps::{Layout, Step, steps_of};
 
-const DEFINITION: &str = "!job";
-const DEFINITION_2: &str = "!job/2";
-const DEFINITION_3: &str = "!job/3";
-const DEFINITION_4: &str = "!job/4";
-const DEFINITION_5: &str = "!job/5";
+const DEFINITION: &str = "!job/5";
+/// The keys under which a definition may be stored.
+const DEFINITIONS: [&str; 5] = [DEFINITION, "!job/4", "!job/3", "!job/2", "!job"];
 const NODES: &str = "!job/nodes/";
 const ORDER: &str = "!job/order";
 const PROGRESS: &str = "!job/progress/";
@@ -518,21 +513,7 @@ impl JobName {
         }
         definition.nodes = targets.len();
         definition.pieces = puts.len();
-        let is_for_all = definition.steps() == steps_of(&definition.spec, Layout::default())
-            && !definition.spec.is_reboot()
-            && !definition.spec.is_firmware_update();
-        let key = if definition.layout.promotes {
-            DEFINITION_5
-        } else if definition.versions.as_ref().is_some_and(|own| own.channel == Channel::Released) {
-            DEFINITION_4
-        } else if definition.layout.assigns_overlays || definition.layout.converges {
-            DEFINITION_3
-        } else if is_for_all {
-            DEFINITION
-        } else {
-            DEFINITION_2
-        };
-        puts.push(self.put(key, Some(to_json(definition))));
+        puts.push(self.put(DEFINITION, Some(to_json(definition))));
         puts
     }
 
@@ -575,17 +556,11 @@ impl JobName {
     pub fn written_ms(&self, values: &Values) -> u64 {
         let entity = self.entity();
         let written = |key| values.author(&entity, key).map(|(_, time)| time.0);
-        [DEFINITION, DEFINITION_2, DEFINITION_3, DEFINITION_4, DEFINITION_5, ORDER, STATUS]
-            .into_iter()
-            .filter_map(written)
-            .max()
-            .unwrap_or_default()
+        DEFINITIONS.into_iter().chain([ORDER, STATUS]).filter_map(written).max().unwrap_or_default()
     }
 
     pub(crate) fn definition(&self, values: &Values) -> Option<Definition> {
-        let text = [DEFINITION_5, DEFINITION_4, DEFINITION_3, DEFINITION_2, DEFINITION]
-            .into_iter()
-            .find_map(|key| self.text(values, key))?;
+        let text = DEFINITIONS.into_iter().find_map(|key| self.text(values, key))?;
         serde_json::from_str(&text).ok()
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use collective_api::text::{fold_for_people, shell_word};
-use collective_api::{Refusal, Right, WARNING_PREFIX, Phase};
+use collective_api::{Phase, Refusal, Right, WARNING_PREFIX};
 use collective_db::Values;
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
@@ -132,7 +132,9 @@ fn is_of_bmc(usage: &Usage<'_>) -> bool {
 
 /// Returns whether a node was last known to run a system that gets its addresses when it boots.
 fn runs_diskless(boots: BootData<'_>, node: &NodeName) -> bool {
-    boots.stored_boot(node).is_some_and(|boot| boot.is_diskless && matches!(boot.phase, Phase::Running | Phase::Started))
+    boots
+        .stored_boot(node)
+        .is_some_and(|boot| boot.is_diskless && matches!(boot.phase, Phase::Running | Phase::Started))
 }
 
 /// Checks that a user with `edit` for some nodes takes no address of another node, and no name of a member.

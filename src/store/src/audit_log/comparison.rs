@@ -91,7 +91,7 @@ impl AuditComparison {
     ///
     /// # Errors
     /// When the file is invalid, or the disk fails.
-    pub fn add_file(&mut self, index: &mut AuditIndex, exported: &str) -> io::Result<()> {
+    fn add_file(&mut self, index: &mut AuditIndex, exported: &str) -> io::Result<()> {
         let text = unpack(exported, &Allowance::default())?;
         let floors = Floors::of(index, self.expired_ms);
         let retained =

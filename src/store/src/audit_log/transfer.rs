@@ -1,4 +1,4 @@
-//! Copies the audit log file by file: to and from a backup, and for members of release 0.8.
+//! Copies the audit log file by file, to and from a backup.
 
 use std::borrow::Cow;
 use std::io::{self, ErrorKind, Read, Write};

@@ -50,7 +50,6 @@ pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8
 
 /// Prints a note for the nodes that have booted, and whose revisions differ from each other or from the newest one.
 pub(super) fn note_differences(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<(), Failure> {
-    // A member of release 0.6 knows no revisions.
     let Some(found) = cx.call_optional(Decoded(call::Revisions { nodes }), MANY_TIMEOUT) else { return Ok(()) };
     let mut nodes_by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for node in found.nodes.iter().filter(|node| node.assigned.is_some() && node.running.is_some()) {

@@ -154,7 +154,7 @@ fn by_setting(results: &[ActionResult], shows_all: bool) -> (String, usize) {
 }
 
 /// Submits the job that decides which nodes to reboot. Those that are known to conform are left out, so that the prompt
-/// names only the others, and because a job reboots all of its nodes while a member runs release 0.6.
+/// names only the others.
 fn apply_with_reboot(
     cx: &mut Context<'_, '_>,
     mut options: RunOptions,

@@ -83,12 +83,6 @@ fn update(cx: &mut Context<'_, '_>, args: FirmwareArgs, source: &str) -> Result<
     arguments.push(component.clone());
     arguments.push(if args.allow_staged { "allow-staged".to_owned() } else { String::new() });
     if args.reboot {
-        // A member of release 0.6 would store the job, and never reboot.
-        if let Err(Failure::Refused(refusal)) = cx.call(call::Capabilities, ANSWER_TIMEOUT)
-            && refusal.code == ErrorCode::VersionMismatch
-        {
-            return Err(refuse(refusal.code, "nothing was done: --reboot needs release 0.7", "upgrade all members"));
-        }
         arguments.push(REBOOT.to_owned());
         arguments.extend(args.reboot_options.words());
     }

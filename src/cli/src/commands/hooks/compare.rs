@@ -37,7 +37,7 @@ pub(super) fn compare(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     for member in found.members {
         let request = call::At { member: member.name.clone(), call: call::Actions };
         let sources = match member.is_alive().then(|| cx.call(request, ANSWER_TIMEOUT)) {
-            Some(Ok(found)) => found.sources.ok_or("it runs an older release"),
+            Some(Ok(found)) => found.sources.ok_or("it does not list its files"),
             Some(Err(Failure::Refused(refusal))) if refusal.code == ErrorCode::Permission => return Err(refusal.into()),
             _ => Err("it is unreachable"),
         };

@@ -64,8 +64,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
 
     // No BMC reports an InfiniBand adapter, so its address would not come back.
     for (attribute, address) in &old_hwaddrs {
-        if let Some(adapter) = old_interfaces.iter().find(|it| it.is_infiniband() && it.attribute("hwaddr") == *attribute) {
-            cx.note(&format!("! {name} loses {attribute}={address}; if that InfiniBand adapter stays, use --keep {}", adapter.name))?;
+        if let Some(adapter) =
+            old_interfaces.iter().find(|it| it.is_infiniband() && it.attribute("hwaddr") == *attribute)
+        {
+            cx.note(&format!(
+                "! {name} loses {attribute}={address}; if that InfiniBand adapter stays, use --keep {}",
+                adapter.name
+            ))?;
         }
     }
     if !clear.is_empty() && !args.yes && !args.dry_run && is_interactive(cx) {
@@ -167,9 +172,16 @@ fn boot_attribute(interfaces: &[Interface], cleared: &[(String, &str)]) -> Optio
 
 /// Moves the MAC addresses that the new BMC has reported to the boot interface. It gets all of them, because no BMC
 /// tells which port boots.
-fn keep_boot_interface(cx: &mut Context<'_, '_>, old: &EntityAttributes, staying: &[String], boot: &str) -> Result<(), Failure> {
+fn keep_boot_interface(
+    cx: &mut Context<'_, '_>,
+    old: &EntityAttributes,
+    staying: &[String],
+    boot: &str,
+) -> Result<(), Failure> {
     let node = attributes_of(cx, &old.node)?;
-    let is_new = |name: &&str| is_hwaddr(name) && value(old, name).is_none() && staying.iter().all(|kept| assigned_name(kept) != *name);
+    let is_new = |name: &&str| {
+        is_hwaddr(name) && value(old, name).is_none() && staying.iter().all(|kept| assigned_name(kept) != *name)
+    };
     let added: Vec<_> = node.attributes.iter().map(|(name, _)| name.as_str()).filter(is_new).collect();
     let addresses: Vec<_> = added.iter().filter_map(|name| value(&node, name)).collect();
     if addresses.is_empty() || value(&node, boot).is_some() {

@@ -85,7 +85,6 @@ fn retire(cx: &mut Context<'_, '_>, force: bool) -> Result<(), Failure> {
             return Err(refuse(ErrorCode::NeedsForce, message, "wait for them: collective deploy --wait"));
         }
     }
-    // A manager of release 0.6 records no sync, so the member cannot always know of this failure.
     let failed = sync_all(cx)?;
     if !failed.is_empty() && !force {
         let message = format!("the old authority stays, because {failed} may trust only that one");

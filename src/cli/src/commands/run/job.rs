@@ -47,7 +47,7 @@ impl RunOptions {
         }
         spec.every_ms = self.every.map(millis);
         spec.anyway = self.anyway;
-        // The prompt shows the defaults, and a member of an older release lacks some of them.
+        // The prompt shows the defaults.
         spec.with_defaults()
     }
 
@@ -67,17 +67,6 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     let known = if is_deployment { cx.call(call::Actions, ANSWER_TIMEOUT)?.actions } else { known_actions(cx) };
     // A query runs without a job.
     if known.is_empty() || (order.changes(&known) == Some(false) && !options.rollout.is_set()) {
-        return Ok(());
-    }
-    // A member that lacks this action has release 0.5, which has no preview of jobs.
-    if !known.iter().any(|known| known.action == BOOT_ID_ACTION) {
-        if job.is_reboot() {
-            let message = "nothing was done: a clean reboot needs release 0.6 on this member";
-            return Err(refuse(ErrorCode::VersionMismatch, message, "upgrade it, or use another member"));
-        }
-        if job.check.is_some() {
-            cx.note("! this member has release 0.5, which does not wait for a new boot before the check")?;
-        }
         return Ok(());
     }
     let question = Box::new(call::SubmitJob { job: Box::new(job), idempotency_key: None }.into());

@@ -36,8 +36,7 @@ struct Pool {
 pub(super) struct Model {
     /// The members in it are sorted, those with a vote first.
     pub(super) status: Status,
-    /// None if the member runs an older release.
-    pub(super) voter_settings: Option<VoterSettings>,
+    voter_settings: VoterSettings,
     pub(super) faults: KnownFaults,
     pools: BTreeMap<Pool, Vec<NodeName>>,
     /// The noderanges of the groups that the scenario mentions.
@@ -58,8 +57,8 @@ impl Model {
         let found = cx.call_optional(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT);
         let policies: BTreeMap<_, _> =
             found.iter().flat_map(|found| &found.nodes).map(|entry| (entry.node.as_str(), entry)).collect();
-        let voter_settings = cx.call_optional(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT);
-        let faults = KnownFaults::of(&voter_settings.clone().unwrap_or_default(), &status.members);
+        let voter_settings = cx.call(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT)?;
+        let faults = KnownFaults::of(&voter_settings, &status.members);
         let mut model = Self {
             status,
             voter_settings,
@@ -141,7 +140,7 @@ impl Model {
     pub(super) fn broken_links(&self) -> BTreeSet<[MemberName; 2]> {
         let running = self.members(|member| !is_down(member));
         let mut links = BTreeSet::new();
-        for broken in self.voter_settings.iter().flat_map(|settings| &settings.unreached) {
+        for broken in &self.voter_settings.unreached {
             if running.contains(&broken.member) && running.contains(&broken.voter) {
                 let mut link = [broken.member.clone(), broken.voter.clone()];
                 link.sort();
@@ -153,7 +152,7 @@ impl Model {
 
     /// Returns the keys for the members, their roles and the voter settings.
     fn membership(&self) -> String {
-        let VoterSettings { ideal, replace_after_ms, standbys, .. } = self.voter_settings.clone().unwrap_or_default();
+        let VoterSettings { ideal, replace_after_ms, standbys, .. } = self.voter_settings.clone();
         let mut keys = String::new();
         for (key, members) in [
             ("members", self.members(|_| true)),

@@ -26,23 +26,6 @@ const WRONG_FILE: i32 = 1;
 /// When the partition of `--cut` begins, and for how many leases it lasts.
 const CUT_AT_S: u32 = 5;
 const CUT_LEASES: u32 = 15;
-/// The health checks with which release 0.8 reports the faults that forecasts start from.
-const FAULT_CHECKS: [Check; 6] =
-    [Check::Store, Check::MemberStore, Check::DiskSlow, Check::Programs, Check::BmcNetwork, Check::BmcsSilent];
-/// The health checks of faults that no scenario can describe.
-const UNSIMULATED_CHECKS: [Check; 2] = [Check::StateDeleted, Check::BmcProgram];
-/// The maximum size of a file with faults, in bytes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// What is read of the simulator's report.
-#[derive(Debug, Deserialize)]
-struct Report {
-    exit: u8,
-    verdict: Vec<Finding>,
-    steps: Vec<Step>,
-    #[serde(default)]
-    availability: Availability,
-}
 
 #[derive(Debug, Deserialize)]
 struct Finding {
@@ -98,9 +81,6 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
         Some(side) => faults = partition(cx, &model, side)?,
         None => model.add_groups(cx, &faults)?,
     }
-    if model.voter_settings.is_none() && !model.members(|member| !member.votes).is_empty() {
-        cx.note("the replacement of failed voters is not simulated, because this member runs an older release")?;
-    }
     if model.broken_links().is_empty() && model.status.reports(Check::VotersUnreached) {
         cx.note("some links are broken, but are simulated as working, because this member does not list them")?;
     }
@@ -121,12 +101,6 @@ fn note_unsimulated_faults(cx: &mut Context<'_, '_>, model: &Model) -> Result<()
     }
     for alert in model.status.health.iter().filter(|alert| UNSIMULATED_CHECKS.iter().any(|check| alert.is(*check))) {
         cx.note(&format!("! not simulated: {}", alert.message))?;
-    }
-    // A member of an older release shows the faults in its health checks, but does not list them.
-    if model.faults.iter().all(|(_, fault)| *fault == Fault::OldDisk) {
-        for alert in model.status.health.iter().filter(|alert| FAULT_CHECKS.iter().any(|check| alert.is(*check))) {
-            cx.note(&format!("! not simulated, because this member runs an older release: {}", alert.message))?;
-        }
     }
     Ok(())
 }

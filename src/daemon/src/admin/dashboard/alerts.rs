@@ -1,6 +1,6 @@
 //! The dashboard's alerts. Root causes come before their effects.
 
-use collective_api::{Check, Health, NodesInState, Phase, Status, Tolerance, MemberStatus, Unmanaged};
+use collective_api::{Check, Health, MemberStatus, NodesInState, Phase, Status, Tolerance, Unmanaged};
 use maud::{Markup, html};
 
 use super::deployments::Group;
@@ -90,7 +90,8 @@ impl Alert {
 pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
     let services = status.machines.service_checks();
     let checks = status.health.iter().chain(&services).filter(|check| !sites::explains(status, check));
-    let mut alerts: Vec<_> = checks.map(|check| of_intended_state(status, check).unwrap_or_else(|| Alert::of_check(check))).collect();
+    let mut alerts: Vec<_> =
+        checks.map(|check| of_intended_state(status, check).unwrap_or_else(|| Alert::of_check(check))).collect();
     if !status.quorum.quorate {
         // The others may be healthy, and this member the one that is partitioned.
         alerts.iter_mut().filter(|alert| alert.check == Some(Check::MemberDown)).for_each(|alert| alert.cause = None);

@@ -25,7 +25,18 @@ pub(super) enum NodeStatus {
 impl NodeStatus {
     /// Returns the status with this [class](Self::class).
     pub(super) fn of_class(class: &str) -> Option<Self> {
-        let all = [Self::Critical, Self::Unmanaged, Self::DeploymentFailed, Self::Warning, Self::Unknown, Self::Deploying, Self::AwaitingBoot, Self::Off, Self::Ok, Self::Unmonitored];
+        let all = [
+            Self::Critical,
+            Self::Unmanaged,
+            Self::DeploymentFailed,
+            Self::Warning,
+            Self::Unknown,
+            Self::Deploying,
+            Self::AwaitingBoot,
+            Self::Off,
+            Self::Ok,
+            Self::Unmonitored,
+        ];
         all.into_iter().find(|status| status.class() == class)
     }
 

@@ -21,8 +21,8 @@ struct Members {
 }
 
 impl Members {
-    /// Creates voters. If they are `older`, they answer as release 0.8 does.
-    fn new(count: u8, older: bool) -> Self {
+    /// Creates voters.
+    fn new(count: u8) -> Self {
         let disks: BTreeMap<_, _> = (1..=count).map(|number| (number, Disk::new())).collect();
         let peers: BTreeMap<_, _> = disks.iter().map(|(number, it)| (name(*number), Arc::clone(&it.records))).collect();
         let requests = Arc::<Mutex<Vec<_>>>::default();
@@ -32,9 +32,6 @@ impl Members {
             let PendingRequest { request, answer, .. } = *asked;
             let Request::At { member, question } = request else { panic!("it is for a peer") };
             seen.lock().expect("not poisoned").push(question.kind());
-            if older && matches!(*question, Request::AuditRanges { .. }) {
-                return drop(answer.send(Refusal::new(ErrorCode::VersionMismatch, "", "").into()));
-            }
             let response = Arc::clone(&peers[&member]).serve(*question, COLLECTIVE.to_owned());
             tokio::spawn(async move { drop(answer.send(response.await.into())) });
         });
@@ -103,7 +100,7 @@ async fn members_copy_after_a_reconnection_or_a_restore_and_are_silent_otherwise
 
 #[tokio::test(start_paused = true)]
 async fn a_source_that_is_down_is_reported_only_while_the_first_copy_waits_for_it() {
-    let mut members = Members::new(2, false);
+    let mut members = Members::new(2);
     for is_first in [true, false] {
         members.down.insert(2);
         for _ in 0..4 {
@@ -119,7 +116,7 @@ async fn a_source_that_is_down_is_reported_only_while_the_first_copy_waits_for_i
 #[tokio::test(start_paused = true)]
 async fn expired_records_are_left_out_only_by_a_member_that_knows_the_time_and_the_retention() {
     for (may_delete_expired, has_all_data) in [(true, true), (false, true), (true, false)] {
-        let mut members = Members::new(2, false);
+        let mut members = Members::new(2);
         members.state = MemberState { may_delete_expired, has_all_data, ..state() };
         members.state.retention.history_days = 1;
         [599, 600].into_iter().for_each(|day| members.disks[&2].record(day));
@@ -168,7 +165,7 @@ async fn a_member_without_a_vote_supplies_records_but_proves_no_repair() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_voter_does_not_end_the_report_of_a_loss_before_or_after_its_first_copy() {
-    let mut members = Members::new(2, false);
+    let mut members = Members::new(2);
     members.disks[&1].record(900);
     members.update(&[1]).await;
     members.wipe(1);
@@ -185,14 +182,4 @@ async fn an_undamaged_member_does_not_inherit_the_damage_of_its_peers() {
     members.state.audit_sources.epoch.push_str(" merged");
     members.update(&[1]).await;
     assert!(!members.reports_loss(1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_changed_files_are_copied_again_from_a_member_of_release_0_8() {
-    let mut members = three_with_a_record(true).await;
-    members.disks[&1].record(901);
-    members.state.audit_sources.connections += 1;
-    members.update(&[3]).await;
-    assert_eq!(members.disks[&3].days(), [900, 901]);
-    assert_eq!(members.take_requests().iter().filter(|kind| **kind == "audit-file").count(), 1);
 }

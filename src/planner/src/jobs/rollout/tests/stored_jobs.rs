@@ -156,19 +156,6 @@ fn a_mark_of_release_0_6_is_a_cancellation() {
 }
 
 #[test]
-fn an_older_release_finds_only_the_jobs_whose_steps_it_knows() {
-    let converges = Layout { converges: true, ..Layout::default() };
-    for (job, key) in [
-        (power("cycle"), "!job"),
-        (power("reboot"), "!job/2"),
-        (sync(), "!job/3"),
-        (Harness::with_layout(1, paced("bios-apply", "", 1), converges), "!job/3"),
-    ] {
-        assert!(job.into_puts(0).iter().any(|put| &*put.attribute == key), "{key}");
-    }
-}
-
-#[test]
 fn release_0_6_reads_an_exit_as_a_failure_that_is_safe_to_retry() {
     for (step, retried_from) in [("setboot network", 0), ("check: probe", 4)] {
         let job = Harness::new(1, with_check(deployment(1))).at(step).and(|job| job.exit_with(1));
