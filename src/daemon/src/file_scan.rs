@@ -67,14 +67,12 @@ fn set_aside_in(state_dir: &Path) -> Option<String> {
     if bytes < ASIDE_BYTES_MANY {
         return None;
     }
-    let until = aside.iter().map(|aside| aside.until).max()?;
-    let day = humantime::format_rfc3339_seconds(until).to_string();
-    Some(format!(
-        "{} MB in {}, kept until {}",
-        bytes / 1_000_000,
-        state_dir.display(),
-        day.get(..10).unwrap_or_default()
-    ))
+    let size = format!("{} MB in {}", bytes / 1_000_000, state_dir.display());
+    let Some(until) = aside.iter().map(|aside| aside.until).collect::<Option<Vec<_>>>() else {
+        return Some(format!("{size}, of which those that may hold the last copy of a write are never deleted"));
+    };
+    let day = humantime::format_rfc3339_seconds(until.into_iter().max()?).to_string();
+    Some(format!("{size}, kept until {}", day.get(..10).unwrap_or_default()))
 }
 
 /// Returns a hash over the names and the contents of the files in some directories.

@@ -84,8 +84,9 @@ pub(super) fn disk(path: &Path) -> BackendFactory {
 pub(super) fn newer_format(file: &File) -> Option<u32> {
     let mut head = [0; REDB_SLOTS[1] + 1];
     file.read_exact_at(&mut head, 0).ok()?;
-    let found = REDB_SLOTS.map(|slot| head[slot]).into_iter().max()?;
-    (head.starts_with(REDB_MAGIC) && found > REDB_FORMAT).then_some(found.into())
+    let [first, second] = REDB_SLOTS.map(|slot| head[slot]);
+    // A newer redb writes its format to both slots, so a difference between them is damage.
+    (head.starts_with(REDB_MAGIC) && first == second && first > REDB_FORMAT).then_some(first.into())
 }
 
 /// The worst fault of a backend so far.
@@ -212,7 +213,9 @@ mod tests {
     #[test]
     fn only_a_file_with_the_magic_number_can_have_a_newer_format() {
         let file = tempfile::tempfile().expect("writable");
-        file.write_all_at(&[REDB_FORMAT + 1], REDB_SLOTS[1] as u64).expect("writable");
+        for slot in REDB_SLOTS {
+            file.write_all_at(&[REDB_FORMAT + 1], slot as u64).expect("writable");
+        }
         assert_eq!(newer_format(&file), None);
         file.write_all_at(REDB_MAGIC, 0).expect("writable");
         assert_eq!(newer_format(&file), Some(u32::from(REDB_FORMAT) + 1));

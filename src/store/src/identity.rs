@@ -19,9 +19,9 @@ const BYTES_MAX: u64 = 64 * 1024;
 const LOST_KEY: &str = "is damaged; restore identity.key and identity.crt from a copy of the state directory. Without \
     a copy, a single member can get a new key with `collective recover --keep NAME`; otherwise, move the state \
     directory away and rejoin with a new invitation";
-const LOST_CERTIFICATE: &str = "is missing, damaged or does not match the key; restore identity.key and identity.crt \
-    from a copy of the state directory. Without a copy, a single member can get a new key with `collective recover \
-    --keep NAME`; otherwise, move the state directory away and rejoin with a new invitation";
+const LOST_CERTIFICATE: &str = "is missing or does not match the key, which may be damaged; restore identity.key and \
+    identity.crt from a copy of the state directory. Without a copy, a single member can get a new key with `collective \
+    recover --keep NAME`; otherwise, move the state directory away and rejoin with a new invitation";
 
 /// A member's key and the certificate that carries its public half. Nothing of the key is ever printed.
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
@@ -38,6 +38,14 @@ pub(super) fn is_there(dir: &Path) -> bool {
     dir.join(KEY_FILE).symlink_metadata().is_ok()
 }
 
+/// Reads only the private key from a state directory, and does not check it; returns `None` if there is none.
+///
+/// # Errors
+/// [`DirError`] when the file cannot be read, or is accessible to others.
+pub fn load_key(dir: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, DirError> {
+    Ok(dir::read_private(&dir.join(KEY_FILE), BYTES_MAX)?.map(Zeroizing::new))
+}
+
 /// Reads the identity from a state directory; returns `None` if there is no key.
 ///
 /// If a rotation was interrupted after its key was in place, this completes it.
@@ -46,10 +54,9 @@ pub(super) fn is_there(dir: &Path) -> bool {
 /// [`DirError`] when a file is damaged or accessible to others, or when certificate and key do not belong together. The
 /// key is never replaced for that reason, because the other members identify this one by it.
 pub fn load_identity(dir: &Path) -> Result<Option<Identity>, DirError> {
-    let key_path = dir.join(KEY_FILE);
-    let Some(key) = dir::read_private(&key_path, BYTES_MAX)?.map(Zeroizing::new) else { return Ok(None) };
+    let Some(key) = load_key(dir)? else { return Ok(None) };
     let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&key)
-        .map_err(|_| DirError::Identity { path: key_path, reason: LOST_KEY })?;
+        .map_err(|_| DirError::Identity { path: dir.join(KEY_FILE), reason: LOST_KEY })?;
     let public = pair.public_key().as_ref();
     let path = dir.join(CERTIFICATE_FILE);
     let belongs = |certificate: &Vec<u8>| certificate.windows(public.len()).any(|window| window == public);

@@ -154,11 +154,6 @@ impl Journal {
         Self { storage, bytes, mark, frames: 0, groups_bytes: 0, end: bytes }
     }
 
-    /// Returns the number of groups that are not checkpointed yet.
-    pub(super) const fn frames(&self) -> u32 {
-        self.frames
-    }
-
     /// Returns the mark of the next round.
     pub(super) const fn next_round(&self) -> Mark {
         Mark { file: self.mark.file, round: self.mark.round + 1 }
@@ -207,6 +202,10 @@ impl Journal {
 pub(super) fn lacking(place: &dyn Place, mark: Mark) -> io::Result<Result<Vec<Operation>, &'static str>> {
     let Some(storage) = place.open()? else { return Ok(Err("is missing")) };
     let content = read(&*storage)?;
+    // The file gets its name only when it has its full length, which no later write changes, not even a torn one.
+    if content.len() != place.bytes() {
+        return Ok(Err("has the wrong length"));
+    }
     if file_of(&content) != Some(mark.file) {
         return Ok(Err("belongs to another database or is damaged"));
     }
@@ -230,9 +229,8 @@ pub(super) fn lacking(place: &dyn Place, mark: Mark) -> io::Result<Result<Vec<Op
 ///
 /// # Errors
 /// When the disk fails.
-pub(super) fn latest(place: &dyn Place) -> io::Result<Vec<Operation>> {
-    let Some(storage) = place.open()? else { return Ok(Vec::new()) };
-    let content = read(&*storage)?;
+pub(super) fn latest(storage: &dyn StorageBackend) -> io::Result<Vec<Operation>> {
+    let content = read(storage)?;
     let Some(file) = file_of(&content) else { return Ok(Vec::new()) };
     let round = Frames::of(&content, file).map(|frame| frame.round).max();
     let frames = Frames::of(&content, file).filter(|frame| Some(frame.round) == round);

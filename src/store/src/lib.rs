@@ -48,12 +48,12 @@ pub use damage_report::DamageReport;
 pub use dir::{DirError, StateDir};
 pub use history::HistoryFile;
 pub use history::{History, HistoryLimits};
-pub use identity::{Identity, load_identity, save_identity};
+pub use identity::{Identity, load_identity, load_key, save_identity};
 pub use memory::MemoryStore;
 pub use salvage::Remains;
 pub use save_queue::GROUP_RECORDS_MAX;
 pub use save_queue::SaveQueue;
-pub use set_aside::{Aside, aside_in, drop_aside, set_history_aside};
+pub use set_aside::{Aside, aside_in, damaged_in, drop_aside, keep_damaged, set_history_aside};
 pub use thread::{Report, Saver, StoreThread};
 
 /// Bytes in the largest value of one record.

@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use redb::{Builder, Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, TableError};
+use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
-use super::backend::{BackendFactory, Fault, Health, REDB_FORMAT, Watched};
+use super::backend::{BackendFactory, Fault, Health, Watched};
 use super::format::{self, Content, Kind, Operation};
 use super::history::{self, History};
 use super::journal::{self, Journal, Mark, Place};
@@ -39,8 +39,6 @@ const JOURNAL_SPARE_BYTES: u64 = 32 << 20;
 const JOURNAL_AFTER: u32 = 3;
 /// A smaller file is not shrunk.
 const SHRINK_BYTES_MIN: u64 = 4 << 20;
-/// The number of journaled groups at which an idle store makes a checkpoint.
-const CHECKPOINT_AFTER: u32 = 64;
 
 /// The handling of a database that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +87,9 @@ pub struct RedbStore {
     unsynced: Vec<Operation>,
     /// The number of groups stored since the database was opened.
     groups: u32,
+    /// Whether the latest group is only in the last frame of the journal or the last commit of the database. After a
+    /// crash, damage to either would look like a torn write.
+    is_checkpoint_due: bool,
     /// The kind of content that the file version declares.
     content: Content,
     /// The second copy of the small records, for a database in a state directory.
@@ -150,6 +151,7 @@ impl RedbStore {
             journal: None,
             unsynced: Vec::new(),
             groups: 0,
+            is_checkpoint_due: false,
             content: Content::default(),
             metadata_copy: None,
             history: None,
@@ -177,9 +179,6 @@ impl RedbStore {
                 self.state = State::Open(database, health);
                 // The journal entries of this run are also in memory, so they need no replay.
                 if self.journal.is_some() { Ok(()) } else { self.replay().inspect_err(|_| self.close()) }
-            }
-            Ok(Err(DatabaseError::UpgradeRequired(found))) if found > REDB_FORMAT => {
-                Err(StoreError::NewerVersion { path, found: found.into(), known: REDB_FORMAT.into() })
             }
             Ok(Err(error)) => match health.fault() {
                 Some(Fault::Full(reason)) => Err(StoreError::Full { path, reason }),
@@ -442,6 +441,7 @@ impl Store for RedbStore {
         } else {
             self.perform(&operations)?;
         }
+        self.is_checkpoint_due = true;
         let copy_result = self.metadata_copy.as_mut().map_or(Ok(()), |copy| copy.apply(&operations));
         if is_in_journal {
             self.unsynced.extend(operations);
@@ -469,8 +469,7 @@ impl Store for RedbStore {
     }
 
     fn tidy(&mut self) {
-        let is_behind = self.journal.as_ref().is_some_and(|journal| journal.frames() >= CHECKPOINT_AFTER);
-        if is_behind || self.may_shrink && !self.unsynced.is_empty() {
+        if std::mem::take(&mut self.is_checkpoint_due) {
             // The next commit reports a failure.
             let _ = self.perform(&[]);
         }

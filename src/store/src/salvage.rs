@@ -15,10 +15,10 @@ use redb::{BackendError, Builder, ConcurrencyMode, DatabaseError, ReadOnlyDataba
 
 use super::backend::disk;
 use super::format::Operation;
-use super::journal::{self, Directory};
+use super::journal::{self, JOURNAL_FILE};
 use super::metadata_copy::{MetadataCopy, Records};
 use super::redb::{RECORDS, RedbStore, caught};
-use super::set_aside::set_aside;
+use super::set_aside::{journal_of, set_aside};
 use super::{DATABASE_FILE, Loaded, StoreError, format};
 
 /// The readable records of a damaged database.
@@ -35,33 +35,24 @@ impl Remains {
     /// [`StoreError::Damaged`] when nothing can be read.
     pub fn read(dir: &Path) -> Result<Self, StoreError> {
         let path = dir.join(DATABASE_FILE);
-        // The pages that the last commit replaced are still in the file. They fill gaps in the documents, but must not
-        // restore small records that were deleted.
-        let mut records = match (read_commit(&path, Commit::Before), read_commit(&path, Commit::Last)) {
-            (before, Ok(last)) => {
-                let mut records = before.unwrap_or_default();
-                records.retain(|key, _| !format::is_small(key));
-                records.extend(last);
-                records
-            }
-            (Ok(before), Err(_)) => before,
-            (Err(_), Err(reason)) => return Err(StoreError::Damaged { path, reason, known: None }),
+        let mut records = match read_database(&path) {
+            Ok(records) => records,
+            Err(reason) => return Err(StoreError::Damaged { path, reason, known: None }),
         };
-        // The latest changes may be in the journal only. Nothing else is taken from there, because the database may
-        // have a later record.
-        for operation in journal::latest(&Directory(dir.to_owned())).unwrap_or_default() {
-            if let Operation::Put { key, value } = operation
-                && format::is_change(&key)
-            {
-                records.entry(key).or_insert(value);
-            }
-        }
+        add_journaled_changes(&mut records, &dir.join(JOURNAL_FILE));
         // The second copy has the latest small records, whatever happened to those in the database.
         if let Some(copy) = MetadataCopy::read(dir)? {
             records.retain(|key, _| !format::is_small(key));
             records.extend(copy.records().clone());
         }
         Ok(Self { path, records })
+    }
+
+    /// Reads what is left of a damaged database that was set aside, and of its journal. That may be nothing.
+    pub fn read_aside(database: &Path) -> Loaded {
+        let mut records = read_database(database).unwrap_or_default();
+        add_journaled_changes(&mut records, &journal_of(database));
+        Self { path: database.to_owned(), records }.load()
     }
 
     /// Decodes the records.
@@ -102,6 +93,38 @@ impl Remains {
         let aside = set_aside(&self.path)?;
         RedbStore::create(&self.path, self.records)?;
         Ok(aside)
+    }
+}
+
+/// Reads as much of a database as possible.
+///
+/// # Errors
+/// Returns the reason if nothing can be read.
+fn read_database(path: &Path) -> Result<Records, String> {
+    // The pages that the last commit replaced are still in the file. They fill gaps in the documents, but must not
+    // restore small records that were deleted.
+    match (read_commit(path, Commit::Before), read_commit(path, Commit::Last)) {
+        (before, Ok(last)) => {
+            let mut records = before.unwrap_or_default();
+            records.retain(|key, _| !format::is_small(key));
+            records.extend(last);
+            Ok(records)
+        }
+        (Ok(before), Err(_)) => Ok(before),
+        (Err(_), Err(reason)) => Err(reason),
+    }
+}
+
+/// Adds the latest changes, which may be in the journal only. Nothing else is taken from there, because the database
+/// may have a later record.
+fn add_journaled_changes(records: &mut Records, journal: &Path) {
+    let operations = disk(journal)().and_then(|file| journal::latest(&*file));
+    for operation in operations.unwrap_or_default() {
+        if let Operation::Put { key, value } = operation
+            && format::is_change(&key)
+        {
+            records.entry(key).or_insert(value);
+        }
     }
 }
 

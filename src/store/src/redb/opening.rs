@@ -5,7 +5,8 @@ use std::path::Path;
 
 use redb::ReadableDatabase;
 
-use super::{RECORDS, REDB_FORMAT, RedbStore, refilling};
+use super::{RECORDS, RedbStore, refilling};
+use crate::backend::REDB_FORMAT;
 use crate::dir::{self, DirError, Make};
 use crate::format::{self, Operation};
 use crate::history::{History, HistoryLimits};
@@ -54,10 +55,11 @@ impl RedbStore {
 
     /// Creates a new database from the second copy of the small records. What is left of the old one is kept beside it.
     fn begin_from(path: &Path, copy: &MetadataCopy, reason: &str) -> Result<Opened, StoreError> {
-        let set_aside = if path.exists() { Some(set_aside::set_aside(path)?) } else { None };
-        let kept = set_aside.as_ref().map_or_else(String::new, |aside| {
-            format!(" The damaged file was saved as {} and will be deleted after a week.", aside.display())
-        });
+        let aside = set_aside::set_aside(path)?;
+        let set_aside = aside.exists().then_some(aside);
+        let kept = set_aside
+            .as_ref()
+            .map_or_else(String::new, |aside| format!(" The damaged file was saved as {}.", aside.display()));
         let notice = format!(
             "{} {reason}. This member keeps its key and membership, and resyncs its data from the others.{kept}",
             path.display()

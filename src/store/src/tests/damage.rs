@@ -115,7 +115,7 @@ fn any_flipped_byte_is_harmless_or_refused_and_never_loses_a_record_silently() {
         write_private(&dir.path().join(DATABASE_FILE), &damaged);
         match RedbStore::open(dir.path(), OnDamage::Refuse) {
             Ok(mut opened) => assert_eq!(opened.store.load().as_ref(), Ok(&all), "byte {offset}"),
-            Err(StoreError::Damaged { .. } | StoreError::NewerVersion { .. }) => {
+            Err(StoreError::Damaged { .. }) => {
                 refused += 1;
                 assert_eq!(std::fs::read(dir.path().join(DATABASE_FILE)).expect("is there"), damaged, "byte {offset}");
             }

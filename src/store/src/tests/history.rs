@@ -53,7 +53,7 @@ fn a_history_that_was_set_aside_leaves_no_files_or_damage_to_the_next_one() {
     assert_eq!((next.files().expect("readable"), next.damage().read()), (vec![], None));
     let aside = aside_in(dir.path()).expect("readable");
     assert_eq!(aside.len(), 1);
-    assert_eq!(drop_aside(dir.path(), aside[0].until).expect("a good disk"), aside);
+    assert_eq!(drop_aside(dir.path(), aside[0].until.expect("it expires")).expect("a good disk"), aside);
 }
 
 fn first_file(dir: &Path, shard: u8) -> PathBuf {

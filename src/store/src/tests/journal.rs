@@ -5,7 +5,6 @@ use std::io;
 use ::redb::StorageBackend;
 
 use super::damage::{loaded, small};
-use super::recovery::snapshot;
 use super::*;
 use crate::format::Operation;
 use crate::journal::{Directory, JOURNAL_FILE, Journal, Place, lacking};
@@ -229,7 +228,7 @@ fn a_salvage_reads_only_the_latest_round_of_the_journal() {
             journal.append(&[Operation::Delete { key: vec![*key] }]).expect("a good disk");
         }
     }
-    assert_eq!(crate::journal::latest(&place).expect("a good disk"), [Operation::Delete { key: vec![3] }]);
+    assert_eq!(crate::journal::latest(&place.0).expect("a good disk"), [Operation::Delete { key: vec![3] }]);
 }
 
 #[test]
@@ -286,22 +285,79 @@ fn a_load_includes_journaled_groups_and_only_then_needs_a_checkpoint() {
 }
 
 #[test]
-fn an_idle_store_makes_a_checkpoint_after_64_groups_or_a_snapshot() {
+fn an_idle_store_makes_one_checkpoint_after_any_group() {
+    let disks = Disks::default();
+    let mut store = disks.open().expect("a good disk");
+    // The first four groups bypass the journal.
+    for sequence in 1..=6 {
+        store.commit(&[StoredRecord::Sequence(sequence)]).expect("a good disk");
+        for is_due in [true, false] {
+            let steps = disks.database.steps();
+            store.tidy();
+            assert_eq!(disks.database.steps() != steps, is_due, "group {sequence}");
+        }
+    }
+}
+
+#[test]
+fn the_groups_of_an_idle_store_survive_a_zeroed_journal() {
+    let disks = Disks::default();
+    let mut store = disks.open_with_journal();
+    store.commit(&[StoredRecord::Sequence(5)]).expect("a good disk");
+    store.tidy();
+    let left = disks.after(FaultyDisk::image);
+    left.journal.write(4_096, &[0; 60 << 10]).expect("a good disk");
+    assert_eq!(left.open().and_then(|mut store| store.load()).expect("readable").sequence, Some(5));
+}
+
+#[test]
+fn damage_to_the_last_group_of_an_idle_store_is_not_taken_for_a_torn_write() {
+    // The last group bypasses the journal, or is in it.
+    for earlier in [1, 6] {
+        let disks = Disks::default();
+        let mut store = disks.open().expect("a good disk");
+        (1..=earlier).for_each(|sequence| store.commit(&[StoredRecord::Sequence(sequence)]).expect("a good disk"));
+        store.commit(&[change(1, 1, 1, &[5; 100])]).expect("a good disk");
+        store.tidy();
+
+        let left = disks.after(FaultyDisk::image);
+        let at = left.database.image().windows(100).position(|window| window == [5; 100]).expect("it is there");
+        left.database.write(at as u64, &[4]).expect("a good disk");
+        match left.open().and_then(|mut store| store.load()) {
+            Ok(found) => assert_eq!(found.changes.len(), 1, "after {earlier} groups"),
+            Err(error) => assert!(matches!(error, StoreError::Damaged { .. }), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn a_journal_of_the_wrong_length_is_damaged() {
+    let disks = Disks::default();
+    let mut store = disks.open_with_journal();
+    store.commit(&[StoredRecord::Sequence(5)]).expect("a good disk");
+    let whole = disks.journal.len_now();
+    for length in [0, 4_096, 8_192, whole - 1, whole, whole + 1] {
+        let left = disks.after(FaultyDisk::image);
+        left.journal.set_len(length).expect("a good disk");
+        assert_eq!(matches!(left.open(), Err(StoreError::Damaged { .. })), length != whole, "{length} bytes");
+    }
+}
+
+#[test]
+fn the_journal_is_set_aside_with_its_database_and_can_be_salvaged_later() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut store = open(dir.path()).store;
-    let database = || std::fs::read(dir.path().join(DATABASE_FILE)).expect("it exists");
-    let small = change(1, 1, 1, b"");
-    // The first four groups bypass the journal.
-    for (groups, record, is_due) in
-        [(4, &small, false), (63, &small, false), (1, &small, true), (1, &snapshot(1), true)]
-    {
-        for _ in 0..groups {
-            store.commit(std::slice::from_ref(record)).expect("a good disk");
-        }
-        let before = database();
-        store.tidy();
-        assert_eq!(database() != before, is_due, "{groups} of {record:?}");
+    for _ in 0..4 {
+        store.commit(&small()).expect("a good disk");
     }
+    store.commit(&[change(5, 1, 1, b"only in the journal")]).expect("a good disk");
+    std::mem::forget(store);
+    write_private(&dir.path().join(DATABASE_FILE), b"garbage");
+
+    let mut opened = RedbStore::open(dir.path(), OnDamage::SetAside).expect("the copy is intact");
+    (1..=9).for_each(|seq| opened.store.commit(&[change(6, 1, seq, b"later")]).expect("a good disk"));
+    let salvaged = Remains::read_aside(&opened.set_aside.expect("it existed"));
+    assert_eq!(salvaged, loaded(&[change(5, 1, 1, b"only in the journal")]));
 }
 
 #[test]

@@ -46,6 +46,21 @@ fn an_unreadable_file_version_or_an_obsolete_redb_format_is_damage_and_not_a_new
 }
 
 #[test]
+fn a_flipped_bit_in_one_format_field_is_damage_and_not_a_newer_version() {
+    for offset in [64, 192] {
+        for bit in 0..8 {
+            let dir = stored(&small());
+            let path = dir.path().join(DATABASE_FILE);
+            let mut bytes = std::fs::read(&path).expect("it exists");
+            bytes[offset] ^= 1 << bit;
+            write_private(&path, &bytes);
+            let opened = RedbStore::open(dir.path(), OnDamage::Refuse);
+            assert!(matches!(opened, Err(StoreError::Damaged { .. })), "bit {bit} at {offset}: {opened:?}");
+        }
+    }
+}
+
+#[test]
 fn a_power_cut_never_leaves_a_new_database_with_the_promises_of_the_previous_one() {
     let dir = stored(&small());
     let (_opened, cuts) =
