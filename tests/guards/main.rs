@@ -113,7 +113,7 @@ impl Bench {
     fn recover(&mut self) {
         self.restart_with_m2(Role::Voter);
         let me = MemberId([1; 16]);
-        let recovered = self.core.view().roster().recovered(me, &[me].into(), self.now.wall).expect("no quorum");
+        let recovered = self.core.view().roster().recovered(me, false, &[me].into(), self.now.wall).expect("no quorum");
         self.restart_in(recovered);
     }
 

@@ -79,7 +79,7 @@ fn a_file_in_place_of_the_state_directory_names_the_option() {
 }
 
 #[test]
-fn a_damaged_key_or_certificate_is_refused_and_left_alone() {
+fn a_damaged_key_is_refused_and_left_alone_and_a_damaged_certificate_is_replaced() {
     let mut member = TestMember::on_loopback("mgt1");
     member.stop();
     for name in ["identity.key", "identity.crt"] {
@@ -87,8 +87,14 @@ fn a_damaged_key_or_certificate_is_refused_and_left_alone() {
         let right = std::fs::read(&path).expect("our own file");
         for wrong in [Vec::new(), vec![b'x'; right.len()], right[..right.len() / 2].to_vec()] {
             std::fs::write(&path, &wrong).expect("our own file");
-            assert_startup_error(&member.fails_to_start(), 1, &[&member.state_dir().display().to_string()]);
-            assert_eq!(std::fs::read(&path).expect("our own file"), wrong, "nothing was changed");
+            if name == "identity.key" {
+                assert_startup_error(&member.fails_to_start(), 1, &[&member.state_dir().display().to_string()]);
+                assert_eq!(std::fs::read(&path).expect("our own file"), wrong, "nothing was changed");
+            } else {
+                member.start();
+                member.stop();
+                assert_eq!(std::fs::read(&path).expect("our own file"), right);
+            }
         }
         std::fs::write(&path, &right).expect("our own file");
     }

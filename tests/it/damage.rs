@@ -11,7 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::repair::has_finding;
-use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until};
 
 /// Flips one bit in each page that holds records, where it must be detected.
 fn flip_a_byte(database: &Path, seed: u64) {
@@ -100,13 +100,7 @@ fn a_single_member_without_a_backup_continues_with_salvaged_data() {
     let mut member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-200]", "custom.x=1"]);
     member.stop();
-    let recover = |words: &[&str]| {
-        run(clean(COLLECTIVE)
-            .args(["recover", "--keep", "mgt1"])
-            .args(words)
-            .arg("--state-dir")
-            .arg(member.state_dir()))
-    };
+    let recover = |words: &[&str]| recover(&member, &[&["--keep", "mgt1"], words].concat());
     let needless = recover(&["--others-are-gone"]).refused(108);
     assert!(needless.contains("1 of 1 votes"), "{needless}");
 
@@ -245,6 +239,92 @@ fn a_voter_that_lost_a_write_makes_no_majority_without_it() {
     for member in &members {
         member.sees("n1", "custom.x", "2");
     }
+}
+
+/// Flips a bit in each copy of the record that has this value.
+fn flip_in_value(member: &TestMember, value: &str) {
+    let database = member.state_dir().join("collective.redb");
+    let mut bytes = std::fs::read(&database).expect("our own file");
+    let copies: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
+    assert!(!copies.is_empty(), "{value} is not in the database");
+    copies.into_iter().for_each(|at| bytes[at] ^= 1);
+    std::fs::write(database, bytes).expect("our own file");
+}
+
+fn hint_of(member: &TestMember, code: &str) -> Option<String> {
+    let health = member.status()?["health"].as_array()?.clone();
+    health.iter().find(|found| found["code"] == code)?["hint"].as_str().map(str::to_owned)
+}
+
+fn recover(member: &TestMember, words: &[&str]) -> Output {
+    run(clean(COLLECTIVE).args(["member", "recover"]).args(words).arg("--state-dir").arg(member.state_dir()))
+}
+
+#[test]
+fn two_damaged_voters_of_three_have_no_quorum_until_a_recovery_salvages_their_writes() {
+    let mut members = three();
+    members[0].ok(&["node", "define", "n[1-3]", "custom.x=old"]);
+    members[2].sees("n3", "custom.x", "old");
+    members[2].stop();
+    wait_until("the others go on", PATIENCE, || members[0].run(&["attrib", "n[1-3]", "custom.x=new"]).code == 0);
+    members[0].ok(&["attrib", "n1", "custom.y=first-marker"]);
+    members[0].ok(&["attrib", "n2", "custom.y=second-marker"]);
+    members[0].stop();
+    members[1].stop();
+    flip_in_value(&members[0], "first-marker");
+    flip_in_value(&members[1], "second-marker");
+
+    members[0].launch();
+    members[1].launch();
+    wait_until("the missing voter is named", PATIENCE, || {
+        hint_of(&members[1], "refilling").is_some_and(|hint| hint.starts_with("Start or reconnect mgt3,"))
+    });
+    members[2].launch();
+    for (member, code) in [(0, "refilling"), (1, "refilling"), (2, "no-quorum")] {
+        wait_until("the recovery is named", PATIENCE, || {
+            hint_of(&members[member], code).is_some_and(|hint| {
+                hint.starts_with("Because") && hint.ends_with("on mgt1: collective member recover --keep 'mgt[1,3]'")
+            })
+        });
+    }
+
+    members[0].stop();
+    members[1].stop();
+    recover(&members[0], &["--keep", "mgt[1-3]", "--others-are-gone"]).refused(108);
+    let asked = recover(&members[0], &["--keep", "mgt[1,3]"]).refused(107);
+    assert!(asked.contains("3 nodes can be recovered") && asked.contains("removes mgt2"), "{asked}");
+    recover(&members[0], &["--keep", "mgt[1,3]", "--others-are-gone"]).good();
+    members[0].launch();
+    settle(&[&members[0], &members[2]]);
+    for node in ["n1", "n2", "n3"] {
+        members[2].sees(node, "custom.x", "new");
+    }
+    members[2].sees("n2", "custom.y", "second-marker");
+
+    // The other damaged file has the last copy of the first marker.
+    members[1].launch();
+    wait_until("it knows of its removal", PATIENCE, || has_finding(&members[1], "removed"));
+    let [first, second, _] = &mut members;
+    second.join(first);
+    for member in [first, second] {
+        assert!(member.state_dir().join("collective.redb.damaged-1.keep").exists());
+    }
+}
+
+#[test]
+fn a_single_member_with_a_truncated_journal_starts_only_after_a_recovery() {
+    let mut member = TestMember::on_loopback("mgt1");
+    for number in 1..=8 {
+        member.ok(&["node", "define", &format!("n{number}")]);
+    }
+    member.kill();
+    let journal = std::fs::File::options().write(true).open(member.state_dir().join("collective.journal"));
+    journal.and_then(|journal| journal.set_len(4_096)).expect("our own file");
+    refuses(&member, "collective.journal", &["has the wrong length", "recover --keep mgt1"]);
+
+    recover(&member, &["--keep", "mgt1", "--others-are-gone"]).good();
+    member.start();
+    member.ok(&["node", "define", "n9"]);
 }
 
 #[test]

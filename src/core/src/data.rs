@@ -11,7 +11,7 @@ mod anti_entropy;
 mod compaction;
 pub(crate) mod data_keys;
 pub(crate) mod read_barrier;
-mod refill;
+pub(crate) mod refill;
 mod resync_counts;
 pub(crate) mod revocations;
 mod site_merge;
@@ -61,11 +61,12 @@ pub(crate) struct Data {
     /// Changes that became durable here in this step, by the author that must be notified.
     owed: BTreeMap<MemberId, Vec<ChangeId>>,
     pub(crate) comparisons: Comparisons,
-    /// Members whose documents were received in full since quorum was regained (R12).
+    /// Members with all data whose documents were received in full since quorum was regained (R12).
     pub(crate) resynced: BTreeSet<MemberId>,
     pub(crate) handover: VoterCatchUp,
     exchanges: Vec<Exchange>,
-    refill: Refill,
+    /// None if this member has lost nothing, or has restored it.
+    refill: Option<Refill>,
     site_merge: SiteMerge,
     /// The number of the last revocation that this member has acknowledged for its site.
     acknowledged_revocation: u64,
@@ -101,7 +102,7 @@ impl Data {
             resynced: BTreeSet::new(),
             handover: VoterCatchUp::default(),
             exchanges: Vec::new(),
-            refill: is_refilling.then(BTreeSet::new),
+            refill: is_refilling.then(|| Refill::new(site_changes.is_some())),
             acknowledged_revocation: 0,
             addresses: AddressCache::default(),
             site_merge: SiteMerge::new(site_changes),
@@ -113,6 +114,11 @@ impl Data {
     /// Returns whether this member holds everything that a linked member had when their documents were compared.
     pub(crate) fn is_compared(&self, with: MemberId) -> bool {
         self.comparisons.with.get(&with).is_some_and(|comparison| comparison.is_done)
+    }
+
+    /// Returns whether a linked member had lost data at the last comparison with it.
+    pub(crate) fn is_withheld_by(&self, member: MemberId) -> bool {
+        self.comparisons.with.get(&member).is_some_and(|comparison| comparison.resync.is_withheld())
     }
 
     /// Returns whether this member is being refilled.

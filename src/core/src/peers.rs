@@ -232,6 +232,11 @@ impl Peers {
         self.facts.get(&id).is_some_and(|(facts, _)| facts.has_old_disk)
     }
 
+    /// Returns whether a member has lost data and has not restored it yet, by its own report (R14).
+    pub(crate) fn is_refilling(&self, id: MemberId) -> bool {
+        self.facts.get(&id).is_some_and(|(facts, _)| facts.is_refilling)
+    }
+
     /// Returns how long ago this member last heard directly from another one.
     pub(crate) fn silent_for(&self, cx: &Context, id: MemberId) -> Option<Duration> {
         self.swim.view().get(id)?.last_heard.map(|heard| cx.now.boot.since(heard))

@@ -187,6 +187,11 @@ impl<'a> CoreView<'a> {
         self.membership.is_starting(self.cx, id)
     }
 
+    /// Returns whether this member has lost data and has not restored it yet (R14).
+    pub fn is_refilling(&self) -> bool {
+        self.data.is_refilling()
+    }
+
     /// Returns the published facts about this member that the `peers` part does not know.
     pub(crate) fn own(&self) -> OwnFacts {
         OwnFacts {
@@ -194,6 +199,7 @@ impl<'a> CoreView<'a> {
             standing: self.leases.standing,
             manages: u32::try_from(self.ownership.acting_count()).unwrap_or(u32::MAX),
             has_old_disk: self.has_old_disk(),
+            is_refilling: self.is_refilling(),
         }
     }
 

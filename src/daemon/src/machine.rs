@@ -589,6 +589,8 @@ impl Storage for StateDir {
     fn set_store_aside(&mut self) -> anyhow::Result<()> {
         let database = self.path().join(collective_store::DATABASE_FILE);
         let aside = free_name(&database);
+        // A member that joins again may never have restored what its damaged databases hold.
+        collective_store::keep_damaged(self.path(), std::time::SystemTime::now())?;
         // Move the history first, so that a crash between the two steps cannot pair it with a new database.
         collective_store::set_history_aside(self.path(), &aside)?;
         fs_err::rename(&database, &aside)?;

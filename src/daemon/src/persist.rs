@@ -71,6 +71,13 @@ pub struct Restored {
     pub member_secret: Option<[u8; 32]>,
 }
 
+impl Restored {
+    /// Returns whether the documents may lack acknowledged writes, because of damage now or earlier.
+    pub const fn has_lost_data(&self) -> bool {
+        self.lacks_documents || self.is_refilling
+    }
+}
+
 /// Decodes the content of a store.
 ///
 /// # Errors
@@ -151,7 +158,8 @@ pub(super) fn broken_documents(loaded: &collective_store::Loaded) -> BTreeSet<u8
     damages.iter().map(|damage| damage.shard.number()).collect()
 }
 
-fn documents(
+/// Loads the documents, and returns what could not be loaded.
+pub(super) fn documents(
     snapshots: BTreeMap<(u8, u64), Vec<u8>>,
     changes: Vec<collective_store::StoredChange>,
 ) -> (Documents, Vec<Damage>) {

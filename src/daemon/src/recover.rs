@@ -1,7 +1,8 @@
 //! `collective recover`: offline disaster recovery on a stopped member, which lets the surviving members continue after
-//! most voters are permanently lost (R11).
+//! most voters are permanently lost or have lost data (R11).
 
 mod repair;
+mod salvage;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -101,8 +102,13 @@ pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refu
     }
     let keep: BTreeSet<_> =
         members_of(roster, keep)?.iter().filter_map(|name| roster.by_name(name)).map(|member| member.id).collect();
-    let recovered = roster.recovered(me, &keep, now).map_err(|error| refuse(&error, roster, &keep))?;
-    let records = [Record::Roster(Box::new(recovered.clone())), Record::Sequence(kept.sequence + 1)];
+    let recovered =
+        roster.recovered(me, kept.has_lost_data(), &keep, now).map_err(|error| refuse(&error, roster, &keep))?;
+    let mut records = vec![Record::Roster(Box::new(recovered.clone())), Record::Sequence(kept.sequence + 1)];
+    // The administrator accepts the loss, so this member's data counts as complete.
+    if kept.has_lost_data() {
+        records.push(Record::Refilled);
+    }
     let (kept, lost): (Vec<_>, Vec<_>) = roster.members().partition(|member| keep.contains(&member.id));
     let names = |members: Vec<&Member>| members.iter().map(|member| member.name.clone()).collect();
     Ok(Recovery {
@@ -155,7 +161,8 @@ fn refuse(error: &RecoveryError, roster: &Roster, keep: &BTreeSet<MemberId>) -> 
             let gone = roster.members().find(|member| !keep.contains(&member.id));
             let gone = gone.map_or("NAME", |member| member.name.as_str());
             let hint = format!(
-                "no recovery is needed: start those members, then remove each lost one: collective delete {gone}"
+                "no recovery is needed: start those members, then remove each lost one: collective delete {gone}; \
+                 if one of them has lost data, run the recovery there, and leave out the others that have"
             );
             Refusal::new(ErrorCode::Exists, error.to_string(), hint)
         }

@@ -2,7 +2,7 @@
 //! restart or join, and rotates the member's key.
 
 pub(crate) mod copies;
-mod loss;
+pub(crate) mod loss;
 
 use std::collections::BTreeMap;
 
@@ -73,8 +73,8 @@ impl State {
     }
 
     fn open_in(mut home: Box<dyn Storage>, config: &Config, machine: &dyn Machine) -> anyhow::Result<Self> {
-        let identity = home.load_identity(Key::Current)?;
-        let mut store = loss::open_records(home.as_mut(), identity.is_some(), &config.state_dir)?;
+        let key = loss::find_key(home.as_ref(), &config.state_dir)?;
+        let mut store = loss::open_records(home.as_mut(), key.is_some(), &config.state_dir)?;
         let loaded = store.load()?;
         let milestone = persist::milestone_in(&loaded);
         let was_leaving = loss::is_leaving(&loaded);
@@ -88,8 +88,8 @@ impl State {
             tracing::warn!(%damage, "part of the database is unreadable and will be restored from other members");
         }
         // The records are read first: a key without records, or records without a key, are a loss, not a first start.
-        let identity = match identity {
-            Some(identity) => identity,
+        let identity = match key {
+            Some(key) => key.into_identity(home.as_mut(), &kept)?,
             None if kept.roster.is_some() => return Err(loss::no_key(&kept, &config.state_dir)),
             None => renew_identity(home.as_mut(), machine)?,
         };

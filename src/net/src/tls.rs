@@ -73,8 +73,15 @@ impl Identity {
     /// # Errors
     /// [`IdentityError::Key`] when the certificate cannot be signed.
     pub fn generate(seed: &[u8; 32]) -> Result<Self, IdentityError> {
-        let key = Zeroizing::new([PKCS8_ED25519_PREFIX.as_slice(), seed.as_slice()].concat());
-        let pair = KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(key.as_slice()), &PKCS_ED25519)
+        Self::from_key(&Zeroizing::new([PKCS8_ED25519_PREFIX.as_slice(), seed.as_slice()].concat()))
+    }
+
+    /// Creates the identity for a private key in PKCS #8. The key determines the certificate.
+    ///
+    /// # Errors
+    /// [`IdentityError::Key`] when it is not an Ed25519 key.
+    pub fn from_key(key: &[u8]) -> Result<Self, IdentityError> {
+        let pair = KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(key), &PKCS_ED25519)
             .map_err(|error| IdentityError::Key(error.to_string()))?;
         let mut params = CertificateParams::default();
         params.serial_number = Some(SerialNumber::from_slice(&[1]));

@@ -500,13 +500,13 @@ mod tests {
         let before = voters(5);
         let remove = |roster: &Roster, id| roster.next(&Change::Remove { id: MemberId([id; 16]) }, NOW);
         let theirs = remove(&remove(&before, 1).expect("possible"), 2).expect("possible");
-        let ours = before.recovered(MemberId([1; 16]), &ids(&[1, 2]), NOW).expect("possible");
+        let ours = before.recovered(MemberId([1; 16]), false, &ids(&[1, 2]), NOW).expect("possible");
         assert_eq!(adopts(&theirs, &ours), Adoption::Newer);
         assert_eq!(adopts(&ours, &theirs), Adoption::Older);
         let later = WallTime(NOW.0 + 1_000);
-        let elsewhere = before.recovered(MemberId([3; 16]), &ids(&[3, 4]), later).expect("possible");
+        let elsewhere = before.recovered(MemberId([3; 16]), false, &ids(&[3, 4]), later).expect("possible");
         assert_eq!(adopts(&ours, &elsewhere), Adoption::Newer);
-        let again = elsewhere.recovered(MemberId([3; 16]), &ids(&[3]), WallTime(0)).expect("possible");
+        let again = elsewhere.recovered(MemberId([3; 16]), false, &ids(&[3]), WallTime(0)).expect("possible");
         assert_eq!(adopts(&elsewhere, &again), Adoption::Newer, "whatever the clock says");
     }
 

@@ -58,6 +58,8 @@ pub struct Facts {
     pub stores_nothing: bool,
     /// Whether its disk is an old copy, so that its vote does not count.
     pub has_old_disk: bool,
+    /// Whether it has lost data and has not restored it yet, so that its vote does not count.
+    pub is_refilling: bool,
     /// The hash over its hooks and its own actions; zeros if it reports none.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.

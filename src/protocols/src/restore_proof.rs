@@ -183,7 +183,7 @@ mod tests {
         let frame = frame_of(Proof::new(statement, &key(1), later.cluster));
         // The second member has missed the sixth. It forces a quorum that keeps the author, and leaves.
         let kept = [MemberId([1; 16]), SECOND].into();
-        let recovered = voters(5).recovered(SECOND, &kept, WallTime(0)).expect("a minority");
+        let recovered = voters(5).recovered(SECOND, false, &kept, WallTime(0)).expect("a minority");
         let alone = recovered.next(&Change::Remove { id: SECOND }, WallTime(0)).expect("one voter remains");
         assert!(!verify(&key(1), &alone, &frame, &EXPORTER));
         assert!(verify(&key(1), &voters(1), &frame_of(proof_about(&recovered)), &EXPORTER), "restored to before it");

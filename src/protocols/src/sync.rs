@@ -63,6 +63,8 @@ pub use frame::{Changes, Encoding, FRAME_BYTES_MAX, SyncError, SyncMessage, Tips
 const IN_FLIGHT_MAX: usize = 4;
 /// Maximum size in bytes of a packed document.
 const SNAPSHOT_BYTES_MAX: usize = 64 << 20;
+/// The digests of a member that has lost data. No document has them, so all that the member still has is pulled.
+const WITHHELD_DIGESTS: [u8; 8 * SHARDS] = [0; 8 * SHARDS];
 
 /// The result of processing a frame of changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,6 +85,8 @@ pub struct Resync {
     round: u64,
     /// Whether the peer's digests have arrived.
     is_compared: bool,
+    /// Whether the peer withheld them, because it has lost data.
+    is_withheld: bool,
     /// Documents that differed in the comparison and are not complete yet.
     owed: BTreeSet<ShardId>,
     /// Changes of those documents that were received but may not be durable yet.
@@ -102,6 +106,7 @@ impl Resync {
         let resync = Self {
             round,
             is_compared: false,
+            is_withheld: false,
             owed: BTreeSet::new(),
             unsaved: BTreeMap::new(),
             queue: BTreeSet::new(),
@@ -133,6 +138,7 @@ impl Resync {
         // The comparison is done once every document that differs now has been pulled completely.
         let theirs = split_digests(digests)?;
         self.is_compared = true;
+        self.is_withheld = digests == WITHHELD_DIGESTS;
         self.owed = ShardId::all()
             .zip(theirs.into_iter().flatten())
             .filter(|(shard, digest)| documents.digest(*shard) != *digest)
@@ -262,6 +268,11 @@ impl Resync {
         self.is_compared && self.owed.is_empty() && self.unsaved.values().all(|id| documents.is_durable(id))
     }
 
+    /// Returns whether the peer had lost data at the comparison, which then proves nothing about acknowledged writes.
+    pub fn is_withheld(&self) -> bool {
+        self.is_withheld
+    }
+
     /// Returns the documents that differed and are not complete yet.
     pub fn owed(&self) -> &BTreeSet<ShardId> {
         &self.owed
@@ -365,7 +376,7 @@ pub fn answer_without_proof(question: &SyncMessage, documents: &Documents) -> Re
     match question {
         SyncMessage::Ask { .. } => Ok(Vec::new()),
         SyncMessage::Compare { round, .. } => {
-            Ok(vec![SyncMessage::Digests { round: *round, root: [0; 8], digests: vec![0; 8 * SHARDS] }])
+            Ok(vec![SyncMessage::Digests { round: *round, root: [0; 8], digests: WITHHELD_DIGESTS.to_vec() }])
         }
         _ => answer(question, documents),
     }

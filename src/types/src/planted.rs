@@ -179,6 +179,8 @@ bugs! {
     NoTurns = "no-turns",
     /// R14: a member whose disk is full skips the read barrier.
     BarrierFailsOpen = "R14-fails-open",
+    /// R14: members that have lost data vouch for each other.
+    LostDataVouches = "R14-lost-data-vouches",
     /// R17: a command that reads before it writes takes no lock.
     NoWriteLock = "R17-lock",
     /// R17: an undo overwrites values that were written after it was planned.

@@ -80,6 +80,8 @@ safeguards! {
     READ_BARRIER = LaterWriteHidden,
     /// R14: a member that cannot pass the read barrier refuses.
     BARRIER_FAILS_CLOSED = BarrierFailsOpen,
+    /// R14: a comparison with a member that has lost data proves nothing.
+    ONLY_INTACT_VOUCH = LostDataVouches,
     /// R17: a command that reads before it writes holds the write lock.
     WRITE_LOCK = NoWriteLock,
     /// R17: an undo runs only if the values that it was derived from are unchanged.

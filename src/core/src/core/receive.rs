@@ -209,6 +209,14 @@ impl Core {
         if !release::is_supported(&facts.software) {
             return;
         }
+
+        // R14: a member may have lost what it acknowledged before a restart, and no new link may come up to show that.
+        if let Some(session) = facts.session
+            && (facts.is_refilling || !self.cx.links.contains_key(&id))
+        {
+            self.data.acks.on_session(id, session);
+        }
+
         let (stamp, root) = (Stamp { incarnation: facts.incarnation, sequence: 0 }, facts.root);
         self.peers.on_facts(&mut self.cx, id, peer, facts);
         self.leases.remember(id, stamp);

@@ -15,7 +15,7 @@ use collective_protocols::swim::LARGE_CLUSTER;
 use collective_protocols::sync::{self, Resync, Step, SyncError, SyncMessage, Watch};
 use collective_types::identity::{Actor, MemberId};
 use collective_types::quorum::majority;
-use collective_types::safeguards::FORMER_AUTHORS;
+use collective_types::safeguards::{FORMER_AUTHORS, ONLY_INTACT_VOUCH};
 use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
@@ -66,8 +66,16 @@ pub(crate) struct Comparison {
     pub(crate) is_done: bool,
     /// When the current comparison began.
     pub(crate) began: Instant,
-    /// Whether the comparison is omitted from the event log, because a user requested it and nothing was wrong.
+    /// Whether the comparison is omitted from the event log, because a user requested it or it only polls.
     is_silent: bool,
+}
+
+impl Comparison {
+    /// R14: returns whether every write that the member has acknowledged was received. One that has lost data sends
+    /// what it has left, but vouches for nothing.
+    pub(super) fn is_proof(&self) -> bool {
+        self.is_done && ONLY_INTACT_VOUCH.requires(!self.resync.is_withheld())
+    }
 }
 
 impl Data {
@@ -97,7 +105,7 @@ impl Data {
         }
     }
 
-    /// Compares all documents with a peer because a user asks for it. No event reports that.
+    /// Compares all documents with a peer although nothing is known to differ. No event reports that.
     pub(super) fn compare_silently(&mut self, cx: &mut Context, peer: MemberId) {
         self.compare(cx, peer, true);
     }
@@ -257,9 +265,11 @@ impl Data {
                 continue;
             }
             comparison.is_done = true;
-            self.handover.on_resynced(id, comparison.resync.round(), cx.now.boot);
             self.comparisons.comparing.remove(&id);
-            self.resynced.insert(id);
+            if comparison.is_proof() {
+                self.handover.on_resynced(id, comparison.resync.round(), cx.now.boot);
+                self.resynced.insert(id);
+            }
             self.comparisons.counts.report(cx, id, comparison.is_silent);
         }
     }
@@ -268,14 +278,16 @@ impl Data {
     /// quorum was regained.
     pub(crate) fn has_resynced(&self, cx: &Context) -> bool {
         let others = self.resynced.iter().filter(|id| **id != cx.me && cx.roster.voters().contains(id)).count();
-        let held = others + usize::from(cx.is_voter());
+        let held = others + usize::from(cx.is_voter() && self.vouches(cx, cx.me));
         held >= majority(cx.roster.voters().len())
     }
 
     /// R12: also compares documents with members that got their vote since quorum was regained. Nothing else would
     /// start this between members with equal documents.
     pub(crate) fn compare_with_new_voters(&mut self, cx: &mut Context) {
-        let is_left_out = |id: &MemberId| !self.resynced.contains(id) && self.is_compared(*id);
+        let is_left_out = |id: &MemberId| {
+            !self.resynced.contains(id) && self.comparisons.with.get(id).is_some_and(Comparison::is_proof)
+        };
         let left_out: Vec<_> = cx.roster.voters().iter().copied().filter(is_left_out).collect();
         left_out.into_iter().for_each(|id| self.compare_with(cx, id));
     }
@@ -330,5 +342,16 @@ impl Data {
         let Comparisons { with, watch, .. } = &mut self.comparisons;
         to_compare.extend(watch.apart(|id| with.get(&id).is_some_and(|comparison| comparison.is_done)));
         to_compare.into_iter().for_each(|id| self.compare_with(cx, id));
+        self.repeat_withheld_comparisons(cx, peers);
+    }
+
+    /// Compares again with the members that had lost data, and may have restored it since. Their documents may be equal
+    /// to this member's, so nothing else would start that.
+    fn repeat_withheld_comparisons(&mut self, cx: &mut Context, peers: &Peers) {
+        let may_be_restored =
+            |id: &MemberId| self.is_compared(*id) && self.is_withheld_by(*id) && !peers.is_refilling(*id);
+        for id in self.comparisons.with.keys().copied().filter(may_be_restored).collect::<Vec<_>>() {
+            self.compare_silently(cx, id);
+        }
     }
 }

@@ -2,8 +2,11 @@
 //!
 //! A write is acknowledged when a majority of the voters has it, possibly including this one. If this voter voted
 //! without its copy, it could be part of a majority in which no member has the write. It therefore first syncs with
-//! enough other voters to include one from every majority to which it belonged. Until then it acknowledges no write
-//! either, not even its own (R14). The same applies to a voter whose disk was rolled back.
+//! enough other voters to include one from every majority. Until then it acknowledges no write either, not even its own
+//! (R14). The same applies to a voter whose disk was rolled back, and to a member of a site.
+//!
+//! It fetches from every member, but counts only those that have lost nothing or have finished their own refill. If too
+//! few of those are left, a write may be lost, and the refill does not end until an administrator accepts that.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +19,27 @@ use crate::context::{About, Context};
 use crate::data::Data;
 use crate::leases::Leases;
 
-/// The voters whose documents were received in full since this member started; none if it lost nothing.
-pub(crate) type Refill = Option<BTreeSet<MemberId>>;
+/// The progress of a member that has lost data.
+#[derive(Debug, Default)]
+pub(crate) struct Refill {
+    /// The members that had all data, and whose documents were received in full since this member started.
+    sources: BTreeSet<MemberId>,
+    /// Whether this member's site had worked alone, and the collective had not confirmed its changes yet.
+    had_unmerged_changes: bool,
+}
+
+/// With how many more members that have all data a member must sync.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Shortfall {
+    pub(crate) voters: usize,
+    pub(crate) site_members: usize,
+}
+
+impl Refill {
+    pub(super) fn new(had_unmerged_changes: bool) -> Self {
+        Self { sources: BTreeSet::new(), had_unmerged_changes }
+    }
+}
 
 impl Data {
     /// Records that this member's disk is an old copy, which may lack acknowledged writes.
@@ -35,11 +57,13 @@ impl Data {
 
     /// Records completed comparisons, and lets this member vote again once there are enough.
     pub(crate) fn update_refill(&mut self, cx: &mut Context, leases: &mut Leases) {
-        let Some(compared) = &mut self.refill else { return };
-        compared.extend(self.comparisons.with.iter().filter(|(_, comparison)| comparison.is_done).map(|(id, _)| *id));
-        if self.refill_lacks(cx) != Some(0) {
+        let Some(refill) = &mut self.refill else { return };
+        let complete = self.comparisons.with.iter().filter(|(_, comparison)| comparison.is_proof());
+        refill.sources.extend(complete.map(|(id, _)| *id));
+        if self.refill_shortfall(cx, |_| false) != Some(Shortfall::default()) {
             return;
         }
+
         self.refill = None;
         leases.voter.set_refilling(false);
         // If a crash loses this record, the documents are compared once more.
@@ -51,23 +75,28 @@ impl Data {
         }
     }
 
-    /// Returns with how many more voters and members of its site this member must compare its documents; none if it
-    /// lost nothing.
-    pub(crate) fn refill_lacks(&self, cx: &Context) -> Option<usize> {
-        let compared = self.refill.as_ref()?;
-        let lacks = |voters: &BTreeSet<MemberId>| {
-            let others = voters.iter().filter(|id| **id != cx.me);
-            needed(others.clone().count(), voters.len())
-                .saturating_sub(others.filter(|id| compared.contains(id)).count())
+    /// Returns what the refill would still lack after it had also synced with the `expected` members; none if this
+    /// member lost nothing.
+    pub(crate) fn refill_shortfall(&self, cx: &Context, expected: impl Fn(MemberId) -> bool) -> Option<Shortfall> {
+        let refill = self.refill.as_ref()?;
+        let lacking = |members: &BTreeSet<MemberId>| {
+            let others = members.iter().filter(|id| **id != cx.me);
+            let sources = others.clone().filter(|id| refill.sources.contains(id) || expected(**id));
+            needed(members.len()).min(others.count()).saturating_sub(sources.count())
         };
-        Some(lacks(cx.roster.voters()) + cx.site().map_or(0, |site| lacks(&site.members)))
+        let site_members = match cx.site() {
+            // R20: what the only member of a site acknowledged during a partition may have been nowhere else.
+            Some(site) if site.members.len() == 1 => usize::from(refill.had_unmerged_changes),
+            Some(site) => lacking(&site.members),
+            None => 0,
+        };
+        Some(Shortfall { voters: lacking(cx.roster.voters()), site_members })
     }
 }
 
-/// Returns how many of the other voters include one of every majority of `voters` to which this member belonged.
-fn needed(others: usize, voters: usize) -> usize {
-    // At least `majority - 1` of the others have each write. One more than the rest must include one of them.
-    (others + 2).saturating_sub(majority(voters)).min(others)
+/// Returns how many of this many members include one of every majority.
+fn needed(members: usize) -> usize {
+    members + 1 - majority(members)
 }
 
 #[cfg(test)]
@@ -76,12 +105,6 @@ mod tests {
 
     #[test]
     fn a_refill_requires_enough_voters_to_intersect_every_majority() {
-        for voters in 1..=9 {
-            let others = voters - 1;
-            let with_a_copy = majority(voters) - 1;
-            let without = others - with_a_copy;
-            // Just enough that not all of them can lack a copy.
-            assert_eq!(needed(others, voters), if with_a_copy == 0 { 0 } else { without + 1 }, "{voters} voters");
-        }
+        assert_eq!([1, 2, 3, 4, 5, 6, 7].map(needed), [1, 1, 2, 2, 3, 3, 4]);
     }
 }

@@ -46,7 +46,8 @@ impl Data {
     /// Waits until a majority of the voters has the waiting changes. Call it while this member is seated in the
     /// collective.
     pub(crate) fn await_merge(&mut self, cx: &mut Context) {
-        if self.site_merge.before.is_none() || self.site_merge.is_awaited {
+        // R14: a member that has lost data does not know which changes are waiting.
+        if self.site_merge.before.is_none() || self.site_merge.is_awaited || self.is_refilling() {
             return;
         }
         let until = cx.now.boot + cx.roster.timing.lease() * MERGED_WITHIN;

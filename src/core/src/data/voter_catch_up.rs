@@ -142,7 +142,7 @@ impl Data {
     /// Moves on from reading once the documents of a majority of the present voters were received.
     fn finish_reading(&mut self, cx: &Context) {
         let Stage::Reading { done, .. } = &self.handover.stage else { return };
-        if cx.suffice(&self.handover.scope, |id| id == cx.me || done.contains(&id)) {
+        if cx.suffice(&self.handover.scope, |id| (id == cx.me || done.contains(&id)) && self.vouches(cx, id)) {
             self.handover.stage = Stage::Spreading { held: held(&self.documents) };
             self.handover.poll_at = cx.now.boot;
         } else if cx.now.boot >= self.handover.poll_at {

@@ -51,6 +51,12 @@ impl Leases {
         if id == cx.me { self.holder.has_old_disk(&cx.roster) } else { peers.has_old_disk(id) }
     }
 
+    /// Returns whether a member grants nothing, because its disk was rolled back (R9) or has lost data (R14).
+    pub(crate) fn has_void_vote(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
+        let is_refilling = if id == cx.me { self.voter.abstains(&cx.roster) } else { peers.is_refilling(id) };
+        is_refilling || self.has_old_disk(cx, peers, id)
+    }
+
     /// Returns whether a member is live and has not been rolled back, so that it needs no replacement.
     pub(crate) fn keeps_its_place(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
         self.is_live(cx, peers, id) && !self.has_old_disk(cx, peers, id)
@@ -59,7 +65,7 @@ impl Leases {
     /// Returns whether a voter has started so recently that not all members have its grant yet.
     pub(crate) fn is_voter_starting(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
         let is_starting = self.holder.is_starting(&cx.roster, id, cx.now.boot);
-        is_starting && self.is_live(cx, peers, id) && !self.has_old_disk(cx, peers, id)
+        is_starting && self.is_live(cx, peers, id) && !self.has_void_vote(cx, peers, id)
     }
 
     /// Returns whether quorum is missing only because this member has just started: all voters are there, and a voter
@@ -115,7 +121,7 @@ impl Leases {
     pub(crate) fn lowest_live_voter<'a>(&self, cx: &'a Context, peers: &Peers) -> Option<&'a MemberName> {
         let live = || cx.roster.voters_by_name().iter().filter(|id| self.is_live(cx, peers, **id));
         // A voter that grants nothing does not know when a learner is ready.
-        let grants = |id: &&MemberId| !self.has_old_disk(cx, peers, **id);
+        let grants = |id: &&MemberId| !self.has_void_vote(cx, peers, **id);
         // One that refuses writes can neither change the roster nor distribute keys.
         let storing = live().filter(grants).find(|id| !peers.condition(cx, **id).refuses_writes);
         let lowest = storing.or_else(|| live().find(grants)).or_else(|| live().next())?;

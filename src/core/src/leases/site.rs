@@ -114,7 +114,7 @@ impl Leases {
 
     /// Returns whether a member can give this one its vote.
     fn can_vote(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
-        self.is_reached(cx, peers, id) && !self.has_old_disk(cx, peers, id)
+        self.is_reached(cx, peers, id) && !self.has_void_vote(cx, peers, id)
     }
 
     /// Returns whether this member can claim the lock of its site there. That needs no vote of the collective.
@@ -131,7 +131,8 @@ impl Leases {
         }
         let missing = site.members.iter().filter(|id| !self.is_reached(cx, peers, **id));
         let silent_for = missing.filter_map(|id| peers.silent_for(cx, *id)).min();
-        let is_alive = cx.roster.is_quorum_of(site, |id| self.keeps_its_place(cx, peers, id));
+        let is_alive =
+            cx.roster.is_quorum_of(site, |id| self.is_live(cx, peers, id) && !self.has_void_vote(cx, peers, id));
         let mut restored = None;
         if cx.roster.is_quorum_of(site, |id| self.is_reached(cx, peers, id)) {
             restored = site.members.iter().find(|id| self.has_old_disk(cx, peers, **id)).map(|id| cx.name_of(*id));

@@ -32,6 +32,8 @@ pub(crate) struct OwnFacts {
     pub(crate) manages: u32,
     /// Whether its disk is an old copy.
     pub(crate) has_old_disk: bool,
+    /// Whether it has lost data and has not restored it yet.
+    pub(crate) is_refilling: bool,
 }
 
 /// The facts that this member published last, and the change counter of its view at that time.
@@ -86,6 +88,7 @@ impl Peers {
             leaving: cx.stopping.is_some(),
             stores_nothing: cx.fitness.refuses_writes(),
             has_old_disk: own.has_old_disk,
+            is_refilling: own.is_refilling,
             files: cx.files,
             setup: cx.setup.clone(),
             root,
@@ -135,6 +138,7 @@ impl Peers {
             && facts.leaving == cx.stopping.is_some()
             && published.condition == *cx.fitness.condition()
             && facts.has_old_disk == own.has_old_disk
+            && facts.is_refilling == own.is_refilling
             && facts.files == cx.files
             && facts.local_setup().eq(&cx.setup)
             && published.unreached == self.unreached

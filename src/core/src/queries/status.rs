@@ -10,6 +10,7 @@ mod faults;
 mod health;
 mod imbalance;
 mod jobs;
+mod lost_data;
 mod networks;
 pub(crate) mod reach;
 mod setup;

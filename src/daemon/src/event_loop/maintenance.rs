@@ -30,6 +30,8 @@ pub(crate) struct MemberState {
     pub(crate) now: WallTime,
     pub(crate) may_delete_expired: bool,
     pub(crate) has_all_data: bool,
+    /// When the last forced recovery was made, if there was one.
+    pub(crate) recovered_at: Option<WallTime>,
     pub(crate) retention: Retention,
     pub(crate) audit_sources: AuditSources,
 }
@@ -180,6 +182,7 @@ impl EventLoop {
             now: now.wall,
             may_delete_expired: view.may_delete_expired(now),
             has_all_data: view.has_all_data(),
+            recovered_at: view.roster().recovered_at(),
             retention: Retention::of(view.documents().values()),
             audit_sources: self.audit_sources(),
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use collective_db::PastChange;
 use collective_db::retention::{DAY_MS, HistoryExpiry, Retention, retained_period};
-use collective_store::drop_aside;
+use collective_store::{drop_aside, keep_damaged};
 use tokio::time::sleep;
 
 use super::{CHECK_INTERVAL, Records, pace};
@@ -76,6 +76,11 @@ enum Pass {
 /// Uses only the time in `state`, because the clock may jump meanwhile.
 async fn delete_expired(records: &Arc<Records>, event_loop: &LoopHandle, state: &MemberState) -> io::Result<Pass> {
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(state.now.0);
+    // A forced recovery lets a refill end without the writes that only a damaged database has.
+    if let Some(recovered_at) = state.recovered_at {
+        let recovered_at = SystemTime::UNIX_EPOCH + Duration::from_millis(recovered_at.0);
+        records.access(move |records| keep_damaged(&records.state_dir, recovered_at)).await?;
+    }
     for aside in records.access(move |records| drop_aside(&records.state_dir, now)).await? {
         let file = aside.path.display();
         tracing::info!(%file, bytes = aside.bytes, "deleted an old database file after one week");

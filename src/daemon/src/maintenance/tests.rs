@@ -62,6 +62,7 @@ fn state() -> MemberState {
         now: WallTime(1_000 * DAY_MS),
         may_delete_expired: true,
         has_all_data: true,
+        recovered_at: None,
         retention: Retention::of(&Values::default()),
         audit_sources: AuditSources { epoch: collective.clone(), collective, ..AuditSources::default() },
     }

@@ -1,14 +1,17 @@
-//! Last-resort repair of a single-member collective whose disk is damaged and that has no backup.
+//! Last-resort repair of a member whose disk is damaged, when neither a backup nor enough other members have its data.
+
+use std::time::SystemTime;
 
 use collective_api::{Done, ErrorCode, Refusal};
 use collective_planner::lookups::members_of;
 use collective_protocols::record::Record;
-use collective_store::{DirError, OnDamage, Remains, StateDir, StoreError};
+use collective_store::{OnDamage, Remains, StateDir, StoreError, StoredRecord};
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::roster::{Change, Roster, RosterError};
 use collective_types::time::WallTime;
 
-use super::unusable;
+use super::salvage::salvage;
+use super::{Recovery, plan, unusable};
 use crate::machine::{Host, Key, Machine, Storage};
 use crate::persist::{self, Restored};
 use crate::state;
@@ -22,48 +25,79 @@ struct Loss {
     needs_key: bool,
 }
 
-/// Lets a single member continue with what its disk still has; `None` if nothing is damaged or there are others.
+/// Lets a member continue with what its disk still has; `None` if it has lost nothing that this could repair.
 ///
 /// # Errors
-/// A refusal when nothing can be read, or `is_agreed` is missing.
+/// A refusal when nothing can be read, the other kept members have quorum, or `is_agreed` is missing.
 pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result<Option<Done>, Refusal> {
-    let machine = Host::default();
-    let now = machine.now().wall;
-    let (loss, kept) = assess_damage(home)?;
-    let (Some(me), Some(roster)) = (kept.me, &kept.roster) else { return Ok(None) };
-    let is_whole = loss.remains.is_none() && !loss.needs_key;
-    if is_whole || roster.len() > 1 || kept.removed.is_some() {
+    let now = Host::default().now().wall;
+    let (loss, mut kept) = assess_damage(home)?;
+    let (Some(me), Some(roster), None) = (kept.me, kept.roster.clone(), &kept.removed) else { return Ok(None) };
+    kept.is_refilling |= loss.remains.is_some();
+    // Other members would not accept a new key.
+    let needs_key = loss.needs_key && roster.len() == 1;
+    if !kept.has_lost_data() && !needs_key {
         return Ok(None);
     }
-    members_of(roster, keep)?;
+
+    // Lost data may have included fencing tokens and the ends of deployments, so it needs a new generation (R11).
+    members_of(&roster, keep)?;
+    let mut recovery = None;
+    let mut records = Vec::new();
+    if kept.has_lost_data() {
+        let planned = plan(&kept, keep, now)?;
+        records = quietly(|| salvage(home.path(), &roster, &mut kept.documents)).map_err(failed)?;
+        records.extend(planned.records.iter().cloned());
+        recovery = Some(planned);
+    }
     let nodes = kept.documents.nodes().count();
-    let gives_up = match loss.remains {
-        Some(_) => {
-            format!("the database is damaged: {nodes} nodes can be recovered, and the rest of it will be discarded")
-        }
-        None => "this member's key is lost, so a new one will be generated".to_owned(),
-    };
     if !is_agreed {
-        let hint = "restore a copy of the state directory; if you have none, add --others-are-gone";
-        return Err(Refusal::new(ErrorCode::NeedsForce, gives_up, hint));
+        return Err(asks_for_consent(recovery.as_ref(), nodes));
     }
-    let mut notes = vec!["now start collectived on this member".to_owned()];
-    if let Some(remains) = loss.remains {
-        let aside = remains.store().map_err(|error| unusable(error.into()))?;
-        notes.push(format!("the damaged database was saved as {}", aside.display()));
+
+    let aside = loss.remains.map(Remains::store).transpose().map_err(failed)?;
+    if needs_key {
+        records.extend(renew_key(home, recovery.as_ref().map_or(&roster, |it| &it.roster), me, now)?);
     }
-    if loss.needs_key {
-        let identity = state::fresh_identity(&machine).map_err(unusable)?;
-        let next = with_key(roster, me, identity.fingerprint(), now);
-        let next = next.map_err(|error| {
-            Refusal::new(ErrorCode::Failure, error.to_string(), "nothing was changed; use another name or expression")
-        })?;
-        home.save_identity(Key::Current, &identity).map_err(unusable)?;
-        let mut store = home.open_store(OnDamage::Refuse).map_err(unusable)?.store;
-        let records = persist::encode(Record::Roster(Box::new(next)));
-        store.commit(&records).map_err(|error| unusable(error.into()))?;
+    home.open_store(OnDamage::Refuse).map_err(unusable)?.store.commit(&records).map_err(failed)?;
+    collective_store::keep_damaged(home.path(), SystemTime::now()).map_err(failed)?;
+
+    let message = format!("recovered this member with {nodes} nodes");
+    let mut done = match recovery.map(|recovery| (recovery.done(), recovery.lost.is_empty())) {
+        Some((done, false)) => Done { message: format!("{message}; {}", done.message), ..done },
+        _ => Done { message, notes: vec!["now start collectived on this member".to_owned()], ..Done::default() },
+    };
+    done.notes.extend(aside.map(|aside| format!("the damaged database was saved as {}", aside.display())));
+    Ok(Some(done))
+}
+
+fn failed(error: impl Into<anyhow::Error>) -> Refusal {
+    unusable(error.into())
+}
+
+/// Returns the refusal that says what a repair gives up. Without a recovery, only the key is lost.
+fn asks_for_consent(recovery: Option<&Recovery>, nodes: usize) -> Refusal {
+    let hint = "restore a copy of the state directory; if you have none, add --others-are-gone";
+    let Some(recovery) = recovery else {
+        return Refusal::new(ErrorCode::NeedsForce, "this member's key is lost, so a new one will be generated", hint);
+    };
+    let gives_up =
+        format!("the database is damaged: {nodes} nodes can be recovered, and the rest of it will be discarded");
+    if recovery.lost.is_empty() {
+        return Refusal::new(ErrorCode::NeedsForce, gives_up, hint);
     }
-    Ok(Some(Done { message: format!("recovered this member with {nodes} nodes"), notes, ..Done::default() }))
+    let removal = recovery.asks_for_consent();
+    Refusal { message: format!("{gives_up}; {}", removal.message), ..removal }
+}
+
+/// Stores a new key for a single member, and returns the records of the roster that has it.
+fn renew_key(home: &mut StateDir, roster: &Roster, me: MemberId, now: WallTime) -> Result<Vec<StoredRecord>, Refusal> {
+    let identity = state::fresh_identity(&Host::default()).map_err(unusable)?;
+    let next = with_key(roster, me, identity.fingerprint(), now).map_err(|error| {
+        Refusal::new(ErrorCode::Failure, error.to_string(), "nothing was changed; use another name or expression")
+    })?;
+    home.save_identity(Key::Current, &identity).map_err(unusable)?;
+    Ok(persist::encode(Record::Roster(Box::new(next))))
 }
 
 /// Finds out what is lost and what is left.
@@ -71,9 +105,7 @@ fn assess_damage(home: &mut StateDir) -> Result<(Loss, Restored), Refusal> {
     let needs_key = match home.load_identity(Key::Current) {
         Ok(identity) => identity.is_none(),
         // An intact key stays, whatever is wrong with its permissions or its disk.
-        Err(error) if !matches!(error.downcast_ref(), None | Some(DirError::Identity { .. })) => {
-            return Err(unusable(error));
-        }
+        Err(error) if !state::loss::is_identity_damaged(&error) => return Err(unusable(error)),
         Err(_) => true,
     };
     let whole = match home.open_store(OnDamage::Refuse) {

@@ -4,14 +4,65 @@
 use std::path::Path;
 
 use anyhow::anyhow;
-use collective_store::{DATABASE_FILE, Loaded, OnDamage, Store, StoreError, StoredRecord};
+use collective_net::Identity;
+use collective_nodes::noderange;
+use collective_store::{DATABASE_FILE, DirError, Loaded, OnDamage, Store, StoreError, StoredRecord};
 use collective_types::roster::Roster;
 
-use crate::machine::{OpenedStore, Storage};
+use crate::machine::{Key, OpenedStore, Storage};
 use crate::persist::{self, Restored};
 
 /// The setting that marks records as about to be replaced by a new enrolment. Empty if they were kept after all.
 const LEAVING: &str = "leaving";
+
+/// A member's key as it was found on the disk.
+pub(super) enum FoundKey {
+    /// It matches its certificate.
+    Whole(Identity),
+    /// It does not, for this reason. Either file may be the damaged one, because any 32 bytes are a valid key.
+    Unconfirmed(Identity, anyhow::Error),
+}
+
+impl FoundKey {
+    /// Returns the identity, and replaces a lost certificate if the roster confirms the key.
+    ///
+    /// # Errors
+    /// When the key is not the one that the others know, or the disk fails.
+    pub(super) fn into_identity(self, home: &mut dyn Storage, kept: &Restored) -> anyhow::Result<Identity> {
+        let (identity, error) = match self {
+            Self::Whole(identity) => return Ok(identity),
+            Self::Unconfirmed(identity, error) => (identity, error),
+        };
+        let own = kept.roster.as_ref().zip(kept.me).and_then(|(roster, me)| roster.member(me));
+        if own.is_some_and(|own| !own.fingerprints.contains(&identity.fingerprint())) {
+            return Err(error);
+        }
+        home.save_identity(Key::Current, &identity)?;
+        tracing::warn!("identity.crt was missing or damaged, and was created again from the key");
+        Ok(identity)
+    }
+}
+
+/// Reads the member's key, with or without its certificate; returns `None` if there is no key.
+///
+/// # Errors
+/// When the key is unreadable, or a file must not be used.
+pub(super) fn find_key(home: &dyn Storage, dir: &Path) -> anyhow::Result<Option<FoundKey>> {
+    let error = match home.load_identity(Key::Current) {
+        Ok(identity) => return Ok(identity.map(FoundKey::Whole)),
+        Err(error) if is_identity_damaged(&error) => error,
+        Err(error) => return Err(error),
+    };
+    match collective_store::load_key(dir)?.map(|key| Identity::from_key(&key)) {
+        Some(Ok(identity)) => Ok(Some(FoundKey::Unconfirmed(identity, error))),
+        _ => Err(error),
+    }
+}
+
+/// Returns whether an identity could not be loaded because of its content, and not its permissions or its disk.
+pub(crate) fn is_identity_damaged(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), None | Some(DirError::Identity { .. }))
+}
 
 /// Opens a member's records, or starts without its documents if other members can restore them.
 ///
@@ -42,10 +93,14 @@ pub(super) fn open_records(home: &mut dyn Storage, has_key: bool, dir: &Path) ->
 /// # Errors
 /// When documents are missing and nobody can restore them.
 pub(super) fn check_documents(kept: &Restored, dir: &Path) -> anyhow::Result<()> {
-    if !kept.lacks_documents || can_be_refilled(kept) {
+    if !kept.has_lost_data() || can_be_refilled(kept) {
         return Ok(());
     }
-    let what = format!("part of the database in {} is unreadable ({})", dir.display(), kept.damage.join("; "));
+    let what = if kept.lacks_documents {
+        format!("part of the database in {} is unreadable ({})", dir.display(), kept.damage.join("; "))
+    } else {
+        format!("{} has lost its latest records", dir.join(DATABASE_FILE).display())
+    };
     Err(refusal(&what, Some(kept), dir))
 }
 
@@ -69,10 +124,17 @@ fn refusal(what: &str, known: Option<&Restored>, path: &Path) -> anyhow::Error {
         None => "It is unknown whether other members have the data",
     };
     let has_database = fs_err::metadata(path.join(DATABASE_FILE)).is_ok_and(|file| file.len() > 0);
-    let alone = known.and_then(|kept| kept.roster.as_ref()).filter(|roster| has_database && roster.len() == 1);
-    let salvage = alone.and_then(|roster| roster.members().next()).map_or_else(String::new, |member| {
-        format!("recover the readable data: collective recover --keep {}; or ", member.name)
-    });
+    // A recovery replaces a lost key only if there are no other members.
+    let has_key = collective_store::load_key(path).is_ok_and(|key| key.is_some());
+    let is_last_resort = |kept, roster: &Roster| roster.len() == 1 || (has_key && !can_be_refilled(kept));
+    let salvage = match known {
+        Some(kept @ Restored { roster: Some(roster), .. }) if has_database && is_last_resort(kept, roster) => {
+            let keep = noderange::fold(roster.members().map(|member| member.name.as_str()));
+            let keep = if roster.len() == 1 { keep } else { format!("'{keep}'") };
+            format!("recover the readable data: collective recover --keep {keep}; or ")
+        }
+        _ => String::new(),
+    };
     anyhow!(
         "{what}. {why}, so nothing was changed. Restore a copy of {dir} that was made while the daemon was \
          stopped; or {salvage}start empty: mv {dir} {dir}.lost, start the daemon, and rejoin the collective if \
@@ -191,6 +253,48 @@ mod tests {
             assert_eq!(is_refilling, starts.then_some(true), "{voters} voters without {lost:?}");
             assert_eq!(config.state_dir.join(lost[0]).exists(), starts, "a refusal changes nothing");
         }
+    }
+
+    #[test]
+    fn a_sole_voter_does_not_start_with_a_database_that_lost_its_latest_commits() {
+        for (voters, starts) in [(1, false), (2, true)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let config = enrolled(dir.path(), voters, &[]);
+            let database = config.state_dir.join(DATABASE_FILE);
+            let earlier = std::fs::read(&database).expect("it exists");
+            drop(State::open(&config, &Host::default()).expect("whole"));
+            std::fs::write(&database, earlier).expect("our own file");
+            for attempt in 0..2 {
+                assert_eq!(State::open(&config, &Host::default()).is_ok(), starts, "{voters} voters, start {attempt}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_created_again_only_for_the_key_on_the_roster() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let state_dir = Some(dir.path().join("state"));
+        let config = Config::from(Layer { name: MemberName::new("m1").ok(), state_dir, ..Layer::default() });
+        let open = || State::open(&config, &Host::default()).map(|state| state.identity.fingerprint()).ok();
+        let fingerprint = open().expect("a first start");
+        let [certificate, key] = ["identity.crt", "identity.key"].map(|name| config.state_dir.join(name));
+        let right = std::fs::read(&certificate).expect("it exists");
+
+        for at in 0..right.len() / 8 {
+            let mut damaged = right.clone();
+            damaged[at * 8] ^= 1;
+            std::fs::write(&certificate, damaged).expect("our own file");
+            assert_eq!(open(), Some(fingerprint), "byte {}", at * 8);
+        }
+        std::fs::remove_file(&certificate).expect("it exists");
+        assert_eq!(open(), Some(fingerprint));
+        assert_eq!(std::fs::read(&certificate).expect("it exists"), right);
+
+        let mut other_key = std::fs::read(&key).expect("it exists");
+        *other_key.last_mut().expect("a seed") ^= 1;
+        std::fs::write(&key, other_key).expect("our own file");
+        assert_eq!(open(), None);
+        assert_eq!(std::fs::read(&certificate).expect("it exists"), right, "a refusal changes nothing");
     }
 
     #[test]

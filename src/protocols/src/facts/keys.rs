@@ -25,6 +25,8 @@ const LEAVING: &str = "leaving";
 const STORES_NOTHING: &str = "stores-nothing";
 /// The key that marks a member whose disk was rolled back. Other members omit it.
 const OLD_DISK: &str = "old-disk";
+/// The key that marks a member that has lost data. Other members omit it.
+const REFILLING: &str = "refilling";
 /// The key of the local setup. It is missing if the member reports none.
 const SETUP: &str = "setup";
 /// Marks a member that can read a roster on which a member was renamed.
@@ -79,6 +81,9 @@ impl Facts {
         if self.has_old_disk {
             keys.push((OLD_DISK, "1".to_owned()));
         }
+        if self.is_refilling {
+            keys.push((REFILLING, "1".to_owned()));
+        }
         if let Some(session) = self.session {
             keys.push(("session", session.to_string()));
         }
@@ -125,6 +130,7 @@ impl Facts {
                     facts.setup.insert(format!("{key} {value}"), true);
                 }
                 OLD_DISK => facts.has_old_disk = value == "1",
+                REFILLING => facts.is_refilling = value == "1",
                 "wire" => facts.wire = read_wire(value).unwrap_or_default(),
                 // This key is published last, so the others have arrived.
                 INCARNATION => {
@@ -155,6 +161,7 @@ impl Facts {
         let standing: BTreeSet<_> = self.suspicions.keys().map(|id| suspicion_key(*id)).collect();
         let is_over = |key: &&str| match *key {
             OLD_DISK => !self.has_old_disk,
+            REFILLING => !self.is_refilling,
             SETUP => self.setup.is_empty(),
             key if key.starts_with(KEY_PREFIX) => self.condition_keys().all(|(current, _)| current != key),
             key => key.starts_with(SUSPICION) && !standing.contains(key),
@@ -250,6 +257,7 @@ mod tests {
             leaving: true,
             stores_nothing: false,
             has_old_disk: true,
+            is_refilling: true,
             files: [7; 8],
             setup: BTreeMap::from([("boot".to_owned(), false), ("http".to_owned(), true)]),
             root: [1, 2, 3, 4, 5, 6, 7, 255],

@@ -33,17 +33,25 @@ impl Roster {
     /// groups of members recover independently, the later recovery counts.
     ///
     /// `me` is the member that makes the roster, and `keep` are the members that continue. If none of them votes, `me`
-    /// gets a vote.
+    /// gets a vote. If `me` has lost data, its own vote does not count toward their quorum.
     ///
     /// [`RecoveryError`] when `me` is not kept, or when the kept members have quorum.
-    pub fn recovered(&self, me: MemberId, keep: &BTreeSet<MemberId>, now: WallTime) -> Result<Self, RecoveryError> {
+    pub fn recovered(
+        &self,
+        me: MemberId,
+        has_lost_data: bool,
+        keep: &BTreeSet<MemberId>,
+        now: WallTime,
+    ) -> Result<Self, RecoveryError> {
         if !keep.contains(&me) || !self.members.contains_key(&me) {
             return Err(RecoveryError::NotKept);
         }
         let (held, voters) = (self.voters().intersection(keep).count(), self.voters().len());
-        if held >= majority(voters) {
-            return Err(RecoveryError::HaveQuorum { held, voters });
+        let counted = held - usize::from(has_lost_data && self.voters().contains(&me));
+        if counted >= majority(voters) {
+            return Err(RecoveryError::HaveQuorum { held: counted, voters });
         }
+
         let mut next = self.clone();
         let generation = (self.version.generation + 1).max(now.0 / 1_000);
         next.version = Version { generation, epoch: self.version.next().epoch };
@@ -57,6 +65,11 @@ impl Roster {
             }
         }
         Ok(next)
+    }
+
+    /// Returns about when the last recovery was made; none if there was none.
+    pub fn recovered_at(&self) -> Option<WallTime> {
+        (self.version.generation > 0).then(|| WallTime(self.version.generation.saturating_mul(1_000)))
     }
 }
 
@@ -72,7 +85,7 @@ mod tests {
     }
 
     fn recovered(roster: &Roster, me: u8, keep: &[u8]) -> Result<Roster, RecoveryError> {
-        let next = roster.recovered(MemberId([me; 16]), &ids(keep), NOW)?;
+        let next = roster.recovered(MemberId([me; 16]), false, &ids(keep), NOW)?;
         assert_eq!(next.check(), Ok(()));
         Ok(next)
     }
@@ -85,6 +98,7 @@ mod tests {
         assert_eq!(after.removed_ids().collect::<BTreeSet<_>>(), ids(&[3, 4, 5]));
         assert_eq!(after.version, Version { generation: 1_800_000_000, epoch: before.version.epoch + 1 });
         assert_eq!(after.previous, before.hash());
+        assert_eq!([before.recovered_at(), after.recovered_at()], [None, Some(WallTime(1_800_000_000_000))]);
     }
 
     #[test]
@@ -93,6 +107,15 @@ mod tests {
         assert!(recovered(&voters(4), 1, &[1, 2]).is_ok(), "half is no quorum");
         assert_eq!(recovered(&voters(3), 1, &[2]), Err(RecoveryError::NotKept));
         assert_eq!(recovered(&voters(3), 9, &[9]), Err(RecoveryError::NotKept));
+    }
+
+    #[test]
+    fn the_vote_of_a_member_that_lost_data_does_not_count_against_its_recovery() {
+        let recovered = |count, keep: &[u8]| voters(count).recovered(MemberId([1; 16]), true, &ids(keep), NOW);
+        for (count, keep) in [(1, &[1][..]), (2, &[1, 2]), (3, &[1, 3]), (5, &[1, 4, 5])] {
+            assert_eq!(*recovered(count, keep).expect("possible").voters(), ids(keep));
+        }
+        assert_eq!(recovered(3, &[1, 2, 3]), Err(RecoveryError::HaveQuorum { held: 2, voters: 3 }));
     }
 
     #[test]

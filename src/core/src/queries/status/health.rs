@@ -31,20 +31,7 @@ impl CoreView<'_> {
         let votes = self.votes();
         let mut health = of_nodes;
         health.extend(self.health_of_quorum(votes));
-        if let Some(lacks) = self.data.refill_lacks(self.cx)
-            && !self.leases.holder.has_old_disk(&self.cx.roster)
-        {
-            let message = format!(
-                "this member lost data from its disk; its vote counts again after it has resynced with {lacks} \
-                 more voters"
-            );
-            health.push(
-                Check::Refilling.finding(
-                    message,
-                    "This completes automatically if the other voters are running: collective members",
-                ),
-            );
-        }
+        health.extend(self.refill_alert());
         health.extend(self.old_disks());
         health.extend(self.unknown_callers());
         for advice in self.cx.incompatible.values() {
@@ -78,10 +65,7 @@ impl CoreView<'_> {
         }
         if let Some(set_aside) = &self.machine.set_aside {
             let message = format!("old database files use {set_aside}");
-            health.push(
-                Check::SetAside
-                    .finding(message, "They are deleted automatically; delete them manually to free the space now"),
-            );
+            health.push(Check::SetAside.finding(message, "To free the space now, delete them manually"));
         }
         if self.membership.wants_fewer_voters(self.cx, self.data) {
             let message = format!("{} members vote, so every write waits for {} of them", votes.expected, votes.needed);
@@ -121,6 +105,9 @@ impl CoreView<'_> {
         }
         if self.cx.is_autonomous {
             return "check the link to the rest of the collective".to_owned();
+        }
+        if let Some(advice) = self.lost_data_hint() {
+            return advice;
         }
         let is_silent = |id: &MemberId| {
             *id != self.cx.me && !matches!(self.peers.state_of(*id), Some(Liveness::Alive | Liveness::Left))

@@ -60,6 +60,10 @@ impl CoreView<'_> {
                 health.push(Check::SiteNoQuorum.finding(stuck.refusal(None).message, hint));
                 continue;
             }
+            if let Some(alert) = self.site_data_alert(site) {
+                health.push(alert);
+                continue;
+            }
             health.push(match (site.state, site.phase) {
                 (SiteState::Connected, SitePhase::Active) => continue,
                 (SiteState::Connected, _) => Check::SiteChanging.finding(state, "This takes a few leases"),

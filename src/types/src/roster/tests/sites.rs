@@ -85,7 +85,7 @@ fn a_successor_whose_members_were_removed_never_begins() {
 
 #[test]
 fn a_recovery_keeps_the_sites_that_still_have_a_member() {
-    let roster = changing().recovered(id(3), &BTreeSet::from([id(3), id(4)]), WallTime(0)).expect("possible");
+    let roster = changing().recovered(id(3), false, &BTreeSet::from([id(3), id(4)]), WallTime(0)).expect("possible");
     assert_eq!(Vec::from_iter(roster.sites().iter().map(|site| &site.members)), [&BTreeSet::from([id(4)])]);
     assert!(roster.next_site(&north()).is_some());
 }

@@ -5,6 +5,7 @@ use collective_protocols::epoch::Tenure;
 use collective_protocols::swim::LARGE_CLUSTER;
 
 use super::*;
+use crate::core::tests::guards::leases::key;
 
 const UNKNOWN_ROOT: [u8; 8] = [7; 8];
 
@@ -181,6 +182,93 @@ fn the_end_of_a_refill_is_stored_once_enough_voters_were_compared() {
         core.data.update_refill(&mut core.cx, &mut core.leases);
         assert_eq!(core.data.is_refilling(), !is_over);
         assert_eq!(saved_records(&mut core).contains(&Record::Refilled), is_over);
+    }
+}
+
+/// Completes the comparison with a member that has lost all its data.
+fn finish_withheld_comparison(core: &mut Core, member: u8) {
+    let round = core.data.comparisons.with[&id(member)].resync.round();
+    let mut questions = vec![SyncMessage::Compare { round, root: core.data.documents.root() }];
+    while let Some(question) = questions.pop() {
+        for answer in sync::answer_without_proof(&question, &Documents::new()).expect("an answer") {
+            receive(core, member, answer);
+        }
+        questions.extend(sent_to(core, member).into_iter().filter(|sent| matches!(sent, SyncMessage::Pull { .. })));
+    }
+    core.data.finish_comparisons(&mut core.cx);
+    assert!(core.data.is_compared(id(member)));
+}
+
+#[test]
+fn a_voter_that_lost_data_counts_for_a_refill_only_once_it_has_restored_it() {
+    for (count, intact) in [(2, &[][..]), (3, &[3]), (5, &[3, 4])] {
+        let mut core = linked(voters(count));
+        core.data.on_old_disk(&core.cx);
+        intact.iter().for_each(|member| finish_comparison(&mut core, *member));
+        finish_withheld_comparison(&mut core, 2);
+        core.data.update_refill(&mut core.cx, &mut core.leases);
+        assert!(core.data.is_refilling(), "{count} voters");
+
+        // It is asked again unless it says that it is still refilling, which release 0.10 does not.
+        for is_refilling in [true, false] {
+            let facts = Facts { is_refilling, root: core.data.documents.root(), ..Facts::default() };
+            core.peers.facts.insert(id(2), (facts, core.cx.now.boot));
+            core.pass(Duration::from_secs(2));
+            core.data.watch_roots(&mut core.cx, &core.peers);
+            assert_eq!(core.data.is_compared(id(2)), is_refilling);
+        }
+        finish_comparison(&mut core, 2);
+        core.data.update_refill(&mut core.cx, &mut core.leases);
+        assert!(!core.data.is_refilling(), "{count} voters");
+    }
+}
+
+#[test]
+fn the_acknowledgements_of_a_member_end_when_gossip_shows_that_it_may_have_lost_them() {
+    let change = change_by(3).id;
+    for (is_linked, session, is_refilling, counts) in
+        [(false, 1, false, true), (false, 2, false, false), (true, 2, true, false), (true, 2, false, true)]
+    {
+        let mut core = if is_linked { linked(voters(3)) } else { unlinked(voters(3)) };
+        core.data.acks.on_session(id(2), SessionId([1; 8]));
+        core.data.acks.on_durable(id(2), &[change]);
+        let session = Some(SessionId([session; 8]));
+        core.on_gossip(key(2), Facts { software: "test".into(), session, is_refilling, ..Facts::default() });
+        assert_eq!(core.data.acks.is_durable_on(id(2), &change), counts);
+    }
+}
+
+#[test]
+fn a_voter_that_lost_data_counts_for_no_resync() {
+    let mut core = linked(voters(3));
+    finish_withheld_comparison(&mut core, 2);
+    assert!(!core.data.has_resynced(&core.cx));
+    finish_comparison(&mut core, 3);
+    assert!(core.data.has_resynced(&core.cx));
+    core.data.on_old_disk(&core.cx);
+    assert!(!core.data.has_resynced(&core.cx), "not even this one");
+}
+
+#[test]
+fn a_change_of_voters_reads_nothing_from_a_voter_that_lost_data() {
+    for is_refilling in [false, true] {
+        let mut core = linked(voters(3));
+        if is_refilling {
+            core.data.on_old_disk(&core.cx);
+        }
+        let mut tenure = Tenure::default();
+        tenure.on_quorum(core.cx.now.boot);
+        let is_ready = |core: &mut Core| core.data.is_handed_over(&mut core.cx, tenure, &Change::Remove { id: id(3) });
+        assert!(!is_ready(&mut core));
+
+        if is_refilling {
+            finish_comparison(&mut core, 2);
+        } else {
+            finish_withheld_comparison(&mut core, 2);
+        }
+        assert!(!is_ready(&mut core));
+        finish_comparison(&mut core, 3);
+        assert!(is_ready(&mut core));
     }
 }
 
