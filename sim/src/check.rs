@@ -93,6 +93,8 @@ pub(crate) enum Rule {
     OneBmc,
     /// I37: the documents of each member are what Automerge makes of their changes.
     MergesAgree,
+    /// I38: an acknowledged write that was on a damaged disk is kept, or the members report that data is lost.
+    NoSilentLoss,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -147,6 +149,7 @@ impl Rule {
             Self::UnevenDisks => ("I35 uneven disks", 2),
             Self::OneBmc => ("I36 one BMC", 2),
             Self::MergesAgree => ("I37 merges agree", 2),
+            Self::NoSilentLoss => ("I38 no silent loss", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use collective_core::event::Ticket;
 use collective_core::life_cycle::Milestone;
 use collective_daemon::persist::{self, Restored};
-use collective_store::{MemoryStore, Store};
+use collective_store::{MemoryStore, REFILLING, Store, StoredRecord};
 
 /// One disk, with records in the production format.
 #[derive(Debug, Default)]
@@ -24,13 +24,13 @@ pub(crate) struct Disk {
     /// The highest durable incarnation.
     pub(crate) incarnation: u64,
     /// Everything that was ever stored; only kept when a fault may need a copy of the disk.
-    history: Option<Vec<collective_store::StoredRecord>>,
+    history: Option<Vec<StoredRecord>>,
 }
 
 #[derive(Debug)]
 struct Save {
     ticket: Ticket,
-    records: Vec<collective_store::StoredRecord>,
+    records: Vec<StoredRecord>,
 }
 
 impl Disk {
@@ -46,17 +46,33 @@ impl Disk {
 
     /// Returns a copy of the durable contents of the disk.
     pub(crate) fn copied(&self) -> Self {
+        self.copy_of(self.history.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the disk as the store leaves it after damage: without the lost documents, with all other records, and
+    /// with the note that it must be refilled.
+    pub(crate) fn damaged(&self, is_lost: &dyn Fn(u8) -> bool) -> Self {
+        let mut records = self.history.clone().unwrap_or_default();
+        records.retain(|record| match record {
+            StoredRecord::Change { shard, .. } | StoredRecord::Snapshot { shard, .. } => !is_lost(*shard),
+            _ => true,
+        });
+        records.push(StoredRecord::Setting { key: REFILLING.into(), value: vec![1] });
+        self.copy_of(&records)
+    }
+
+    fn copy_of(&self, records: &[StoredRecord]) -> Self {
         let mut copy = self.emptied();
-        copy.commit(self.history.as_deref().unwrap_or_default());
+        copy.commit(records);
         // Later fsyncs get other delays.
         copy.syncs = self.syncs;
         copy
     }
 
     /// Stores records at once, as a member does at its start before it contacts others.
-    pub(crate) fn commit(&mut self, records: &[collective_store::StoredRecord]) {
+    pub(crate) fn commit(&mut self, records: &[StoredRecord]) {
         for record in records {
-            if let collective_store::StoredRecord::Incarnation(incarnation) = record {
+            if let StoredRecord::Incarnation(incarnation) = record {
                 self.incarnation = *incarnation;
             }
         }
@@ -67,7 +83,7 @@ impl Disk {
     }
 
     /// Queues a save.
-    pub(crate) fn submit(&mut self, ticket: Ticket, records: Vec<collective_store::StoredRecord>) {
+    pub(crate) fn submit(&mut self, ticket: Ticket, records: Vec<StoredRecord>) {
         self.queue.push_back(Save { ticket, records });
     }
 
@@ -127,8 +143,6 @@ impl Disk {
 
 #[cfg(test)]
 mod tests {
-    use collective_store::StoredRecord;
-
     use super::*;
 
     #[test]

@@ -1,6 +1,7 @@
 //! The fault types that the simulator can inject, with their targets and durations.
 
 mod active;
+mod damage;
 pub(crate) mod ordinary;
 pub(crate) mod plan;
 
@@ -177,6 +178,10 @@ pub(crate) enum Fate {
     Wiped,
     /// The disk is a snapshot, taken that many milliseconds earlier.
     Stale(u64),
+    /// Some documents are unreadable. The member notices that, and keeps its key and its promises.
+    Corrupt,
+    /// The same, for all documents.
+    Truncated,
 }
 
 /// One of two networks that join all machines. A scenario has the second one if a fault names either.
@@ -195,7 +200,8 @@ impl Network {
 const USUAL_AGE_MS: u64 = 10_000;
 
 impl Fate {
-    pub(crate) const ALL: [Self; 4] = [Self::Clean, Self::Torn, Self::Wiped, Self::Stale(USUAL_AGE_MS)];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Clean, Self::Torn, Self::Wiped, Self::Stale(USUAL_AGE_MS), Self::Corrupt, Self::Truncated];
 
     /// Returns the name used in scenario files.
     pub(crate) const fn word(self) -> &'static str {
@@ -204,6 +210,8 @@ impl Fate {
             Self::Torn => "torn",
             Self::Wiped => "wiped",
             Self::Stale(_) => "stale",
+            Self::Corrupt => "corrupt",
+            Self::Truncated => "truncated",
         }
     }
 }
@@ -213,7 +221,7 @@ impl Fate {
 pub(crate) fn words() -> impl Iterator<Item = &'static str> {
     "split isolate bridge ring deaf mute one-way link flap jam stall loss delay jitter reorder duplicate corrupt crash \
      power power-torn power-wiped power-stale stop pause freeze slow-cpu slow-disk disk-full fsync-error wall-clock \
-     restore clone rotate join-crash bandwidth mtu upgrade timing bmc-link start-error"
+     restore clone rotate join-crash bandwidth mtu upgrade timing bmc-link start-error power-corrupt power-truncated"
         .split(' ')
 }
 
@@ -291,6 +299,12 @@ impl Kind {
     /// Returns whether the fault needs earlier contents of the members' disks.
     pub(crate) const fn needs_history(&self) -> bool {
         matches!(self, Self::Clone { .. } | Self::Restore { .. } | Self::Power { disk: Fate::Stale(_), .. })
+            || self.damages()
+    }
+
+    /// Returns whether the fault damages stored documents.
+    pub(crate) const fn damages(&self) -> bool {
+        matches!(self, Self::Power { disk: Fate::Corrupt | Fate::Truncated, .. })
     }
 
     /// Returns whether the fault blocks traffic from one member to another at the time `now`; `since` is when the fault
@@ -333,7 +347,7 @@ fn ring_distance(order: &[usize], a: usize, b: usize) -> Option<usize> {
 
 texts! {
     /// The state of the disks after a power cut. The age of a snapshot has a key of its own.
-    Disk is Fate: "\"clean\", \"torn\", \"wiped\" or \"stale\"",
+    Disk is Fate: "\"clean\", \"torn\", \"wiped\", \"stale\", \"corrupt\" or \"truncated\"",
         |text| allowed(Fate::ALL.into_iter().find(|fate| fate.word() == text)), |fate| fate.word().to_owned();
 }
 
@@ -522,12 +536,10 @@ impl fmt::Display for Kind {
                 write!(f, " {}", groups.join(" | "))
             }
             Self::Bridge { left, via, right } => write!(f, " {} | {} | {}", names(left), name(*via), names(right)),
-            Self::Ring(members) | Self::Power { members, disk: Fate::Clean | Fate::Torn | Fate::Wiped } => {
-                write!(f, " {}", names(members))
-            }
             Self::Power { members, disk: Fate::Stale(age_ms) } => {
                 write!(f, " {}, {} old", names(members), duration_to_text(age_ms * MS))
             }
+            Self::Ring(members) | Self::Power { members, .. } => write!(f, " {}", names(members)),
             Self::Isolate(member)
             | Self::Deaf(member)
             | Self::Mute(member)

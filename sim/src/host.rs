@@ -59,7 +59,7 @@ pub(crate) struct Host {
     pub(crate) is_batch_open: bool,
     /// Whether a slow processor is busy, so that events must wait.
     pub(crate) is_busy: bool,
-    /// Earlier enrolments whose disks are lost, with the documents on them.
+    /// The enrolments whose disks were lost or damaged, with the documents on them.
     lost: Vec<(MemberId, Documents)>,
     /// The release that the process runs.
     pub(crate) release: Release,
@@ -176,7 +176,7 @@ impl Host {
     }
 
     /// Returns the enrolments that hold a write durably. An enrolment with a lost disk still counts: it never votes
-    /// again, so every majority needs the other members that hold the value.
+    /// again, or only with the data of the others, so every majority needs the other members that hold the value.
     pub(crate) fn holders(&self, write: &Write) -> impl Iterator<Item = MemberId> {
         let entity = Entity::Node(write.node.clone());
         let now = self.me.zip(self.documents()).into_iter();
@@ -277,6 +277,24 @@ impl Host {
         self.me = None;
         self.former.clear();
         self.fingerprint = key;
+    }
+
+    /// Destroys some documents of a member that is down. Returns false if there is no member, or if it is the only voter,
+    /// whose daemon would refuse to start.
+    pub(crate) fn damage(&mut self, is_lost: &dyn Fn(u8) -> bool) -> anyhow::Result<bool> {
+        let roster = self.kept.as_ref().and_then(|kept| kept.roster.as_ref());
+        if !roster.is_some_and(|roster| roster.voters().iter().any(|voter| Some(*voter) != self.me)) {
+            return Ok(false);
+        }
+        self.lost.extend(self.me.zip(self.documents().cloned()));
+        self.disk = self.disk.damaged(is_lost);
+        self.kept = Some(self.disk.load()?);
+        Ok(true)
+    }
+
+    /// Returns whether a member that is down has noted changes of its site that the collective has not confirmed.
+    pub(crate) fn has_site_changes(&self) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.site_changes.is_some())
     }
 
     /// Replaces the disk and the key of a machine that is down.

@@ -44,11 +44,12 @@ pub(crate) const IN_MERGING: [PlantedBug; 4] = [
 
 /// The keys that only some levels support: the keys, those levels, and why the others do not.
 #[rustfmt::skip]
-const LIMITED: [(&[&str], &[Level], &str); 12] = [
+const LIMITED: [(&[&str], &[Level], &str); 13] = [
     (&["restored"], CORE, "daemons join one by one; use `ideal-voters` or `nonvoting` instead"),
     (&["lease", "margin"], CORE, "daemons have only the timing profiles"),
     (&["processors", "event-budget"], CORE, "the work of an event is not measured"),
     (&["rollouts-every", "operators-every"], CORE, "the power and boot states of nodes are not simulated"),
+    (&["power-corrupt", "power-truncated", "last-copies"], CORE, "only this level knows which writes a disk has lost"),
     (&["down"], CORE, "the failure detector is not observed"),
     (&["fsync", "slow-disk", "disk-full", "fsync-error", "power-torn"], VIRTUAL, "all members use this host's disk"),
     (&["drift-ppm", "wall-clock", "freeze", "slow-cpu"], VIRTUAL, "all members use the clock and CPUs of this host"),
@@ -125,6 +126,7 @@ fn keys_of(scenario: &Scenario) -> Vec<(String, Place)> {
         ("workload", "rollouts-every", workload.rollouts_every_ms > 0),
         ("workload", "operators-every", workload.operators_every_ms > 0),
         ("random", "churn", source.has("random.churn") && scenario.random.as_ref().is_some_and(|random| random.churn)),
+        ("random", "last-copies", scenario.random.as_ref().is_some_and(|random| random.last_copies)),
         ("expect", "progress", expect.progress_ms.is_some()),
         ("expect", "violates", expect.violates.is_some()),
         ("expect", "event-budget", expect.event_budget != Expect::default().event_budget),

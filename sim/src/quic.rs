@@ -54,6 +54,7 @@ pub(crate) fn play(
 ) -> anyhow::Result<Report> {
     let mut scenario = scenario.expanded(seed);
     scenario.mesh.restored = None; // Here, all members join.
+    scenario.faults.retain(|fault| Level::Quic.supports(fault.kind.word()));
     // A new thread, whose random numbers are seeded from the start.
     let thread = std::thread::Builder::new().name("simulation".into()).spawn(move || {
         scenario.expect.planted.map(Planted::only).unwrap_or_default().in_thread();

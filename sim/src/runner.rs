@@ -14,6 +14,7 @@ mod clients;
 mod conditions;
 mod consistency;
 mod convergence;
+mod damage;
 mod deployments;
 pub(crate) mod fates;
 mod faults;
@@ -112,6 +113,11 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
     fn roll_back(&self, member: usize, fault: usize);
     /// Erases the disk of a machine. The process must not be running.
     fn wipe(&self, member: usize);
+    /// Destroys the documents on a disk that `is_lost` selects by their numbers. The process must not be running. Returns
+    /// false if nothing was damaged.
+    fn damage_disk(&self, _member: usize, _is_lost: &dyn Fn(u8) -> bool) -> bool {
+        false
+    }
     /// Copies the disk and the key of a member to a spare machine.
     fn copy_disk(&self, member: usize, on: usize, fault: usize);
 

@@ -8,6 +8,7 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
 
+use crate::check::Rule;
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::notation::form::As;
@@ -211,6 +212,15 @@ pub(crate) struct Write {
     pub(crate) is_probe: bool,
     /// Whether a site acknowledged it without the collective's majority.
     pub(crate) is_at_site: bool,
+    /// Whether a copy of it was lost to the damage of a disk.
+    pub(crate) was_damaged: bool,
+}
+
+impl Write {
+    /// Returns the invariant that is violated if the write is missing.
+    pub(crate) const fn rule(&self) -> Rule {
+        if self.was_damaged { Rule::NoSilentLoss } else { Rule::NothingLost }
+    }
 }
 
 /// Returns whether a request changes the roster.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use collective_config::Profile;
 use serde::{Deserialize, Serialize};
 
-use super::{Drawn, FORBIDDEN, Fate, Fault, Kind, MS, SECOND, words};
+use super::{Drawn, FORBIDDEN, Fate, Fault, Kind, MS, SECOND, damage, words};
 use crate::mix::{Mix, Purpose};
 use crate::notation::form::As;
 use crate::notation::values::Counts;
@@ -26,7 +26,7 @@ const START_ERROR: &str = "start-error";
 const SICK_AFTER_WINDOW_MS: u64 = 45_000;
 
 /// The length of the window for which the usual number of random faults is meant, in milliseconds.
-const USUAL_WINDOW_MS: u64 = 60_000;
+pub(super) const USUAL_WINDOW_MS: u64 = 60_000;
 
 /// The faults that a seed draws.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,12 +47,15 @@ pub(crate) struct Random {
     /// Whether each seed draws only [ordinary trouble](super::ordinary).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ordinary: bool,
+    /// Whether damage may strike several members at once, and so the last copies of writes.
+    #[serde(rename = "last-copies", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) last_copies: bool,
 }
 
 impl Default for Random {
     fn default() -> Self {
         let kinds = words().filter(|word| *word != FORBIDDEN).collect();
-        Self { kinds, count: (3, 12), swarm: true, forever: true, churn: true, ordinary: false }
+        Self { kinds, count: (3, 12), swarm: true, forever: true, churn: true, ordinary: false, last_copies: false }
     }
 }
 
@@ -63,8 +66,8 @@ impl Default for Random {
 /// members. `profile` is the scenario's timing profile; a custom timing is never changed.
 pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, profile: Option<Profile>) -> Vec<Fault> {
     let mix = mix.fork(Purpose::Faults, 0);
-    let allowed =
-        random.kinds.iter().copied().filter(|kind| ![FORBIDDEN, TIMING, BMC_LINK, START_ERROR].contains(kind));
+    let is_drawn_apart = |kind: &&str| [TIMING, BMC_LINK, START_ERROR].contains(kind) || damage::WORDS.contains(kind);
+    let allowed = random.kinds.iter().copied().filter(|kind| *kind != FORBIDDEN && !is_drawn_apart(kind));
     let enabled: Vec<&str> = allowed.filter(|kind| is_enabled(mix, random, kind)).collect();
     let (least, most) = random.count;
     let times = (window_ms / USUAL_WINDOW_MS).max(1);
@@ -126,6 +129,7 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, pr
     if !faults.iter().any(|fault| matches!(fault.kind, Kind::Clone { .. })) {
         faults.extend(sick_members(mix, members, window_ms, random));
     }
+    faults.extend(damage::plan(mix, members, window_ms, random, &faults));
     numbered(faults)
 }
 
@@ -193,7 +197,7 @@ fn restarts_with_wrong_clock(
 }
 
 /// Swarm testing: each seed enables its own subset of the kinds, so that rare combinations are not diluted.
-fn is_enabled(mix: Mix, random: &Random, kind: &str) -> bool {
+pub(super) fn is_enabled(mix: Mix, random: &Random, kind: &str) -> bool {
     random.kinds.contains(&kind) && (!random.swarm || mix.chance(Purpose::Faults, 100 + index_of(kind), 450))
 }
 
@@ -268,7 +272,7 @@ fn survivable(faults: Vec<Fault>, members: usize) -> Vec<Fault> {
     faults.into_iter().filter(|fault| keep(fault)).collect()
 }
 
-fn index_of(word: &str) -> u64 {
+pub(super) fn index_of(word: &str) -> u64 {
     words().position(|other| other == word).unwrap_or(0) as u64
 }
 

@@ -67,6 +67,7 @@ pub(crate) fn safety(fates: &Fates) -> Vec<Finding> {
             Loss::Disks => "with disks that were wiped or rolled back",
             Loss::Site => "with a site that was ended by force",
             Loss::Recovery => "with the members that a forced recovery left out",
+            Loss::Damage => "with damaged disks, which their members have reported",
         };
         let verb = if *writes == 1 { "was" } else { "were" };
         findings

@@ -96,11 +96,11 @@ impl Run {
         let name = view.name();
         let watched = &self.watched[at];
         let is_available = is_quiet && watched.is_seated() && watched.is_quorate(now) && watched.lets_manage(view.id());
-        // R20: the nodes of a site have no manager once most of its members are lost for good.
+        // R20: the nodes of a site have no manager once most of its members are lost for good, or have lost data.
         let stranded_site = view.roster().sites().of_member(view.id()).filter(|site| {
             let of_site =
                 (0..self.held.len()).filter(|at| self.held[*at].id.is_some_and(|id| site.members.contains(&id)));
-            2 * of_site.filter(|at| self.is_lost(*at)).count() > site.members.len()
+            2 * of_site.filter(|at| self.is_lost(*at) || self.watched[*at].is_refilling).count() > site.members.len()
         });
         // The members settle first, and then the manager completes its actions on the node.
         let limit = 2 * settles_in(view.roster().longest_timing());

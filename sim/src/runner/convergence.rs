@@ -11,7 +11,7 @@ use collective_types::quorum::majority;
 
 use super::admin::is_in_site;
 use super::fates::{self, Loss, Shown};
-use super::{GRACE, Platform, Runner, View, WITHIN};
+use super::{GRACE, Platform, Runner, View, WITHIN, damage};
 use crate::check::{Rule, unconverged};
 use crate::fault::{Fault, Kind, MS, SECOND, standstill};
 use crate::member::name;
@@ -99,6 +99,7 @@ impl<P: Platform> Runner<P> {
             return None;
         }
         self.lock().note(None, Seen::Converged);
+        damage::give_up_blocked_sites(&mut *self.lock());
         self.check_writes(&core).await;
         self.check_agreement_when_quiet(healed).await;
         self.wait(QUIET_WITHIN_S, |state| !state.assignments.are_due_at(&core)).await;
@@ -200,16 +201,19 @@ fn recovered_anyway(state: &impl View, healthy: &[usize]) -> Vec<usize> {
 /// Returns those of the healthy members that can reach a majority of the voters.
 fn with_majority(state: &impl View, healthy: &[usize]) -> Vec<usize> {
     let is_transient = |fault: &Fault| fault.until.is_some() && fault.kind.forgets().is_empty();
-    if state.faults.iter().all(is_transient) {
+    let blocked = damage::blocked(state, healthy);
+    if state.faults.iter().all(is_transient) && blocked.is_empty() {
         return healthy.to_vec();
     }
+    // R14: a member that cannot restore its lost data has no vote.
+    let healthy: Vec<_> = healthy.iter().copied().filter(|at| !blocked.contains(at)).collect();
     // R9: a vote is lost with its disk.
-    let mut intact = healthy.to_vec();
+    let mut intact = healthy.clone();
     intact.retain(|at| state.is_on_roster(*at) == Some(true) && state.held[*at].set_back.is_none());
     // The earlier voters count too, so that a collective that gave its votes to lost members is still required to
     // converge.
     let electorates = [state.voters(), state.voters_before_loss.clone()];
-    let mut core = healthy.to_vec();
+    let mut core = healthy;
     core.retain(|at| {
         let has_lost_disk = !intact.contains(at) && state.faults.iter().any(|fault| fault.kind.forgets().contains(at));
         // Only an administrator brings such a member back, and none can invite a member of a site.
@@ -250,7 +254,7 @@ fn obstacle(state: &impl View, core: &[usize], data: Data) -> Option<String> {
 fn why_no_recovery(scenario: &Scenario) -> &'static str {
     let ruins_a_disk = |fault: &Fault| match fault.kind {
         Kind::DiskFull(_) | Kind::FsyncError(_) => fault.until.is_none(),
-        _ => !fault.kind.forgets().is_empty(),
+        _ => !fault.kind.forgets().is_empty() || fault.kind.damages(),
     };
     if stays_unreliable(scenario) {
         UNRELIABLE

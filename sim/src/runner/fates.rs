@@ -8,7 +8,7 @@ use collective_types::quorum::majority;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::View;
+use super::{View, damage};
 use crate::check::Rule;
 use crate::fault::{self, Kind, SECOND};
 use crate::member::name;
@@ -28,6 +28,8 @@ pub(crate) enum Loss {
     Site,
     /// A forced recovery left out the members that held it.
     Recovery,
+    /// The disks that held it were damaged, and their members have reported that.
+    Damage,
 }
 
 /// How many acknowledged writes have each fate.
@@ -111,7 +113,7 @@ pub(super) fn judge(state: &mut impl View, shown: &Shown) {
 
 fn report_missing(state: &mut impl View, write: &Write, lacking: Option<usize>) {
     let who = lacking.map_or_else(|| "the collective".to_owned(), name);
-    state.violate(Rule::NothingLost, format!("{} was acknowledged, but {who} does not have it", write.key));
+    state.violate(write.rule(), format!("{} was acknowledged, but {who} does not have it", write.key));
 }
 
 /// Returns the fate of an acknowledged write, or `None` if it is missing for no reason.
@@ -133,6 +135,9 @@ fn fate_of(state: &impl View, write: &Write, converged: &[usize], all_have_it: b
     let is_on_removed_disk = (0..state.members()).any(|member| state.stores(member, write) == Some(true));
     if holders.is_empty() && is_on_removed_disk && state.nodes_at_risk.contains(&write.node) {
         return Some(Fate::Lost(write.at_risk.unwrap_or(Loss::Site)));
+    }
+    if write.was_damaged && holders.is_empty() && damage::is_reported(state, write, !converged.is_empty()) {
+        return Some(Fate::Lost(Loss::Damage));
     }
     if !converged.is_empty() {
         return write.at_risk.map(Fate::Lost);

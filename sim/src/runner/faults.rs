@@ -131,6 +131,7 @@ impl<P: Platform> Runner<P> {
                     match disk {
                         Fate::Clean | Fate::Torn => {}
                         Fate::Wiped => self.lose_disk(*member),
+                        Fate::Corrupt | Fate::Truncated => self.damage(*member, number, *disk),
                         Fate::Stale(age_ms) => self.bring_back_disk(*member, number, *age_ms),
                     }
                 }

@@ -123,6 +123,7 @@ fn slowest_fsync_ms(state: &impl View) -> u64 {
 
 fn can_store(state: &impl View, member: usize) -> bool {
     let has_its_disk = state.is_on_roster(member) == Some(true) && state.held[member].set_back.is_none();
+    let is_damaged = state.watched[member].is_refilling;
     let has_disk_fault = state.active.is_disk_hung(member) || state.active.has(&Kind::DiskFull(member));
-    state.is_running(member) && !state.is_lost(member) && has_its_disk && !has_disk_fault
+    state.is_running(member) && !state.is_lost(member) && has_its_disk && !has_disk_fault && !is_damaged
 }

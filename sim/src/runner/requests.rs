@@ -206,6 +206,7 @@ impl<P: Platform> Runner<P> {
                 let mut state = self.lock();
                 let kept_voters: Vec<_> = keep.iter().copied().filter(|kept| voters.contains(kept)).collect();
                 fates::write_off(&mut *state, &guaranteed, &kept_voters, Loss::Recovery);
+                super::damage::accept_loss(&mut *state, member);
                 // The members that were left out may have been the only ones with a command of any earlier time.
                 let time = state.time();
                 state.histories.forget_before(time);

@@ -161,6 +161,8 @@ pub(crate) struct Held {
     pub(crate) pauses: u32,
     /// When the member's disk was rolled back or cloned.
     pub(crate) set_back: Option<u64>,
+    /// Whether its site had changes that the collective had not confirmed when its disk was last damaged.
+    pub(crate) had_site_changes: bool,
     /// The fault that started this machine as a clone.
     pub(crate) cloned_by: Option<usize>,
     /// The member through which it is being re-invited.
@@ -299,6 +301,7 @@ impl Write {
             is_replaced: false,
             is_probe: false,
             is_at_site: false,
+            was_damaged: false,
         }
     }
 

@@ -29,6 +29,8 @@ pub(crate) struct Watched {
     standing: Option<Standing>,
     /// Whether the member knows that it was removed from the roster.
     pub(crate) is_removed: bool,
+    /// Whether it reports that it has lost data.
+    pub(crate) is_refilling: bool,
     /// The roster in force. Members with the same one share it.
     pub(crate) roster: Option<Arc<Roster>>,
     quorum_until: Option<Instant>,
@@ -143,6 +145,7 @@ impl Run {
         (watched.me, watched.documents) = (Some(view.id()), documents);
         let standing = watched.standing.replace(view.standing());
         watched.is_removed = view.removed().is_some();
+        watched.is_refilling = view.is_refilling();
         watched.quorum_until = view.quorum_until();
         watched.acting = acting;
         if (self.has_renames || self.histories.has_rounds()) && (has_changed || !watched.acts_alone) {

@@ -331,10 +331,10 @@ impl World {
                 && !self.hosts[at].holds(write)
                 && (!has_twin || self.is_held_by_others(at, write))
         };
-        let missing = self.writes.iter().find(is_missing).map(|write| write.key.clone());
-        if let Some(key) = missing {
+        let missing = self.writes.iter().find(is_missing).map(|write| (write.key.clone(), write.rule()));
+        if let Some((key, rule)) = missing {
             let what = format!("{} has its seat without {key}, acknowledged before it had quorum", name(at));
-            self.violate(Rule::NothingLost, what);
+            self.violate(rule, what);
         }
     }
 }

@@ -165,6 +165,16 @@ impl Platform for Cores {
         world.tell(|| format!("{} lost its disk", name(at)));
     }
 
+    fn damage_disk(&self, at: usize, is_lost: &dyn Fn(u8) -> bool) -> bool {
+        let mut world = self.lock();
+        let is_damaged = world.hosts[at].damage(is_lost).unwrap_or_else(|error| {
+            world.violate(Rule::NoSilentLoss, format!("the damaged disk of {} cannot be read: {error:#}", name(at)));
+            false
+        });
+        world.held[at].had_site_changes = world.hosts[at].has_site_changes();
+        is_damaged
+    }
+
     fn copy_disk(&self, at: usize, on: usize, _: usize) {
         let mut world = self.lock();
         world.has_clones = true;
