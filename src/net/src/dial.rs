@@ -1,9 +1,10 @@
 //! Outgoing connections: dials every peer that has no link at all its addresses, for as long as it is on the roster.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
+use collective_types::identity::Fingerprint;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quinn::{ClientConfig, ConnectError, Connection, ConnectionError};
@@ -17,7 +18,7 @@ use super::limits::{
 use super::link::{Ending, send_hello};
 use super::mismatches::rejected_key;
 use super::peer_state::Slot;
-use super::tls::{Protocol, SERVER_NAME, peer_of};
+use super::tls::{Protocol, SERVER_NAME, Standing, peer_of};
 use super::{CloseCode, DialError, NetEvent, RefusedPeer, look_up};
 
 /// Dials one peer whenever it has no link, until its slot is retired.
@@ -61,8 +62,15 @@ enum Failure {
     Refused(SocketAddr, Ending),
 }
 
-/// The addresses at which a dial failed because of a key.
-type Rejections = Vec<(SocketAddr, RejectedKey)>;
+/// An address at which a dial failed because of a key.
+struct Rejection {
+    address: SocketAddr,
+    rejected: RejectedKey,
+    /// Whether another member has answered, or this one. The address has then moved, which says nothing about the peer.
+    is_other_member: bool,
+}
+
+type Rejections = Vec<Rejection>;
 
 /// Dials a peer once, records the result in its slot, and reports a failure.
 async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
@@ -74,7 +82,8 @@ async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
     let result = dial_and_link(inner, slot, &mut rejections).await;
 
     // If another key answers at its address, two members may have exchanged their addresses.
-    let taken: Vec<_> = rejections.iter().filter(|(_, key)| *key == RejectedKey::Theirs).map(|(at, _)| *at).collect();
+    let taken: Vec<_> =
+        rejections.iter().filter(|it| it.rejected == RejectedKey::Theirs).map(|it| it.address).collect();
     if !taken.is_empty() {
         search_exchanged(inner, taken);
     }
@@ -87,8 +96,12 @@ async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
         if let Some(key) = peer
             && state.link.is_none()
         {
-            let mismatch = |(address, rejected)| KeyMismatch { address, direction: Direction::Outgoing(key), rejected };
-            state.mismatches = rejections.into_iter().map(mismatch).collect();
+            let mismatch = |Rejection { address, rejected, .. }| KeyMismatch {
+                address,
+                direction: Direction::Outgoing(key),
+                rejected,
+            };
+            state.mismatches = rejections.into_iter().filter(|it| !it.is_other_member).map(mismatch).collect();
         }
         match result {
             Ok(()) => None,
@@ -125,7 +138,11 @@ async fn dial_and_link(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Re
     let result = exchange_hellos(inner, slot, connection.clone()).await;
     // In TLS 1.3, the server checks the client's key after the client has finished its handshake.
     if let Some(rejected) = connection.close_reason().as_ref().and_then(rejected_key) {
-        rejections.push((canonical(connection.remote_address()), rejected));
+        rejections.push(Rejection {
+            address: canonical(connection.remote_address()),
+            rejected,
+            is_other_member: false,
+        });
     }
     result
 }
@@ -196,14 +213,13 @@ async fn dial_addresses(
         let state = slot.lock();
         (state.peer.clone(), state.addresses())
     };
-    let crypto = inner.tls.member_client(peer.fingerprints.clone()).map_err(|error| failed(None, error.to_string()))?;
-    let client = inner.client(crypto);
+    let dial = |position, address| dial_member(inner, &peer.fingerprints, position, address);
 
     let mut last_failed = None;
     let mut problems = Vec::new();
     let mut tried = addresses.clone();
     let mut dials: FuturesUnordered<_> =
-        (0u32..).zip(addresses).map(|(position, address)| dial_address(inner, &client, position, address)).collect();
+        (0u32..).zip(addresses).map(|(position, address)| dial(position, address)).collect();
     // Names are resolved meanwhile, so that a silent name server does not delay peers whose address has not changed.
     let mut names: FuturesUnordered<_> = peer.names.iter().map(|name| look_up(&inner.resolver, name)).collect();
 
@@ -222,15 +238,18 @@ async fn dial_addresses(
                     let new = found.into_iter().filter(|address| !tried.contains(address)).collect::<Vec<_>>();
                     for (position, address) in (0u32..).zip(new.into_iter().take(ADDRESSES_MAX)) {
                         tried.push(address);
-                        dials.push(dial_address(inner, &client, position, address));
+                        dials.push(dial(position, address));
                     }
                 }
                 Err(reason) => problems.push(reason),
             },
-            Some((address, result)) = dials.next(), if !dials.is_empty() => match result {
+            Some((address, result, presented)) = dials.next(), if !dials.is_empty() => match result {
                 Ok(connection) => return Ok(connection),
                 Err(ConnectFailure { reason, rejected }) => {
-                    rejections.extend(rejected.map(|rejected| (canonical(address), rejected)));
+                    if let Some(rejected) = rejected {
+                        let is_other_member = presented.is_some_and(|key| is_other_member(inner, &peer.fingerprints, key));
+                        rejections.push(Rejection { address: canonical(address), rejected, is_other_member });
+                    }
                     problems.push(format!("{address}: {reason}"));
                     last_failed = Some(address);
                 }
@@ -242,6 +261,26 @@ async fn dial_addresses(
     problems.sort_unstable();
     let reason = if problems.is_empty() { "no address is known for it".to_owned() } else { problems.join("; ") };
     Err(failed(last_failed, reason))
+}
+
+/// Dials one address of the member with these keys. Also returns the key that has answered there.
+async fn dial_member(
+    inner: &Inner,
+    keys: &[Fingerprint],
+    position: u32,
+    address: SocketAddr,
+) -> (SocketAddr, Result<Connection, ConnectFailure>, Option<Fingerprint>) {
+    let presented = Arc::new(OnceLock::new());
+    let result = match inner.tls.member_client(keys.to_vec(), Arc::clone(&presented)) {
+        Ok(crypto) => dial_address(inner, &inner.client(crypto), position, address).await.1,
+        Err(error) => Err(error.to_string().as_str().into()),
+    };
+    (address, result, presented.get().copied())
+}
+
+/// Returns whether a key belongs to this member, or to another one than that with the `expected` keys.
+fn is_other_member(inner: &Inner, expected: &[Fingerprint], key: Fingerprint) -> bool {
+    !expected.contains(&key) && (key == inner.own || inner.pins.standing(key) == Standing::Member)
 }
 
 /// Dials the seed addresses repeatedly while any member has no link. This finds members even if all of their last known
@@ -296,7 +335,7 @@ pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, seeds: Vec<String>) {
 /// Returns the configuration of a dial that accepts every key on the roster.
 fn client_for_any_member(inner: &Inner) -> Option<ClientConfig> {
     let keys = inner.slots().iter().flat_map(|slot| slot.lock().peer.fingerprints.clone()).collect();
-    Some(inner.client(inner.tls.member_client(keys).ok()?))
+    Some(inner.client(inner.tls.member_client(keys, Arc::default()).ok()?))
 }
 
 /// Connects to whichever member has an address, unless a link already uses it.

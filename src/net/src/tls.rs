@@ -243,10 +243,15 @@ impl Tls {
         Ok((QuicServerConfig::try_from(config)?, visit))
     }
 
-    /// Creates the client side of a dial to a member, which must present one of the `expected` keys.
-    pub(crate) fn member_client(&self, expected: Vec<Fingerprint>) -> anyhow::Result<QuicClientConfig> {
+    /// Creates the client side of a dial to a member, which must present one of the `expected` keys. `presented` gets
+    /// the key of the first server that answers, even if it is refused.
+    pub(crate) fn member_client(
+        &self,
+        expected: Vec<Fingerprint>,
+        presented: Arc<OnceLock<Fingerprint>>,
+    ) -> anyhow::Result<QuicClientConfig> {
         let pins = Some(self.pins.clone());
-        let verifier = ServerPin { expected: Some(expected), pins, provider: self.provider.clone() };
+        let verifier = ServerPin { expected: Some(expected), pins, presented, provider: self.provider.clone() };
         self.client(verifier, self.own.clone(), ALPN_MEMBER)
     }
 
@@ -256,8 +261,12 @@ impl Tls {
         expected: Option<Fingerprint>,
         identity: &Identity,
     ) -> anyhow::Result<QuicClientConfig> {
-        let verifier =
-            ServerPin { expected: expected.map(|key| vec![key]), pins: None, provider: self.provider.clone() };
+        let verifier = ServerPin {
+            expected: expected.map(|key| vec![key]),
+            pins: None,
+            presented: Arc::default(),
+            provider: self.provider.clone(),
+        };
         self.client(verifier, Arc::new(identity.certified(&self.provider)?), ALPN_JOIN)
     }
 
@@ -390,6 +399,8 @@ struct ServerPin {
     expected: Option<Vec<Fingerprint>>,
     /// The roster's keys, or `None` if a token vouches for the server.
     pins: Option<Pins>,
+    /// The key that the server has presented. The server may not own it.
+    presented: Arc<OnceLock<Fingerprint>>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -403,6 +414,7 @@ impl ServerCertVerifier for ServerPin {
         _: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
         let fingerprint = read_fingerprint(certificate)?;
+        self.presented.get_or_init(|| fingerprint);
         let pinned = self.pins.as_ref().is_none_or(|pins| pins.standing(fingerprint) == Standing::Member);
         let is_expected = self.expected.as_ref().is_none_or(|expected| expected.contains(&fingerprint));
         if is_expected && pinned { Ok(ServerCertVerified::assertion()) } else { Err(refuse()) }

@@ -49,3 +49,19 @@ async fn a_joiner_that_expects_another_key_is_not_taken_for_a_former_peer() {
     member.refusal().await;
     assert_eq!(member.net.key_mismatches(), []);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_unknown_key_at_the_address_of_a_missing_member_is_a_mismatch() {
+    let (member, other) = ordered_pair();
+    let stranger = TestMember::start(3);
+    let missing = identity(9).fingerprint();
+    let addresses = vec![member.address(), other.address(), stranger.address()];
+
+    // No link tells that the address belongs to the other member, because that one knows nobody.
+    member.meet(&[other.as_hidden_peer(), Peer { fingerprints: vec![missing], addresses, ..Peer::default() }]);
+
+    until("the addresses were dialled", || !member.net.key_mismatches().is_empty()).await;
+    let direction = Direction::Outgoing(missing);
+    let expected = KeyMismatch { address: stranger.address(), direction, rejected: RejectedKey::Theirs };
+    assert_eq!(member.net.key_mismatches(), [expected]);
+}
