@@ -75,11 +75,19 @@ fn a_move_to_a_draining_member_reports_that_it_waits() {
 }
 
 #[test]
-fn a_safeguard_after_the_remote_command_is_reported() {
+fn a_pacing_option_after_the_remote_command_is_refused() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&["node", "define", "n1"]);
-    assert!(notes(&member, "shell --dry-run n1 reboot --at-once 1").contains("--at-once is passed to the nodes"));
-    assert!(!notes(&member, "shell --dry-run n1 -- reboot --at-once 1").contains("is passed to the nodes"));
+    let run = |line: &str| member.run(&Vec::from_iter(line.split(' ')));
+    for option in ["--at-once 1", "--at-once=1", "--every 5s", "--canary 1", "--max-failures=2"] {
+        let refused = run(&format!("shell -y n1 update {option}"));
+        assert!(refused.code == 64 && refused.stderr.contains("before the noderange"), "{refused:?}");
+        for line in ["OPTION n1 update", "n1 -- update OPTION", "OPTION n1 -- update OPTION"] {
+            run(&format!("shell --dry-run {}", line.replace("OPTION", option))).good();
+        }
+    }
+    run("shell --dry-run n1 sha256sum --check sums --canary-file x").good();
+    member.ok(&["shell", "--dry-run", "n1", "update --canary 1"]);
 }
 
 #[test]

@@ -497,7 +497,6 @@ fn the_shipped_profiles_render() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/profiles");
     let local = member.home().join("tiny/vmlinuz").display().to_string();
     let disk = "/dev/disk/by-path/pci-0000:00:17.0-ata-1";
-    ok(&member, &format!("attrib n[1-3] deployment.storage={disk}"));
     for (node, name, files, templates) in [
         (1, "debian12", &["linux", "initrd"][..], &["preseed.cfg", "finish.sh"][..]),
         (2, "alma9", &["linux", "initrd"], &["kickstart.cfg", "finish.sh"]),
@@ -506,7 +505,16 @@ fn the_shipped_profiles_render() {
     ] {
         let files = files.iter().map(|file| format!("--file={file}={local}"));
         run(member.client().args(["os", "add"]).arg(examples.join(name)).args(files)).good();
-        ok(&member, &format!("deploy n{node} {name} -p"));
+        let deploy = format!("deploy n{node} {name} -p");
+        if name != "diskless" {
+            for without_disk in ["-c deployment.storage", "deployment.storage="] {
+                ok(&member, &format!("attrib n{node} {without_disk}"));
+                let refusal = refuses(&member, &deploy, 65);
+                assert!(refusal.contains("deployment.storage"), "{refusal}");
+            }
+            ok(&member, &format!("attrib n{node} deployment.storage={disk}"));
+        }
+        ok(&member, &deploy);
         let script = service.boot(node);
         assert!(script.contains(&format!("kernel --timeout 20000 --name linux {}/files/", service.url)), "{script}");
         for template in templates {

@@ -135,6 +135,7 @@ fn fill(member: &TestMember) {
         "db",
         "custom.site=y",
         "custom.token=abc",
+        "--anyway",
         "bmcpass=hush-1",
         "ntp.servers=10.0.0.1",
     ]);

@@ -1,5 +1,8 @@
 //! Tests exclusions that match nothing, on the command line and in the API.
 
+use std::fs;
+use std::os::unix::process::CommandExt;
+
 use serde_json::{Value, json};
 
 use super::{reports, selected, start, succeeds_without_warning};
@@ -7,7 +10,7 @@ use crate::actions::script;
 use crate::power::at_terminal;
 use crate::rights::{BMC, words};
 use crate::socket_http;
-use crate::test_member::TestMember;
+use crate::test_member::{TestMember, run};
 
 const WRONG_CASE: &str = "everything,-custom.owner=physics";
 const UNMATCHED: &str = "n3,-custom.broken=yes";
@@ -16,7 +19,7 @@ const MISTYPED: &str = "n1,-custom.Owner=phsyics";
 /// Starts a member whose mock `bmc` records its calls in the file `calls`.
 fn start_with_bmcs() -> TestMember {
     let member = start();
-    std::fs::create_dir(member.home().join("bin")).expect("writable");
+    fs::create_dir(member.home().join("bin")).expect("writable");
     script(&member.home().join("bin/bmc"), BMC);
     member.ok(&words("attrib --group everything bmc=127.0.9.{n1}"));
     member.ok(&words("wait --managed"));
@@ -67,9 +70,83 @@ fn an_exclusion_in_the_wrong_case_stops_changes_but_not_queries() {
     for line in ["power NODES off", "-q power NODES off", "attrib NODES info.note=y", "-q attrib NODES info.note=z"] {
         let notes = reports(&member, &line.replace("NODES", UNMATCHED), 0, "");
         assert_eq!(notes.matches("excludes no node").count(), usize::from(!line.starts_with("-q")), "{line}: {notes}");
-        let notes = reports(&member, &line.replace("NODES", MISTYPED), 0, "warning: ");
+        let notes = reports(&member, &format!("{} -y", line.replace("NODES", MISTYPED)), 0, "warning: ");
         assert_eq!(notes.matches("custom.Owner=phsyics").count(), 1, "{line}: {notes}");
     }
+}
+
+#[test]
+fn a_likely_slip_stops_a_script_unless_it_is_accepted() {
+    let member = start_with_bmcs();
+    member.ok(&["group", "define", "slipped", &format!("noderange={MISTYPED}")]);
+    let changes = [
+        "power NODES off",
+        "power NODES off --anyway",
+        "power NODES on --at-once 1",
+        "setboot NODES hd",
+        "attrib NODES info.note=x",
+        "undo NODES",
+        "reserve NODES --for 1h why",
+        "release NODES",
+        "move NODES --to mgt1",
+        "monitor NODES alive --off",
+        "rights grant 61003 edit --nodes NODES",
+    ];
+    member.ok(&words("attrib n1 info.note=old"));
+    for nodes in [MISTYPED, "slipped"] {
+        for line in
+            changes.iter().chain(&["node remove NODES", "node rename NODES m{n1}", "group define g nodes=NODES"])
+        {
+            let notes = reports(&member, &line.replace("NODES", nodes), 107, "did you mean physics?");
+            assert!(notes.contains("--yes"), "{line}: {notes}");
+        }
+        for line in ["power NODES", "node list NODES", "power NODES off --dry-run", "attrib NODES rack=r9 --dry-run"] {
+            reports(&member, &line.replace("NODES", nodes), 0, "did you mean physics?");
+        }
+    }
+    assert!(!fs::read_to_string(member.home().join("calls")).unwrap_or_default().contains("off"));
+    assert_eq!(selected(&member, "info.note=old"), "n1");
+
+    for line in changes {
+        reports(&member, &format!("{} --yes", line.replace("NODES", MISTYPED)), 0, "did you mean physics?");
+    }
+    reports(&member, &format!("group define g nodes={MISTYPED} -y"), 0, "did you mean physics?");
+}
+
+#[test]
+fn under_confluents_names_a_variable_accepts_a_likely_slip() {
+    let member = start_with_bmcs();
+    for line in ["nodepower NODES off", "nodeattrib NODES info.note=x", "noderun NODES true"] {
+        let line = line.replace("NODES", MISTYPED);
+        let words = words(&line);
+        let run_with = |value| {
+            let mut command = member.client();
+            run(command.arg0(words[0]).args(&words[1..]).env("COLLECTIVE_ACCEPT_EXCLUSIONS", value))
+        };
+        let refused = run_with("0");
+        assert!(refused.code != 0 && refused.stderr.contains("COLLECTIVE_ACCEPT_EXCLUSIONS=1"), "{line}: {refused:?}");
+        run_with("1").good();
+    }
+}
+
+#[test]
+fn the_api_refuses_a_likely_slip_without_yes() {
+    let member = start_with_bmcs();
+    let job = json!({ "nodes": MISTYPED, "run": { "action": "power", "arguments": ["on"] }, "anyway": true });
+    let set = json!({ "request": "set-attributes", "target": { "nodes": MISTYPED }, "assignments": ["info.note=x"] });
+    for (route, mut body) in [
+        ("requests/run", json!({ "nodes": MISTYPED, "action": "power", "arguments": ["off"] })),
+        ("requests", set),
+        ("requests/reserve", json!({ "nodes": MISTYPED, "for_ms": 1_000, "reason": "why" })),
+        ("requests/submit-job", json!({ "job": job })),
+        ("jobs", job.clone()),
+    ] {
+        assert_eq!(post(&member, route, &body)["error"]["code"], "needs_force", "{route}");
+        body["yes"] = true.into();
+        assert_eq!(post(&member, route, &body)["error"], Value::Null, "{route}");
+    }
+    let query = json!({ "nodes": MISTYPED, "action": "power", "arguments": ["status"] });
+    assert_eq!(post(&member, "requests/run", &query)["error"], Value::Null);
 }
 
 /// Runs a command on a terminal, and asserts its exit code and how many questions it asks.
@@ -143,7 +220,7 @@ fn a_dynamic_group_is_reported_while_it_excludes_an_unknown_name() {
     assert!(has_alert());
     succeeds_without_warning(&member, "attrib --group batch noderange=everything,-rack1,-n3");
     assert!(!has_alert());
-    for line in ["group remove rack1", "node list batch", "attrib batch info.note=x"] {
+    for line in ["group remove rack1", "node list batch", "attrib batch info.note=x -y"] {
         reports(&member, line, 0, "dynamic group batch does not exclude rack1");
     }
     assert!(has_alert());
