@@ -88,7 +88,7 @@ fn a_canary_without_a_login_must_answer_ping_before_and_after_its_reboot() {
     replace("ping", "exit 1");
     let id = detach(&member, "power n[1-3] reboot --canary 1 --boot-timeout 3s");
     assert_eq!(outcome(&member, &id), "paused: waiting waiting waiting");
-    assert!(member.ok(&["jobs", "show", &id]).contains("neither SSH nor ping"));
+    assert!(member.run(&["jobs", "show", &id]).stderr.contains("neither SSH nor ping"));
     assert_eq!(machines.calls(), [""; 0]);
 
     replace("ping", &format!("[ ! -e \"{}/machines/reset $COLLECTIVE_NODE\" ]", member.home().display()));

@@ -204,6 +204,11 @@ fn disable_ssh(member: &TestMember) {
     script(&member.home().join("bin/ssh"), "exit 255");
 }
 
+/// Lets all nodes answer ping, which a canary needs in place of SSH.
+fn answer_pings(member: &TestMember) {
+    script(&member.home().join("bin/ping"), "exit 0");
+}
+
 fn firmware_file(member: &TestMember, version: &str) -> String {
     let path = member.home().join(format!("bios {version}.bin").replace(' ', "_"));
     fs::write(&path, format!("version-{version}")).expect("our directory");
@@ -283,6 +288,7 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
 fn the_commands_of_the_firmware_guide_fix_firmware_and_bios_drift() {
     test_support::require!("curl");
     let member = &start_member();
+    answer_pings(member);
     let _service = Service::start(member);
     let servers = rack(member, 3);
     ok(member, "group rename rack rack1");
@@ -469,6 +475,7 @@ fn only_fencing_interrupts_an_update_even_if_its_manager_has_died() {
 fn update_with_kills(nodes: usize, at_once: usize, kills: usize) {
     let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
     members.iter().for_each(disable_ssh);
+    members.iter().for_each(answer_pings);
     assemble(&members);
     let _services = members.each_ref().map(Service::start);
     let servers = rack(&members[0], nodes);

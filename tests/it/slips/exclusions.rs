@@ -10,7 +10,7 @@ use crate::actions::script;
 use crate::power::at_terminal;
 use crate::rights::{BMC, words};
 use crate::socket_http;
-use crate::test_member::{TestMember, run};
+use crate::test_member::{COLLECTIVE, TestMember, clean, run};
 
 const WRONG_CASE: &str = "everything,-custom.owner=physics";
 const UNMATCHED: &str = "n3,-custom.broken=yes";
@@ -120,7 +120,8 @@ fn under_confluents_names_a_variable_accepts_a_likely_slip() {
         let line = line.replace("NODES", MISTYPED);
         let words = words(&line);
         let run_with = |value| {
-            let mut command = member.client();
+            let mut command = clean(COLLECTIVE);
+            command.env("COLLECTIVE_SOCKET", member.socket());
             run(command.arg0(words[0]).args(&words[1..]).env("COLLECTIVE_ACCEPT_EXCLUSIONS", value))
         };
         let refused = run_with("0");
