@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use collective_api::{Import, ImportFormat, Request};
+use collective_api::{FileFormat, Import, Request};
 
 use crate::fleet::{Daemon, Fleet, client_program};
 use crate::support::{Samples, Table, bytes, time};
@@ -33,7 +33,7 @@ pub(crate) async fn export(table: &Table) -> anyhow::Result<()> {
         for node in step * 10_000..(step + 1) * 10_000 {
             writeln!(document, "n{node},chassis{},r{},{},note {node}", node / 10, node / 40, node % 40)?;
         }
-        member.ask(&Request::Import(Import { format: ImportFormat::Csv, document, dry_run: false })).await?;
+        member.ask(&Request::Import(Import::of(FileFormat::Csv, document))).await?;
         let (size, goal) = match step {
             0 => ("10,000 nodes in 1,000 groups", "p50 <= 0.5 s"),
             9 => ("100,000 nodes in 10,000 groups", "p50 <= 12 times that"),

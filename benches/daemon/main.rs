@@ -19,7 +19,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use collective_api::{Import, ImportFormat, Request, Target, Wait};
+use collective_api::{FileFormat, Import, Request, Target, Wait};
 use collective_types::name::GroupName;
 
 use fleet::{Daemon, Fleet, client_program, pause_after, sent_on_loopback};
@@ -299,7 +299,7 @@ async fn large(table: &Table, fleet: &mut Fleet) -> anyhow::Result<()> {
     table.section("large: 10,000 nodes with 20 attributes each");
     let start = Instant::now();
     let document = inventory(1..NODES + 1);
-    fleet.members[0].ask(&Request::Import(Import { format: ImportFormat::Csv, document, dry_run: false })).await?;
+    fleet.members[0].ask(&Request::Import(Import::of(FileFormat::Csv, document))).await?;
     table.row("import, acknowledged by a majority", time(start.elapsed()), "");
     fleet.converged().await?;
     table.row("import, equal on all members", time(start.elapsed()), "");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use collective_api::{ErrorCode, Import, ImportFormat, Request, Response, Target, Wait};
+use collective_api::{ErrorCode, FileFormat, Import, Request, Response, Target, Wait};
 use collective_config::Profile;
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::noderange;
@@ -526,7 +526,7 @@ pub(crate) fn import(nodes: &[impl AsRef<str>], columns: &[String], value: &str)
     let values = format!(",{value}").repeat(columns.len());
     let rows: Vec<_> = nodes.iter().map(|node| format!("{}{values}\n", node.as_ref())).collect();
     let document = format!("node,{}\n{}", columns.join(","), rows.concat());
-    Request::Import(Import { format: ImportFormat::Csv, document, dry_run: false })
+    Request::Import(Import::of(FileFormat::Csv, document))
 }
 
 /// Returns a request that runs an action on nodes.

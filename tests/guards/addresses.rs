@@ -1,6 +1,6 @@
 //! Tests that a write warns if it costs a node its DHCP lease, or gives it an address that is in use.
 
-use collective_inventory::ImportFormat;
+use collective_inventory::FileFormat;
 
 use super::*;
 
@@ -26,7 +26,7 @@ impl Bench {
     pub(super) fn notes(&mut self, line: &str) -> Vec<String> {
         let request = match line.strip_prefix("import ") {
             Some(table) => {
-                let inventory = collective_inventory::parse(ImportFormat::Csv, table).expect("an inventory");
+                let inventory = collective_inventory::parse(FileFormat::Csv, table).expect("an inventory");
                 Request::ImportParsed { inventory: Box::new(inventory), dry_run: false }
             }
             None => request(line),

@@ -6,7 +6,7 @@ use collective_nodes::schema::CANDIDATES;
 use super::*;
 
 fn read(table: &str) -> Inventory {
-    collective_inventory::parse(ImportFormat::Csv, table).expect("an inventory")
+    collective_inventory::parse(FileFormat::Csv, table).expect("an inventory")
 }
 
 #[test]
@@ -45,8 +45,7 @@ fn import_dump(bench: &mut Bench, rack1: &str, n2: &str, adjust: fn(&mut Invento
             "n3": {"groups": ["rack2"]},
         },
     });
-    let mut inventory =
-        collective_inventory::parse(ImportFormat::As(Box::default()), &dump.to_string()).expect("a dump");
+    let mut inventory = collective_inventory::parse(FileFormat::Confluent, &dump.to_string()).expect("a dump");
     adjust(&mut inventory);
     let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run: false };
     json!(bench.send(ADMIN, request).expect("valid")).to_string()

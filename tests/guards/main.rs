@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, ImportFormat, Needs, Person, Refusal, Request, Response};
+use collective_api::{ErrorCode, FileFormat, Needs, Person, Refusal, Request, Response};
 use collective_core::core::Core;
 use collective_core::core::testing::{Driver, initial_state, roster_of_one};
 use collective_core::event::{Effect, Event, RequestId, Work};

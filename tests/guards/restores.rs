@@ -4,7 +4,7 @@
 use collective_api::{OLD_SSH_AUTHORITY, OVERLAY_KEY, SSH_AUTHORITY};
 use collective_db::internal_keys::{ASSIGNED_REVISION, DEPLOYMENT, GOOD_REVISION, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_db::restore::{is_revision_record, profile_of};
-use collective_inventory::{FileFormat, Reading, Replace};
+use collective_inventory::{FileFormat, Replace};
 
 use super::deployments::deployable;
 use super::revisions::{ADD, STAGE, image, running};
@@ -39,7 +39,7 @@ impl Bench {
 
     /// Restores nodes and groups from a dump in Confluent's format, and returns the notes.
     fn restore(&mut self, dump: &Value) -> String {
-        let format = ImportFormat::As(Box::new(Reading::of(FileFormat::Confluent)));
+        let format = FileFormat::Confluent;
         let mut inventory = Box::new(collective_inventory::parse(format, &dump.to_string()).expect("a dump"));
         inventory.replace = Replace::All;
         match self.send(ADMIN, Request::ImportParsed { inventory, dry_run: false }) {

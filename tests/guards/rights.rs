@@ -273,7 +273,7 @@ fn an_import_that_names_a_secret_needs_the_right_even_if_it_changes_nothing() {
         ("bob", "node,custom.a,bmcpass\nn1,1,right\n", OK),
         ("nobody", "node,custom.a\nn1,1\n", DENIED),
     ] {
-        let inventory = Box::new(collective_inventory::parse(ImportFormat::Csv, table).expect("an inventory"));
+        let inventory = Box::new(collective_inventory::parse(FileFormat::Csv, table).expect("an inventory"));
         let refusal = bench.send(user, Request::ImportParsed { inventory, dry_run: false }).err();
         assert_eq!(refusal.map(|refusal| refusal.code), expected, "{user}: {table}");
     }

@@ -127,6 +127,7 @@ calls! {
     Groups(crate::Groups) <= [ListGroups { stale: bool }];
     Resources(crate::FoundResources) <= [];
     Renames(crate::Renames) <= [Renames];
+    DeclaredInventory(crate::DeclaredInventory) <= [DeclaredInventory { nodes: Option<String>, stale: bool }];
     Managers(crate::Managers) <= [Managers { nodes: Option<String>, why: bool }];
     Balance(crate::Balance) <= [PlanBalance { nodes: Option<String> }];
     Forecast(crate::Forecast) <= [WhatIf { lose: Vec<MemberName> }];

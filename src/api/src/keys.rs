@@ -20,20 +20,8 @@ const UNKNOWN_KEYS_MAX: usize = 100;
 /// How many characters of an unknown key are examined and shown.
 const KEY_CHARS_MAX: usize = 64;
 /// Names under which the command line, the headers and Ansible restrict a change, and that are not keys.
-const OTHER_NAMES: [&str; 12] = [
-    "check",
-    "check_mode",
-    "deadline_ms",
-    "dry",
-    "exclude",
-    "expires",
-    "if",
-    "maxnodes",
-    "prune",
-    "simulate",
-    "timeout",
-    "ttl",
-];
+const OTHER_NAMES: [&str; 10] =
+    ["check_mode", "deadline_ms", "dry", "exclude", "expires", "if", "maxnodes", "simulate", "timeout", "ttl"];
 /// The [`letters`] of the keys that do the most harm if they are ignored. Their typos count for every request.
 const SAFEGUARDS: [&str; 3] = ["dryrun", "conditions", "noderange"];
 

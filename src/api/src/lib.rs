@@ -10,7 +10,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 // The types of other crates that requests and responses contain, so that a program needs none of those crates.
-pub use collective_import::{DumpKey, FileFormat, Import, ImportFormat, Reading, Replace};
+pub use collective_import::{DumpKey, FileFormat, Import, Reading, Replace};
 pub use collective_nodes::attributes::Owner;
 pub use collective_nodes::identity::Key;
 pub use collective_nodes::secrets::TokenText;
@@ -31,6 +31,7 @@ mod consoles;
 mod deployments;
 mod discovery;
 mod events;
+mod imports;
 mod jobs;
 mod json;
 mod keys;
@@ -66,6 +67,7 @@ pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleT
 pub use deployments::*;
 pub use discovery::*;
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
+pub use imports::*;
 pub use jobs::*;
 pub use node_states::*;
 pub use openapi::openapi;

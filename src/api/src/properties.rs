@@ -145,6 +145,7 @@ impl Request {
             | Self::Run { nodes, .. } => Some(nodes),
             Self::SubmitJob { job, .. } | Self::SubmitDescribedJob { job, .. } => Some(&job.nodes),
             Self::ListNodes { nodes, .. }
+            | Self::DeclaredInventory { nodes, .. }
             | Self::Managers { nodes, .. }
             | Self::Machines { nodes, .. }
             | Self::Conflicts { nodes, .. }
@@ -213,6 +214,9 @@ impl Request {
     /// A refusal if it has too many attribute names, or is the preview of a request without a dry run.
     pub fn validate(self) -> Result<Self, Refusal> {
         self.check_names()?;
+        if matches!(&self, Self::Import(import) if import.reading.check) {
+            return Ok(self.into_dry_run());
+        }
         let Self::Preview { question } = self else { return Ok(self) };
         if matches!(row(&question).dry_run, DryRun::Never) {
             let message = format!("`{}` has no preview; nothing was done", question.kind());

@@ -579,6 +579,15 @@ pub enum Request {
         #[serde(default)]
         stale: bool,
     },
+    /// Reads the part of the database that belongs in an inventory file. Needs quorum, unless `stale`.
+    DeclaredInventory {
+        /// The nodes, which are returned with their groups; all nodes and groups if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+        /// Whether the local copy may be used if there is no quorum.
+        #[serde(default)]
+        stale: bool,
+    },
     /// Defines groups. Needs quorum.
     DefineGroups {
         /// The names, which may contain brackets.

@@ -88,6 +88,8 @@ pub enum Response {
     ConsoleLog(ConsoleLog),
     /// The response to [`Request::Renames`].
     Renames(crate::Renames),
+    /// The response to [`Request::DeclaredInventory`].
+    DeclaredInventory(crate::DeclaredInventory),
     /// The response to [`Request::Profiles`].
     Profiles(crate::Profiles),
     /// The response to [`Request::ProfileSettings`].

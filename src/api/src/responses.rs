@@ -88,6 +88,9 @@ pub struct Done {
     /// Whether a write changed anything, or whether a dry run would. Other responses omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed: Option<bool>,
+    /// The details of an import. Other responses omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<Box<crate::ImportReport>>,
 }
 
 impl Done {

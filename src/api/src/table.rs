@@ -352,6 +352,8 @@ table! {
         => "import",                     Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Bulk;
     GroupAttributes { stale }
         => "group-attributes",           read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    DeclaredInventory { stale, .. }
+        => "declared-inventory",         read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     ListGroups { stale }
         => "list-groups",                read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     DefineGroups { .. }
@@ -676,6 +678,7 @@ macro_rules! fields {
             | Overview
             | Resources { .. }
             | GroupAttributes { .. }
+            | DeclaredInventory { .. }
             | ListGroups { .. }
             | RenameGroup { .. }
             | Managers { .. }

@@ -24,6 +24,7 @@ fn responses_round_trip_with_their_types() {
         Response::Nodes(Nodes::default()),
         Response::Groups(Groups::default()),
         Response::Renames(Renames::default()),
+        Response::DeclaredInventory(DeclaredInventory::default()),
         Response::Managers(Managers::default()),
         Response::Balance(Balance::default()),
         Response::Events(Events::default()),
@@ -130,9 +131,9 @@ jq '.paths[\"/v1/requests/move\"].post.description, .components.schemas.MoveRequ
 
 #[test]
 fn an_import_without_options_round_trips() {
-    let text = r#"{"request":"import","format":"csv","document":"node\nn1\n","dry_run":true}"#;
+    let text = r#"{"request":"import","document":"node\nn1\n","dry_run":true,"format":"csv"}"#;
     let request: Request = serde_json::from_str(text).expect("readable");
-    let import = Import { format: ImportFormat::Csv, document: "node\nn1\n".to_owned(), dry_run: true };
+    let import = Import { dry_run: true, ..Import::of(FileFormat::Csv, "node\nn1\n".to_owned()) };
     assert_eq!(request, Request::Import(import));
     assert_eq!(serde_json::to_string(&request).expect("serializable"), text);
 }
@@ -145,7 +146,7 @@ fn an_import_with_options_round_trips() {
     );
     let request: Request = serde_json::from_str(text).expect("readable");
     let Request::Import(import) = &request else { panic!("{request:?}") };
-    let reading = import.format.reading();
+    let reading = &import.reading;
     assert!(reading.format.is_none() && reading.base64 && reading.strict);
     assert_eq!(reading.replace, Replace::Nodes);
     assert_eq!((reading.file.as_deref(), reading.encoding.as_deref()), (Some("a.xlsx"), Some("utf-8")));

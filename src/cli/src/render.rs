@@ -111,6 +111,7 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         | Response::BootNodes(_)
         | Response::BootSettings(_)
         | Response::Resources(_)
+        | Response::DeclaredInventory(_)
         | Response::Renames(_) => String::new(),
         Response::SecretKeys(found) => Text::of_lines(found.keys.iter().map(|key| &key.0)),
         Response::UndoPlan(found) => format!("{}\n", found.message),
@@ -190,6 +191,7 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         | Response::BootNodes(_)
         | Response::BootSettings(_)
         | Response::Resources(_)
+        | Response::DeclaredInventory(_)
         | Response::Renames(_) => Vec::new(),
         Response::Discovered(found) => {
             let nodes = found.machines.iter().filter_map(|machine| machine.node.as_ref());

@@ -380,7 +380,7 @@ impl Client {
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| ClientError::Broken(error.to_string()))?;
         self.identify(message.headers_mut());
-        if matches!(request, Request::Import(import) if import.format.reading().is_restore()) {
+        if matches!(request, Request::Import(import) if import.reading.is_restore()) {
             message.headers_mut().insert(RESTORE_HEADER, HeaderValue::from_static("1"));
         }
         let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);

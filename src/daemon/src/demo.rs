@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use collective_api::{
-    ErrorCode, Import, ImportFormat, Refusal, Request, Response, Show, Status, Target, TokenText, Wait,
+    ErrorCode, FileFormat, Import, Refusal, Request, Response, Show, Status, Target, TokenText, Wait,
 };
 use collective_client::Client;
 use collective_client::transport::ADMIN_SOCKET;
@@ -362,7 +362,7 @@ async fn agree(members: &[DemoMember]) -> Outcome {
 }
 
 async fn import(member: &DemoMember) -> Outcome {
-    let import = Import { format: ImportFormat::Ansible, document: INVENTORY.to_owned(), dry_run: false };
+    let import = Import::of(FileFormat::Ansible, INVENTORY.to_owned());
     match member.ask(Request::Import(import)).await.map_err(words)? {
         Response::Done(done) => Ok(done.message),
         _ => Err("unexpected response to import".into()),

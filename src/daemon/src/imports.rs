@@ -19,7 +19,7 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     let refuse = |error: InventoryError| {
         let hint = match error.problem {
             InventoryProblem::Memory(shortage) => return shortage.into(),
-            InventoryProblem::Misfits(_) if import.format.reading().strict => {
+            InventoryProblem::Misfits(_) if import.reading.strict => {
                 "nothing was changed; correct these entries, or import the file without them by omitting --strict"
             }
             _ => "nothing was changed; correct the inventory and try again",
@@ -113,7 +113,7 @@ fn hash_passwords(
 mod tests {
     use std::cell::Cell;
 
-    use collective_api::ImportFormat;
+    use collective_api::FileFormat;
 
     use super::*;
 
@@ -125,7 +125,7 @@ mod tests {
         stored: &dyn Fn(&Owner, &str) -> Option<String>,
         rounds: u64,
     ) -> (BTreeMap<String, String>, Vec<String>) {
-        let mut inventory = collective_inventory::parse(ImportFormat::Csv, table).expect("a table");
+        let mut inventory = collective_inventory::parse(FileFormat::Csv, table).expect("a table");
         let salts = Cell::new(0);
         let salt = || {
             salts.set(salts.get() + 1);

@@ -25,5 +25,5 @@ pub use self::inventory::{ColumnReading, Inventory, READ_AS_CONFLUENT, SKIPPED_P
 pub use self::options::{FileFormat, NODE, Reading, Replace, is_called};
 pub use self::prune::Scope;
 pub use self::renames::Rename;
-pub use self::request::{Import, ImportFormat};
+pub use self::request::Import;
 pub use self::roles::UserRole;

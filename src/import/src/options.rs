@@ -1,6 +1,6 @@
 //! The options of an import, such as the file format, column overrides and what to replace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::schema;
 use collective_nodes::secrets::TokenText;
@@ -17,8 +17,8 @@ pub const NODE: &str = "node";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Reading {
-    /// The format; recognised from the document if none is given.
-    #[serde(skip)]
+    /// The format; detected from the document if omitted.
+    #[serde(skip_serializing_if = "is_default")]
     pub format: Option<FileFormat>,
     /// Whether to refuse the inventory if part of it would be left out.
     #[serde(skip_serializing_if = "is_default")]
@@ -66,6 +66,30 @@ pub struct Reading {
     /// nodes that are about to be renamed.
     #[serde(skip_serializing_if = "is_default")]
     pub stored_names: BTreeMap<NodeName, NodeName>,
+    /// Whether to only compare the document with the database, and list the differences. This implies `dry_run`, and
+    /// needs only the right `look`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub check: bool,
+    /// Whether to remove the nodes that the inventory covers but does not list. This implies `regroup`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prune: bool,
+    /// The noderange that `prune` covers, instead of the groups of the file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prune_nodes: Option<String>,
+    /// Whether to confirm all removals of `prune` in advance.
+    #[serde(skip_serializing_if = "is_default")]
+    pub yes: bool,
+    /// Whether `prune` also removes reserved nodes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub anyway: bool,
+    /// The nodes whose removal the user has confirmed after a dry run, even if they are reserved. If there are any,
+    /// the import is refused rather than remove others.
+    #[serde(skip_serializing_if = "is_default")]
+    pub confirmed_nodes: BTreeSet<NodeName>,
+    /// Whether a new node that is a known machine counts as the rename of that machine's node. If omitted, it does
+    /// only if `prune` would remove that node. The import is refused until the renames of its dry run are made.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rename: Option<bool>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -116,6 +140,8 @@ pub enum FileFormat {
     Clustershell,
     /// The attributes of genders.
     Genders,
+    /// Collective's own inventory file.
+    Yaml,
 }
 
 impl Reading {

@@ -53,7 +53,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
         Some(FileFormat::Names) => lists::read_names(text, builder),
         Some(FileFormat::Genders) => lists::read_genders(text, builder),
         Some(FileFormat::Csv | FileFormat::Excel) => csv::read(text, builder),
-        None => guess(text, builder),
+        Some(FileFormat::Yaml) | None => guess(text, builder),
     }
 }
 

@@ -56,9 +56,8 @@ use std::fmt::Display;
 
 pub use collective_import::reading_notes;
 pub use collective_import::{
-    ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, ImportFormat, Inventory, InventoryError,
-    InventoryProblem, NODE, NODES_MAX, Reading, Rename, Replace, SKIPPED_PREFIX, Scope, UserRole, changes,
-    shared_name_note,
+    ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, Inventory, InventoryError, InventoryProblem, NODE,
+    NODES_MAX, Reading, Rename, Replace, SKIPPED_PREFIX, Scope, UserRole, changes, shared_name_note,
 };
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::memory::Allowance;
@@ -94,8 +93,8 @@ fn too_many(place: impl Display, what: &'static str, max: usize) -> InventoryErr
 ///
 /// # Errors
 /// [`InventoryError`] states where the text is not an inventory, or which parts are not valid.
-pub fn parse(format: ImportFormat, document: &str) -> Result<Inventory, InventoryError> {
-    read_bytes_within(document.as_bytes(), &Reading { strict: true, ..format.reading() }, &Allowance::default())
+pub fn parse(format: FileFormat, document: &str) -> Result<Inventory, InventoryError> {
+    read_bytes_within(document.as_bytes(), &Reading { strict: true, ..Reading::of(format) }, &Allowance::default())
         .map(|(inventory, _)| inventory)
 }
 
@@ -119,7 +118,7 @@ pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, Inv
 pub fn read_classified(import: &Import, memory: &Allowance) -> Result<(Inventory, WarningKinds), InventoryError> {
     // Decoding base64 and the text's encoding may copy it.
     memory.spend(import.document.len() * 3)?;
-    let reading = import.format.reading();
+    let reading = Reading::clone(&import.reading);
     let mut bytes = Cow::Borrowed(import.document.as_bytes());
     if reading.base64 {
         let decoded = data_encoding::BASE64
@@ -257,7 +256,7 @@ mod tests {
     #[test]
     fn an_import_defines_nodes_sets_values_and_is_idempotent() {
         let mut memory = Memory::default();
-        let plan = parse(ImportFormat::Ansible, SMALL).expect("an inventory");
+        let plan = parse(FileFormat::Ansible, SMALL).expect("an inventory");
 
         let first = changes(&memory, &plan, &BTreeSet::new(), &no_secrets).expect("changes");
 
@@ -289,7 +288,7 @@ mod tests {
     #[test]
     fn importing_an_inventory_in_parts_makes_the_same_changes() {
         let memory = Memory::default();
-        let mut plan = parse(ImportFormat::Ansible, SMALL).expect("an inventory");
+        let mut plan = parse(FileFormat::Ansible, SMALL).expect("an inventory");
         let mut whole = text(&changes(&memory, &plan, &BTreeSet::new(), &no_secrets).expect("changes"));
         let known = plan.groups.clone();
         let (mut parts, mut sizes) = (Vec::new(), Vec::new());
@@ -313,7 +312,7 @@ mod tests {
             (node("n9"), PRESENT.into(), Some("1".to_owned())),
         ]);
 
-        let plan = parse(ImportFormat::Ansible, SMALL).expect("an inventory");
+        let plan = parse(FileFormat::Ansible, SMALL).expect("an inventory");
         let found = changes(&memory, &plan, &BTreeSet::new(), &no_secrets).expect("changes");
 
         let found = text(&found);
@@ -343,8 +342,7 @@ mod tests {
         }
         let change = |replace| {
             let reading = Reading { replace, ..Reading::of(FileFormat::Ansible) };
-            let format = ImportFormat::As(Box::new(reading));
-            let import = Import { format, document: SMALL.to_owned(), dry_run: false };
+            let import = Import::new(reading, SMALL.to_owned());
             let mut plan = read(&import).expect("an inventory");
             let left = (plan.leave_dynamic_groups(&memory), plan.leave_existing_groups(&memory));
             let known = plan.groups.clone();
@@ -388,7 +386,7 @@ mod tests {
         }
         let open = |_: &str, sealed: &str| sealed.strip_prefix("sealed ").map(str::to_owned);
         let change = |table: &str| {
-            let plan = parse(ImportFormat::Csv, table).expect("a table");
+            let plan = parse(FileFormat::Csv, table).expect("a table");
             text(&changes(&memory, &plan, &BTreeSet::new(), &open).expect("changes"))
         };
         let header = "node,groups,custom.own,bmc,location.rack,location.row,secret.ipmikg,id.index";
@@ -411,7 +409,7 @@ mod tests {
             "the new group says otherwise"
         );
         let ansible = r#"{"_meta": {"hostvars": {"n1": {"location.rack": "r1"}}}, "rack1": {"hosts": ["n1"]}}"#;
-        let plan = parse(ImportFormat::Ansible, ansible).expect("an inventory");
+        let plan = parse(FileFormat::Ansible, ansible).expect("an inventory");
         let found = changes(&memory, &plan, &BTreeSet::new(), &open).expect("changes");
         assert_eq!(text(&found), ["node n1 location.rack=r1"], "a format with groups is taken as it is written");
     }
@@ -423,7 +421,7 @@ mod tests {
             (group("follow"), PRESENT.into(), Some("1".to_owned())),
             (group("follow"), NODERANGE.into(), Some("n[1-3]".to_owned())),
         ]);
-        let mut plan = parse(ImportFormat::Ansible, r#"{"follow": {"hosts": ["n1"]}, "web": {"hosts": ["n1"]}}"#)
+        let mut plan = parse(FileFormat::Ansible, r#"{"follow": {"hosts": ["n1"]}, "web": {"hosts": ["n1"]}}"#)
             .expect("an inventory");
         assert_eq!(plan.leave_dynamic_groups(&memory).len(), 1);
         let found = changes(&memory, &plan, &plan.groups, &no_secrets).expect("changes");

@@ -3,7 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use collective_import::{Import, ImportFormat, InventoryProblem};
+use collective_import::{Import, InventoryProblem};
 use collective_types::memory::{Allowance, Shortage};
 
 /// How often a document repeats its item. Just past a power of two, lists have the most spare capacity.
@@ -77,7 +77,7 @@ fn expand(pattern: &str) -> String {
 
 /// Reads a document under a limit, and returns the number of its nodes.
 fn read(pattern: &str, limit: usize) -> Result<usize, InventoryProblem> {
-    let import = Import { format: ImportFormat::As(Box::default()), document: expand(pattern), dry_run: true };
+    let import = Import { reading: Box::default(), document: expand(pattern), dry_run: true };
     let allowance = Allowance::new(move |bytes| spend(bytes, limit));
     for counter in [&ALLOCATED, &PEAK, &SPENT, &GRANTED, &EXCESS] {
         counter.set(0);

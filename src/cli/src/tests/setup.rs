@@ -28,7 +28,7 @@ fn an_inventory_is_sent_as_it_is_and_read_by_the_daemon() {
         let answer = daemon.run(&format!("collective node import {} {flags}", file.display()));
         assert_eq!(answer.out, "n1: created\n", "{answer:?}");
         let Some(Request::Import(import)) = daemon.asked().pop() else { panic!("not sent") };
-        (import.format.reading(), import.document)
+        (*import.reading, import.document)
     };
     let (reading, document) = sent(b"node;owner\nn1;ann\n", "--strict --format csv --encoding latin1");
     assert_eq!(document, "node;owner\nn1;ann\n");

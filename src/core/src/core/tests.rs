@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, Health, ImportFormat, Request, Response, Standing, Target, Wait};
+use collective_api::{ActionResult, ErrorCode, FileFormat, Health, Request, Response, Standing, Target, Wait};
 use collective_db::{Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
@@ -253,7 +253,7 @@ fn a_large_write_ends_when_the_lock_is_lost_and_repeating_it_completes_it() {
 
 impl Lone {
     fn import(&mut self, inventory: &str) {
-        let inventory = Box::new(collective_inventory::parse(ImportFormat::Csv, inventory).expect("an inventory"));
+        let inventory = Box::new(collective_inventory::parse(FileFormat::Csv, inventory).expect("an inventory"));
         let request = Request::ImportParsed { inventory, dry_run: false };
         self.request(request);
     }

@@ -385,7 +385,7 @@ fn parse_request(mut bytes: Vec<u8>, uri: &Uri) -> Result<ParsedRequest, Refusal
     }
     let request = Request::from_json(&bytes).map_err(invalid_request)?;
     let limit = match &request {
-        Request::Import(import) if import.format.reading().is_restore() => DATABASE_BYTES_MAX,
+        Request::Import(import) if import.reading.is_restore() => DATABASE_BYTES_MAX,
         _ if request.may_be_large() => IMPORT_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };

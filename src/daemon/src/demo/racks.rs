@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use collective_api::{Import, ImportFormat, Request};
+use collective_api::{FileFormat, Import, Request};
 use serde_json::{Map, json};
 
 use super::{DemoMember, NAMES, Outcome, hardware, manage, words};
@@ -28,7 +28,7 @@ const WARNINGS: [(&str, &str); 2] = [("n55", "warning: Fan 3: 1200 RPM"), ("stor
 pub(super) async fn add(members: &[DemoMember], dir: &Path) -> Outcome {
     let member = &members[0];
     POWERED_OFF.iter().try_for_each(|node| hardware::power_off(dir, node))?;
-    let import = Import { format: ImportFormat::Ansible, document: inventory(), dry_run: false };
+    let import = Import::of(FileFormat::Ansible, inventory());
     member.ask(Request::Import(import)).await.map_err(words)?;
     let managers = manage(members, &NAMES).await?;
     let reason = "GPU driver upgrade".to_owned();

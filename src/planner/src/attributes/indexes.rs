@@ -17,7 +17,7 @@ use crate::planner::Planner;
 use crate::plans::{PlannedWrite, ValueSource};
 
 /// The value that turns numbering on.
-const AUTO: &str = "auto";
+pub(super) const AUTO: &str = "auto";
 
 /// The values that have been assigned so far.
 #[derive(Default)]
@@ -138,14 +138,9 @@ impl Planner {
 
     /// Returns whether a write sets `auto` or uses the number in an expression, and no group has its own numbering.
     fn asks_for_numbers(&self, puts: &[Put]) -> bool {
-        let is_expression = |value: &str| {
-            value.split('{').skip(1).any(|part| part.split('}').next().is_some_and(|it| it.contains(INDEX)))
-        };
         let asks = |put: &Put| match put.value.as_deref() {
             Some(AUTO) => &*put.attribute == INDEX,
-            Some(value) => {
-                is_expression(value) && put.entity != Entity::Settings && !schema::is_internal(&put.attribute)
-            }
+            Some(value) => uses_index(value) && put.entity != Entity::Settings && !schema::is_internal(&put.attribute),
             None => false,
         };
         let sets_own = |put: &Put| {
@@ -181,4 +176,9 @@ impl Planner {
         });
         (indexes, wanted)
     }
+}
+
+/// Returns whether a value is an expression that reads the number of its node.
+pub(super) fn uses_index(value: &str) -> bool {
+    value.split('{').skip(1).any(|part| part.split('}').next().is_some_and(|it| it.contains(INDEX)))
 }

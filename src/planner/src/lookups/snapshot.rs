@@ -212,6 +212,9 @@ impl ReadSnapshot {
                 Request::Resources { selection, effective, .. } => {
                     Response::Resources(self.resources(request, selection, *effective)?)
                 }
+                Request::DeclaredInventory { nodes, .. } => {
+                    Response::DeclaredInventory(self.declared_inventory(nodes.as_deref())?)
+                }
                 Request::Renames => Response::Renames(renames::all(&self.values)),
                 Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
                 Request::Profiles => Response::Profiles(self.profiles()),

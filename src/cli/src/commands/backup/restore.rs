@@ -9,9 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use collective_api::change_line::ChangeLine;
-use collective_api::{
-    Done, ErrorCode, Import, ImportFormat, OVERLAY_KEY, Refusal, Request, Response, SSH_AUTHORITY, Status, call,
-};
+use collective_api::{Done, ErrorCode, Import, OVERLAY_KEY, Refusal, Request, Response, SSH_AUTHORITY, Status, call};
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_db::{Entity, Values};
@@ -344,10 +342,9 @@ fn import_of(fleet: &Fleet, noderange: Option<&str>, dry_run: bool) -> Request {
     // Nodes outside the noderange are in the same groups.
     let replace = if noderange.is_some() { Replace::Nodes } else { Replace::All };
     let reading = Reading { file: Some("main.json".to_owned()), replace, ..Reading::of(FileFormat::Confluent) };
-    let format = ImportFormat::As(Box::new(reading));
     // Indentation would double the size of the request, and the memory that the daemon needs for it.
     let document = confluent::dump(fleet, None).main.to_string();
-    Request::Import(Import { format, document, dry_run })
+    Request::Import(Import { dry_run, ..Import::new(reading, document) })
 }
 
 /// Returns the own attributes of all nodes and groups, as they were typed. Secrets are decrypted if there is a key. The

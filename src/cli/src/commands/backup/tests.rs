@@ -132,7 +132,7 @@ fn a_restore_replaces_only_the_nodes_that_are_named() {
     let backup = backup_of_one_node();
     for (noderange, replace) in [(Some("n1"), Replace::Nodes), (None, Replace::All)] {
         let Ok(Request::Import(import)) = backup.restore(noderange, false) else { panic!("no import") };
-        assert_eq!(import.format.reading().replace, replace);
+        assert_eq!(import.reading.replace, replace);
         assert!(import.document.contains("custom.a") && import.document.contains("location.rack"));
     }
     let missing = backup.restore(Some("n2"), false).expect_err("there is no such node");

@@ -119,7 +119,7 @@ pub(super) fn pretty(document: &Json) -> String {
 /// Nodes and groups for the tests of all formats.
 #[cfg(test)]
 pub(super) mod testing {
-    use collective_api::{Import, ImportFormat};
+    use collective_api::Import;
     use collective_inventory::{Reading, read};
 
     use super::*;
@@ -187,7 +187,7 @@ pub(super) mod testing {
     #[track_caller]
     pub(in crate::commands::export) fn read_back(text: &str, file: &str) -> Vec<String> {
         let reading = Reading { file: Some(file.to_owned()), strict: true, ..Reading::default() };
-        let import = Import { format: ImportFormat::As(Box::new(reading)), document: text.to_owned(), dry_run: false };
+        let import = Import::new(reading, text.to_owned());
         let plan = read(&import).unwrap_or_else(|error| panic!("{error}\n{text}"));
         let groups = plan.nodes.iter().filter(|(_, groups)| !groups.is_empty()).map(|(node, groups)| {
             let names: Vec<&str> = groups.iter().map(|group| group.as_str()).collect();

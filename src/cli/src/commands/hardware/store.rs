@@ -6,8 +6,8 @@ use crate::hints::shell_word;
 use collective_nodes::identity::{Key, SERIAL};
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Target, call};
-use collective_inventory::{FileFormat, OUR_SECTION, Reading, hardware_address};
+use collective_api::{ActionResult, Done, EntityAttributes, Import, Ran, Request, Target, call};
+use collective_inventory::{FileFormat, OUR_SECTION, hardware_address};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
@@ -267,6 +267,5 @@ fn import_of(values: &[Value<'_>]) -> Request {
     }
     // Collective's own section stops the import from guessing that a value is a secret.
     let document = json!({ "nodegroups": {}, "nodes": nodes, OUR_SECTION: {} }).to_string();
-    let format = ImportFormat::As(Box::new(Reading::of(FileFormat::Confluent)));
-    Request::Import(Import { format, document, dry_run: false })
+    Request::Import(Import::of(FileFormat::Confluent, document))
 }

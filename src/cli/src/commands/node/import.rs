@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use collective_api::text::undo_note;
-use collective_api::{Done, ErrorCode, Import, ImportFormat, Request, Response};
+use collective_api::{Done, ErrorCode, Import, Request, Response};
 use collective_inventory::{
     DumpKey, DumpKeyError, FileFormat, Inventory, Reading, WarningKinds, read_classified, reading_notes,
 };
@@ -191,7 +191,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         key,
         ..Reading::default()
     };
-    let mut import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
+    let mut import = Import { dry_run: args.dry_run, ..Import::new(reading, document) };
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut shown_notes, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     let mut has_invalid_entries = false;
@@ -227,8 +227,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     }
     if !args.dry_run {
         renames::apply(cx, &renames)?;
-    } else if let ImportFormat::As(reading) = &mut import.format {
-        reading.stored_names = renames.iter().map(|rename| (rename.to.clone(), rename.from.clone())).collect();
+    } else {
+        import.reading.stored_names = renames.iter().map(|rename| (rename.to.clone(), rename.from.clone())).collect();
     }
     let request = Request::Import(import);
     if !args.yes {

@@ -1,7 +1,7 @@
 //! Tests that secrets are encrypted before they are stored, however they are set, and that members can decrypt them.
 
 use collective_db::ShardId;
-use collective_inventory::{FileFormat, Reading, Replace};
+use collective_inventory::{FileFormat, Replace};
 use collective_protocols::facts::Facts;
 use collective_types::name::GroupName;
 
@@ -45,7 +45,7 @@ impl Lone {
 
     fn take_in(&mut self, line: &str, replace: Replace) -> bool {
         let table = format!("node,custom.a,bmcpass\n{line}\n");
-        let mut inventory = Box::new(collective_inventory::parse(ImportFormat::Csv, &table).expect("an inventory"));
+        let mut inventory = Box::new(collective_inventory::parse(FileFormat::Csv, &table).expect("an inventory"));
         inventory.replace = replace;
         self.does(Request::ImportParsed { inventory, dry_run: false })
     }
@@ -129,7 +129,7 @@ fn a_restore_replaces_neither_the_key_of_overlays_nor_the_former_authority() {
         let before = stored(&lone);
         let groups = serde_json::json!({"everything": {name: {"value": "older"}}});
         let dump = serde_json::json!({"nodegroups": groups, "nodes": {"n1": {}}}).to_string();
-        let format = ImportFormat::As(Box::new(Reading::of(FileFormat::Confluent)));
+        let format = FileFormat::Confluent;
         let mut inventory = Box::new(collective_inventory::parse(format, &dump).expect("a dump"));
         assert!(format!("{inventory:?}").contains(name));
         inventory.replace = Replace::All;

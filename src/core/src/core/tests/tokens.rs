@@ -50,11 +50,9 @@ impl Lone {
 
     /// Defines a node, in one of the ways to do so.
     fn define_somehow(&mut self, name: &str, way: usize) -> bool {
-        let mut inventory = collective_inventory::parse(
-            ImportFormat::Csv,
-            &format!("node,collective.managercandidates\n{name},mgt1\n"),
-        )
-        .expect("an inventory");
+        let mut inventory =
+            collective_inventory::parse(FileFormat::Csv, &format!("node,collective.managercandidates\n{name},mgt1\n"))
+                .expect("an inventory");
         match way {
             0 => {
                 let assignments = vec!["collective.managercandidates=mgt1".to_owned()];
