@@ -1,5 +1,10 @@
 //! How an import treats the values that are already stored.
 
+mod checks;
+mod observed;
+mod pruning;
+
+use collective_api::{Done, Import, ImportReport, Reading};
 use collective_inventory::{Inventory, Replace};
 use collective_nodes::schema::CANDIDATES;
 
@@ -7,6 +12,47 @@ use super::*;
 
 fn read(table: &str) -> Inventory {
     collective_inventory::parse(FileFormat::Csv, table).expect("an inventory")
+}
+
+/// Returns the options of an import, given as the keys of its request.
+fn options(keys: Value) -> Reading {
+    serde_json::from_value(keys).expect("options")
+}
+
+impl Bench {
+    /// Imports the file `inventory` as the daemon does.
+    fn import(&mut self, user: &str, text: &str, keys: Value) -> Result<Done, Refusal> {
+        let dry_run = keys["dry_run"] == true || keys["check"] == true;
+        let reading = Reading { file: Some("inventory".to_owned()), ..options(keys) };
+        let import = Import { dry_run, ..Import::new(reading, text.to_owned()) };
+        let inventory = Box::new(collective_inventory::read(&import).expect("an inventory"));
+        self.send(user, Request::ImportParsed { inventory, dry_run }).and_then(Done::try_from)
+    }
+
+    /// Returns the lines of `import --check --prune`.
+    #[track_caller]
+    fn differences(&mut self, text: &str) -> Vec<String> {
+        self.import(ADMIN, text, json!({"check": true, "prune": true})).expect("a valid file").changes
+    }
+
+    /// Returns the native export.
+    fn export(&mut self, noderange: Option<&str>) -> String {
+        let request = Request::DeclaredInventory { nodes: noderange.map(str::to_owned), stale: false };
+        let Ok(Response::DeclaredInventory(found)) = self.send(ADMIN, request) else { panic!("no export") };
+        collective_inventory::to_yaml(noderange, &found.groups, &found.nodes)
+    }
+
+    fn node_names(&self) -> String {
+        Vec::from_iter(self.core.view().documents().values().nodes().map(NodeName::as_str)).join(" ")
+    }
+}
+
+fn report(done: Result<Done, Refusal>) -> ImportReport {
+    *done.expect("it is accepted").import.expect("a report")
+}
+
+fn outcome(done: Result<Done, Refusal>) -> Outcome {
+    done.err().map(|refusal| refusal.code)
 }
 
 #[test]

@@ -72,14 +72,33 @@ fn a_second_import_reports_changed_values_and_new_only_keeps_them() {
 }
 
 #[test]
+fn only_dropped_entries_fail_an_import_and_they_are_listed_even_if_it_is_quiet() {
+    let member = TestMember::on_loopback("mgt1");
+    let kept = b"node,type,bmcpass,collective.manager\nn1,cx22,********,mgt9\n";
+    assert_eq!(member.import("hosts.csv", kept, &["-q"]).good(), "");
+
+    let rows: String = (2..100).map(|number| format!("n{number},x{number}\n")).collect();
+    let dropped = member.import("hosts.csv", format!("node,mac\n{rows}").as_bytes(), &["-q"]);
+    assert!(dropped.code == 1 && dropped.stderr.contains("\"x2\" is not a MAC"), "{dropped:?}");
+    assert_eq!((dropped.stderr.lines().count(), member.ok(&["node", "list"]).lines().count()), (2, 99));
+
+    std::fs::create_dir(member.in_clear("group_vars")).expect("a fresh directory");
+    std::fs::write(member.in_clear("group_vars").join("web.yml"), "owner: ann\n").expect("writable");
+    let unread = member.import("hosts.ini", b"[web]\nweb1\n", &["-q"]);
+    assert!(unread.code == 1 && unread.stderr.contains("web.yml"), "{unread:?}");
+    assert_eq!(member.ok(&["range", "expand", "web"]), "web1\n");
+    member.import("hosts.ini", b"[web]\nweb1\n", &["--check"]).refused(65);
+}
+
+#[test]
 fn pruning_stays_within_the_groups_of_the_file() {
     let member = TestMember::on_loopback("mgt1");
     member.import("all.csv", b"node,groups\nn1,a own\nn2,a\nn3,a\nn4,b\nother,own\n", &[]).good();
     let (table, all) = ("node,groups\nn1,b\nn2,a\nn4,b\n", "n1\nn2\nn3\nn4\nother\n");
     let tried = member.import("now.csv", table.as_bytes(), &["--prune", "--dry-run"]);
     assert!(tried.stdout.contains("node n3: removed"), "{tried:?}");
-    assert_eq!(member.import("now.csv", format!("{table}n 3,a\n").as_bytes(), &["--prune"]).code, 107);
     assert_eq!(member.import("now.csv", b"node\nn1\n", &["--prune"]).code, 64);
+    assert_eq!(member.import("now.csv", b"node,groups\nn2,a\nn 3,a\n", &["--prune", "-y"]).code, 1);
     assert_eq!(member.ok(&["node", "list"]), all);
 
     let done = member.import("now.csv", table.as_bytes(), &["--prune"]);
@@ -87,8 +106,9 @@ fn pruning_stays_within_the_groups_of_the_file() {
     assert_eq!(member.ok(&["node", "list"]), "n1\nn2\nn4\nother\n");
     assert_eq!(member.ok(&["range", "expand", "a"]), "n2\n");
     assert_eq!(member.ok(&["range", "expand", "own"]), "n1\nother\n");
-    run_named(&member, &done, "to undo the removal");
+    run_named(&member, &done, "to undo it");
     assert_eq!(member.ok(&["node", "list"]), all);
+    assert_eq!(member.ok(&["range", "expand", "a"]), "n1\nn2\nn3\n");
 }
 
 #[test]
@@ -102,14 +122,13 @@ fn an_import_prints_each_note_once_and_suggests_strict_only_for_invalid_entries(
 }
 
 #[test]
-fn pruning_lists_the_removed_nodes_and_has_its_own_undo() {
+fn pruning_lists_the_removed_nodes_without_their_values_and_can_be_undone() {
     let member = TestMember::on_loopback("mgt1");
     member.import("racks.csv", b"node,rack\nn1,first\nn2,second\nn3,second\n", &[]).good();
     let prune = |option| member.import("racks.csv", b"node,rack\nn1,first\n", &["--prune=everything", option]);
     let preview = prune("--dry-run").good();
     assert!(preview.contains("n2") && !preview.contains("second"), "{preview}");
     let pruned = prune("--yes");
-    assert!(!pruned.stderr.contains("to undo it"), "{pruned:?}");
-    run_named(&member, &pruned, "to undo the removal");
+    run_named(&member, &pruned, "to undo it");
     assert_eq!(member.attribute("n2", "location.rack").as_deref(), Some("second"));
 }

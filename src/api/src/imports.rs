@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,22 @@ pub struct ImportReport {
     pub reserved_nodes: Vec<NodeName>,
     /// Why the removal needs a confirmation, if it does.
     pub doubt: Option<String>,
+}
+
+impl ImportReport {
+    /// Returns whether the import removes any node or group.
+    pub const fn has_removals(&self) -> bool {
+        !self.removed_nodes.is_empty() || !self.removed_groups.is_empty()
+    }
+
+    /// Counts what is removed, as in `2 nodes and 1 group`.
+    pub fn count_removed(&self) -> String {
+        match (self.removed_nodes.len(), self.removed_groups.len()) {
+            (nodes, 0) => count(nodes, "node"),
+            (0, groups) => count(groups, "group"),
+            (nodes, groups) => format!("{} and {}", count(nodes, "node"), count(groups, "group")),
+        }
+    }
 }
 
 /// One difference between the database and a file.

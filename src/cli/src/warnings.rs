@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{Done, ErrorCode, Request, Response};
 
 use crate::context::{Context, Failure, refuse};
 
@@ -26,7 +26,12 @@ pub(crate) fn confirm_warnings(cx: &mut Context<'_, '_>, request: &Request, limi
         // The change itself reports any other error.
         _ => return Ok(false),
     };
-    if done.warnings().next().is_none() {
+    confirm_warnings_of(cx, &done)
+}
+
+/// Like [`confirm_warnings`], given the response to the dry run of the change.
+pub(crate) fn confirm_warnings_of(cx: &mut Context<'_, '_>, done: &Done) -> Result<bool, Failure> {
+    if !cx.may_ask_about_warnings() || done.warnings().next().is_none() {
         return Ok(false);
     }
 

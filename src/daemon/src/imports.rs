@@ -32,7 +32,6 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     inventory.find_groups(&stored.values);
     let removed = inventory.remove_visible_secrets(&stored.values);
     inventory.warnings.retain(|warning| kinds.secret_names.get(warning).is_none_or(|name| !removed.contains(name)));
-    inventory.note_doubles(&stored.values);
     // A restore brings back the BMC addresses and secrets, too.
     let moved =
         if inventory.replace == Replace::Nothing { inventory.moved_identities(&stored.values) } else { Vec::new() };
@@ -44,7 +43,7 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
              machines were renumbered, use `collective node rename` first"
         ));
     }
-    if inventory.replace == Replace::Nothing {
+    if inventory.replace == Replace::Nothing && inventory.pruning.is_none() && !inventory.is_check {
         inventory.note_differences(&stored.values);
     }
     let hash_of = |owner: &Owner, attribute: &str| stored.password_hash(owner, attribute);
@@ -94,6 +93,10 @@ fn hash_passwords(
                     *value = hash;
                     continue;
                 }
+            }
+            // A check stores nothing, and the time for a new hash would tell its user that a guess was wrong.
+            if inventory.is_check {
+                continue;
             }
             let key = (attribute.to_string(), std::mem::take(value));
             if !hashes.contains_key(&key) {

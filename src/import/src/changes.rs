@@ -50,6 +50,12 @@ pub fn changes(
             draft.assign(&entity, &Assignment::Add { attribute, items })?;
         }
     }
+    // A group can only become dynamic once its attributes are gone, and the other way around.
+    for (entity, attributes) in &plan.cleared {
+        for attribute in attributes {
+            draft.assign(entity, &Assignment::Clear { pattern: attribute.to_string() })?;
+        }
+    }
     for (entity, attributes) in &plan.assignments {
         let mut attributes = Cow::Borrowed(attributes);
         if let (true, Owner::Node(node)) = (plan.is_flat, entity) {
@@ -60,11 +66,6 @@ pub fn changes(
         for (attribute, value) in &*attributes {
             let assignment = Assignment::Set { attribute: attribute.clone(), value: value.clone() };
             draft.assign(entity, &assignment)?;
-        }
-    }
-    for (entity, attributes) in &plan.cleared {
-        for attribute in attributes {
-            draft.assign(entity, &Assignment::Clear { pattern: attribute.to_string() })?;
         }
     }
     Ok(draft.changes())

@@ -3,13 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_nodes::attributes::{Lineage, NODERANGE, Owner, Source, find_cycle};
-use collective_nodes::identity::IdentityIndex;
+use collective_nodes::attributes::{GROUPS, Lineage, NODERANGE, Owner, Source, find_cycle};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use super::{Inventory, InventoryError, InventoryProblem};
+use super::{Inventory, InventoryError, InventoryProblem, Rename};
 
 /// The number of nodes from which an import summarizes its differences.
 const LARGE: usize = 100;
@@ -55,6 +54,33 @@ impl Inventory {
         all - self.nodes.len()
     }
 
+    /// Removes the values that are stored already, and the nodes of which nothing else is left. Most of a repeated
+    /// import then needs no plan. An inventory that replaces stored data must keep them.
+    pub fn leave_unchanged(&mut self, source: &impl Source) {
+        let mut own = Vec::new();
+        self.assignments.retain(|owner, values| {
+            // One pass over the stored values is much cheaper than a search of the database for each.
+            own.clear();
+            own.extend(owner.all_own(source));
+            own.sort_unstable_by_key(|(name, _)| *name);
+            values.retain(|(name, value)| {
+                let found = own.binary_search_by_key(&name.as_str(), |(name, _)| *name);
+                !found.is_ok_and(|at| own[at].1 == value)
+            });
+            !values.is_empty()
+        });
+
+        self.nodes.retain(|node, groups| {
+            let mut stored = source.node_attribute(node, GROUPS).unwrap_or_default().split(',');
+            let has_groups = groups.iter().all(|group| stored.next() == Some(group.as_str()));
+            let owner = Owner::Node(node.clone());
+            let has_work = self.assignments.contains_key(&owner)
+                || self.cleared.contains_key(&owner)
+                || self.left_groups.contains_key(node);
+            has_work || !has_groups || !source.node_exists(node)
+        });
+    }
+
     /// Removes the noderanges of dynamic groups that would form a cycle.
     ///
     /// # Errors
@@ -78,7 +104,8 @@ impl Inventory {
                     InventoryProblem::Misfits(vec![message]),
                 ));
             }
-            self.warnings.push(message);
+            self.report_dropped(message);
+            self.unreliable.insert(NODERANGE.to_owned());
             self.assignments.entry(owner).and_modify(|values| values.retain(|(name, _)| name.as_str() != NODERANGE));
         }
         Ok(())
@@ -102,8 +129,8 @@ impl Inventory {
     }
 
     /// Notes new nodes that may be stored already under another name: one that differs in letter case or in its
-    /// domain, or one with the same identity. Each would get a manager of its own.
-    pub fn note_doubles(&mut self, source: &impl Source) {
+    /// domain, or one with the same identity. Each would get a manager of its own. `known` are the latter.
+    pub fn note_doubles(&mut self, source: &impl Source, known: &[Rename]) {
         let is_new = |node: &&NodeName| !source.node_exists(node);
         let new: Vec<_> = self.nodes.keys().filter(is_new).collect();
         if new.is_empty() {
@@ -111,12 +138,7 @@ impl Inventory {
         }
         let short = |node: &NodeName| node.as_str().split('.').next().unwrap_or_default().to_ascii_lowercase();
         let names: BTreeMap<_, _> = source.nodes().map(|node| (short(node), node)).collect();
-        let mut notes = Vec::new();
-        if self.has_identities() {
-            for rename in self.renames(&IdentityIndex::of(source), |node| source.node_exists(node)) {
-                notes.push(format!("{rename}, but is imported as a new node"));
-            }
-        }
+        let mut notes: Vec<_> = known.iter().map(|known| format!("{known}, but is imported as a new node")).collect();
         for node in new {
             if let Some(other) = names.get(&short(node)) {
                 notes.push(format!(
@@ -137,6 +159,9 @@ impl Inventory {
     /// because the user chose to store it in clear text. Returns the secrets of which no value is left.
     pub fn remove_visible_secrets(&mut self, source: &impl Source) -> BTreeSet<AttributeName> {
         let mut kept = BTreeSet::new();
+        if self.supposed.is_empty() {
+            return kept;
+        }
         for (owner, attributes) in &mut self.assignments {
             attributes.retain(|(secret, value)| {
                 let Some(plain) = self.supposed.get(secret) else { return true };

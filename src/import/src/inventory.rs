@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::attributes::{EVERYTHING, NODERANGE, Owner, Source};
+use collective_nodes::schema;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use crate::{Replace, Scope, UserRole};
+use crate::{Coverage, Pruning, Replace, Scope, UserRole};
 
 /// The beginning of [`Inventory::skipped_note`].
 pub const SKIPPED_PREFIX: &str = "skipped columns and keys: ";
@@ -35,8 +36,24 @@ pub struct Inventory {
     pub absent: BTreeMap<String, String>,
     /// Whether one of the user's column mappings had no effect.
     pub is_misnamed: bool,
-    /// Whether the file has rows that name no node, or is one of several pages.
+    /// Whether the file is one of several pages.
     pub is_partial: bool,
+    /// The warnings about invalid rows and values that were skipped.
+    pub dropped: Vec<String>,
+    /// Whether a skipped entry may have named a node, so that the absence of a node means nothing.
+    pub has_dropped_rows: bool,
+    /// Whether the inventory is only compared with the database.
+    pub is_check: bool,
+    /// The number of secrets that were removed from it, because the user may not compare them.
+    pub secrets_not_compared: usize,
+    /// Whether known machines are renamed; see [`Reading::rename`](crate::Reading::rename).
+    pub rename: Option<bool>,
+    /// How the nodes that it lacks are removed; none if they stay.
+    pub pruning: Option<Pruning>,
+    /// What the file itself claims to describe.
+    pub coverage: Coverage,
+    /// Further groups that its nodes leave with `regroup`, unless it lists them there.
+    pub prune_groups: Vec<String>,
     /// Whether nodes and groups that exist are left as they are.
     pub new_only: bool,
     /// Whether the nodes that cannot be written because of a partition are left out.
@@ -105,6 +122,21 @@ impl Inventory {
         }
     }
 
+    /// Removes the secrets, and counts them.
+    pub fn leave_secrets(&mut self) {
+        for values in self.assignments.values_mut() {
+            let before = values.len();
+            values.retain(|(name, _)| !schema::is_sealed(name.as_str()));
+            self.secrets_not_compared += before - values.len();
+        }
+    }
+
+    /// Reports an invalid entry that is skipped.
+    pub fn report_dropped(&mut self, message: String) {
+        self.warnings.push(message.clone());
+        self.dropped.push(message);
+    }
+
     /// Returns the value that a node or group has for an attribute.
     pub fn value_of(&self, owner: &Owner, attribute: &str) -> Option<&str> {
         self.assignments.get(owner)?.iter().find(|(name, _)| name.as_str() == attribute).map(|(_, value)| &**value)
@@ -136,6 +168,11 @@ impl Inventory {
         self.message.is_some()
     }
 
+    /// Returns whether it is the import of a user's file, and neither a restore nor an undo.
+    pub fn is_file(&self) -> bool {
+        self.replace == Replace::Nothing && !self.is_undo()
+    }
+
     /// Removes the attributes of groups that exist, unless the inventory replaces them too. Returns these groups.
     pub fn leave_existing_groups(&mut self, source: &impl Source) -> BTreeSet<GroupName> {
         if self.replace != Replace::Nodes {
@@ -157,7 +194,14 @@ impl Inventory {
             // The groups will be those of the inventory.
             return BTreeSet::new();
         }
-        self.leave_groups(|group| source.group_attribute(group, NODERANGE).is_some_and(|text| !text.is_empty()))
+
+        let is_dynamic = |group: &&GroupName| {
+            let cleared = self.cleared.get(&Owner::Group((*group).clone()));
+            source.group_attribute(group, NODERANGE).is_some_and(|text| !text.is_empty())
+                && cleared.is_none_or(|names| names.iter().all(|name| name.as_str() != NODERANGE))
+        };
+        let dynamic: BTreeSet<_> = source.groups().filter(is_dynamic).collect();
+        self.leave_groups(|group| dynamic.contains(group))
     }
 
     /// Removes the nodes from some groups. Returns those that had any.

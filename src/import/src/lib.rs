@@ -23,7 +23,7 @@ pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::error::{InventoryError, InventoryProblem};
 pub use self::inventory::{ColumnReading, Inventory, READ_AS_CONFLUENT, SKIPPED_PREFIX};
 pub use self::options::{FileFormat, NODE, Reading, Replace, is_called};
-pub use self::prune::Scope;
+pub use self::prune::{Coverage, Pruning, Scope};
 pub use self::renames::Rename;
 pub use self::request::Import;
 pub use self::roles::UserRole;

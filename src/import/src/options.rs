@@ -151,6 +151,11 @@ impl Reading {
         self.replace != Replace::Nothing && self.format == Some(FileFormat::Confluent)
     }
 
+    /// Returns whether the request is a comparison, which needs no right to write. A restore never is.
+    pub fn is_check(&self) -> bool {
+        self.check && self.replace == Replace::Nothing
+    }
+
     /// Returns options that set the format and leave the rest at the defaults.
     pub fn of(format: FileFormat) -> Self {
         Self { format: Some(format), ..Self::default() }

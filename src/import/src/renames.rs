@@ -5,7 +5,7 @@ use std::fmt;
 
 use collective_nodes::attributes::{Owner, Source};
 use collective_nodes::identity::{self, IdentityIndex, Key, Match};
-use collective_types::name::NodeName;
+use collective_types::name::{AttributeName, NodeName};
 
 use super::Inventory;
 
@@ -60,8 +60,15 @@ impl Inventory {
             return Vec::new();
         }
         let mut changed = Vec::new();
-        for node in self.nodes.keys().filter(|node| source.node_exists(node)) {
-            let own = identity::keys_of(Owner::Node(node.clone()).all_own(source));
+        for (owner, values) in &self.assignments {
+            let Owner::Node(node) = owner else { continue };
+            let is_new = |(name, value): &(AttributeName, String)| {
+                identity::is_identifying(name.as_str()) && owner.own(source, name.as_str()) != Some(value)
+            };
+            if !values.iter().any(is_new) || !source.node_exists(node) {
+                continue;
+            }
+            let own = identity::keys_of(owner.all_own(source));
             changed.extend(self.hardware_keys(node).into_iter().find(|key| !own.contains(key)).map(|key| (node, key)));
         }
         // The index is expensive, and most imports change no identity.
@@ -74,8 +81,17 @@ impl Inventory {
     }
 
     /// Returns the new nodes that are stored nodes which the inventory no longer lists.
-    pub fn renames(&self, stored: &IdentityIndex, exists: impl Fn(&NodeName) -> bool) -> Vec<Rename> {
-        let new: Vec<_> = self.nodes.keys().filter(|node| !exists(node)).collect();
+    pub fn renames(&self, source: &impl Source) -> Vec<Rename> {
+        if !self.has_identities() {
+            return Vec::new();
+        }
+        // The index is expensive, and most imports have no new node, or lack no stored one.
+        let new: Vec<_> = self.nodes.keys().filter(|node| !source.node_exists(node)).collect();
+        if new.is_empty() || source.nodes().all(|node| self.nodes.contains_key(node)) {
+            return Vec::new();
+        }
+
+        let stored = IdentityIndex::of(source);
         let keys: Vec<_> = new.iter().map(|node| self.hardware_keys(node)).collect();
         let mut renames = Vec::new();
         for (to, found) in new.into_iter().zip(stored.match_all(&keys)) {

@@ -232,7 +232,7 @@ impl Reader<'_> {
             return;
         }
         if group == UNGROUPED {
-            return self.builder.leave_out(place, "variables of the group ungrouped are not supported");
+            return self.builder.leave_out_value(place, "variables of the group ungrouped are not supported");
         }
         if let Some(priority) = tree.get(GROUP_PRIORITY) {
             let place = place.key(GROUP_PRIORITY, &priority);

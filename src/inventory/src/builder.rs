@@ -10,16 +10,17 @@ use std::fmt::Display;
 use std::rc::Rc;
 
 use collective_import::kept_as;
-use collective_nodes::addresses::BMC_SYSTEM;
+use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
 use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema::{self, CONTROLLER, Values};
+use collective_nodes::secrets::HIDDEN;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use self::column_report::Name;
-use super::diagnostics::Findings;
 pub(super) use super::diagnostics::Severity;
+use super::diagnostics::{About, Findings};
 use super::fields::{self, METHOD, NODE};
 use super::footprint::{OWNER_BYTES, VALUE_BYTES};
 use super::hierarchy::{ALL, GROUP_PRIORITY};
@@ -109,14 +110,33 @@ impl InventoryBuilder {
         }
     }
 
-    /// Reports that something is left out, and why.
+    /// Reports that an entry is left out which may have named a node, and why.
     pub(super) fn leave_out(&mut self, place: impl Display, why: impl Display) {
-        self.report(Severity::Misfit, place, format!("{}{why}", self.consequence()));
+        self.plan.has_dropped_rows = true;
+        self.leave_out_value(place, why);
     }
 
-    /// Like [`Self::leave_out`], for a value with a name.
+    /// Reports that a value is left out, and why.
+    pub(super) fn leave_out_value(&mut self, place: impl Display, why: impl Display) {
+        self.report(Severity::Dropped, place, format!("{}{why}", self.consequence()));
+    }
+
+    /// Like [`Self::leave_out_value`], for a value with a name.
     pub(super) fn leave_out_named(&mut self, place: impl Display, name: impl Display, why: impl Display) {
-        self.report(Severity::Misfit, place, format!("{name}: {}{why}", self.consequence()));
+        self.report(Severity::Dropped, place, format!("{name}: {}{why}", self.consequence()));
+    }
+
+    /// Like [`Self::leave_out_value`], for a reason that quotes the value. Those with the same cause are merged.
+    pub(super) fn leave_out_quoted(&mut self, place: impl Display, why: impl Display, cause: &str, value: &str) {
+        self.report_value(Severity::Dropped, place, format!("{}{why}", self.consequence()), cause, value);
+    }
+
+    /// Reports a diagnostic that quotes a value. Those with the same cause are merged.
+    fn report_value(&mut self, weight: Severity, place: impl Display, message: String, cause: &str, value: &str) {
+        if !self.memory.is_exhausted() {
+            let value = if secrets::is_secret_value(value) { HIDDEN.to_owned() } else { cut(value) };
+            self.findings.report_value(weight, place, message, About { cause: cause.to_owned(), value });
+        }
     }
 
     /// Returns what becomes of an invalid entry. A strict import skips nothing, because it is refused as a whole.
@@ -176,8 +196,8 @@ impl InventoryBuilder {
         let named = NodeName::new(name).map_err(|error| naming(name, error));
         let is_placeholder = values::is_no_value(name) && !self.is_export;
         let named = if is_placeholder { Err(format!("{name:?} is a placeholder, not a name")) } else { named };
-        let Ok(node) = named.inspect_err(|why| self.leave_out(&place, why)) else {
-            self.plan.is_partial = true;
+        let Ok(node) = named.inspect_err(|why| self.leave_out_quoted(&place, why, "node name", name)) else {
+            self.plan.has_dropped_rows = true;
             return Ok(None);
         };
         if !self.plan.nodes.contains_key(&node) {
@@ -193,7 +213,13 @@ impl InventoryBuilder {
     /// group like any other.
     pub(super) fn group(&mut self, name: &str, place: impl Display) -> Option<GroupName> {
         let name = if name == ALL && !self.has_own_all { EVERYTHING } else { name };
-        let group = GroupName::new(name).map_err(|error| self.leave_out(place, naming(name, error))).ok()?;
+        let named = GroupName::new(name).map_err(|error| naming(name, error));
+        let Ok(group) = named.inspect_err(|why| self.leave_out_quoted(place, why, "group name", name)) else {
+            // Its nodes must neither be pruned nor leave the group that was meant.
+            self.plan.has_dropped_rows = true;
+            self.plan.unreliable.insert(GROUPS.to_owned());
+            return None;
+        };
         if name != EVERYTHING && !self.plan.groups.contains(&group) {
             self.plan.groups.insert(group.clone());
         }
@@ -272,7 +298,8 @@ impl InventoryBuilder {
             (Some(to), _) => match values::read(to, value) {
                 Ok((attribute, read)) => {
                     if attribute.is_none() && specified.is_none() && to != METHOD {
-                        let message = format!("{}: stored as a custom attribute: it is not an IP address", cut(name));
+                        let what = if to == BMC_PORT { "the TCP or UDP port of a BMC" } else { "an IP address" };
+                        let message = format!("{}: stored as a custom attribute: it is not {what}", cut(name));
                         self.report(Severity::Note, place, message);
                     }
                     if to == CONTROLLER {
@@ -343,10 +370,12 @@ impl InventoryBuilder {
         let custom = || Some(known.custom.as_deref()?.replacen("custom.", schema::CUSTOM_SECRET, 1));
         let target = attribute.filter(|attribute| schema::is_sealed(attribute)).map(str::to_owned).or_else(custom);
         let Some(found) = target.and_then(|target| self.attribute(&target)) else {
-            return self.leave_secret(name, "invalid name for a secret", place);
+            self.show(name, "", "");
+            return self.leave_out_named(place, cut(name), "invalid name for a secret");
         };
         if let Err(rule) = schema::check_value(found.as_str(), value) {
-            return self.leave_secret(name, &format!("a secret {rule}"), place);
+            self.show(name, "", "");
+            return self.leave_out_named(place, cut(name), format_args!("a secret {rule}"));
         }
         if found.as_str() != name {
             self.report(Severity::SecretName(found.clone()), place, format!("{}: {}", cut(name), kept_as(&found)));
@@ -381,11 +410,8 @@ impl InventoryBuilder {
             match known.custom.as_deref().filter(|custom| is_foreign && schema::check_value(custom, &value).is_ok()) {
                 _ if schema::check_value(target, &tidy).is_ok() => value = tidy,
                 Some(custom) => {
-                    self.report(
-                        Severity::Misfit,
-                        place,
-                        format!("{target}: {:?} {rule}; stored as {custom}", cut(&value)),
-                    );
+                    let message = format!("{target}: {:?} {rule}; stored as {custom}", cut(&value));
+                    self.report_value(Severity::Misfit, place, message, &format!("{custom}: {target} {rule}"), &value);
                     target = custom;
                 }
                 None => return self.refuse_value(name, &value, &rule, place),
@@ -435,7 +461,7 @@ impl InventoryBuilder {
     }
 
     /// Puts a value among those of a node or group, which are sorted. Returns the one that it replaces.
-    fn put(&mut self, owner: &Owner, attribute: AttributeName, value: &str) -> Option<String> {
+    pub(super) fn put(&mut self, owner: &Owner, attribute: AttributeName, value: &str) -> Option<String> {
         self.count_value(value);
         // Most files list the nodes in order, which saves a search for each value.
         let values = match self.plan.assignments.last_entry() {
@@ -455,7 +481,13 @@ impl InventoryBuilder {
         self.count_value(value);
         self.show(name, "", "");
         self.name(name).has_invalid_values.set(true);
-        self.leave_out_named(place, cut(name), format_args!("{:?} {rule}", cut(value)));
+        self.report_invalid(name, value, rule, place);
+    }
+
+    /// Like [`Self::refuse_value`], in a format that has no column mapping.
+    pub(super) fn report_invalid(&mut self, name: &str, value: &str, rule: &str, place: &dyn Display) {
+        let message = format!("{}: {}{:?} {rule}", cut(name), self.consequence(), cut(value));
+        self.report_value(Severity::Dropped, place, message, &format!("{}: {rule}", cut(name)), value);
     }
 
     /// Returns whether a node has a value that one of its groups sets in this inventory.
@@ -587,6 +619,7 @@ impl InventoryBuilder {
             return Err(InventoryError::at(what, InventoryProblem::Misfits(misfits)));
         }
         self.plan.strict = strict;
+        self.plan.dropped = self.findings.dropped();
         let kinds = self.findings.kinds();
         self.plan.warnings = self.findings.into_warnings();
         Ok((self.plan, kinds))

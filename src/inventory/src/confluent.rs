@@ -68,7 +68,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
             if let Some(known) = GroupName::new(group).ok().filter(is_known) {
                 builder.join(&node, &known);
             } else if group != EVERYTHING {
-                builder.report(Severity::Misfit, place, format!("not added to {group}: the dump has no such group"));
+                builder.report(Severity::Dropped, place, format!("not added to {group}: the dump has no such group"));
             }
         }
         let owner = Owner::Node(node);

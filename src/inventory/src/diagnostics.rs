@@ -19,8 +19,10 @@ pub(super) enum Severity {
     LostDefault,
     /// The name under which a secret is stored.
     SecretName(AttributeName),
-    /// Something that is not valid. A strict import is then refused.
+    /// Something that is not valid, although no value is lost. A strict import is then refused.
     Misfit,
+    /// An invalid row or value that is skipped. A strict import is then refused, and any other one fails.
+    Dropped,
 }
 
 /// What kinds of warnings an inventory has.
@@ -32,6 +34,15 @@ pub struct WarningKinds {
     pub lost_defaults: BTreeSet<String>,
     /// The warnings that only say under which name a secret is stored, each with that name.
     pub secret_names: BTreeMap<String, AttributeName>,
+}
+
+/// The value that a diagnostic is about.
+#[derive(Debug)]
+pub(super) struct About {
+    /// What the diagnostics about other values have in common with this one.
+    pub(super) cause: String,
+    /// The value, as it may be shown.
+    pub(super) value: String,
 }
 
 /// A message, with all places to which it applies.
@@ -55,20 +66,38 @@ pub(super) struct Findings {
 impl Findings {
     /// Reports a diagnostic. Identical messages from several locations are merged.
     pub(super) fn report(&mut self, weight: Severity, place: impl Display, message: String) {
-        if let Some(finding) = self.known.get(&message).and_then(|at| self.found.get_mut(*at)) {
-            if finding.places.len() < PLACES_MAX {
-                let place = place.to_string();
-                if !finding.places.contains(&place) {
-                    finding.places.push(place);
-                }
+        self.add(weight, place, message, None);
+    }
+
+    /// Reports a diagnostic about a value. Those with the same cause are merged, and list their other values.
+    pub(super) fn report_value(&mut self, weight: Severity, place: impl Display, message: String, about: About) {
+        self.add(weight, place, message, Some(about));
+    }
+
+    fn add(&mut self, weight: Severity, place: impl Display, message: String, about: Option<About>) {
+        let key = about.as_ref().map_or(&message, |about| &about.cause);
+        let Some(finding) = self.known.get(key).and_then(|at| self.found.get_mut(*at)) else {
+            // Notes must never hide that something was dropped.
+            let limit = if weight == Severity::Dropped { 2 * FINDINGS_MAX } else { FINDINGS_MAX };
+            if self.found.len() < limit {
+                self.known.insert(key.clone(), self.found.len());
+                self.found.push(Finding { message, weight, places: vec![place.to_string()], more: 0 });
             } else {
-                finding.more += 1;
+                self.untold += 1;
             }
-        } else if self.found.len() < FINDINGS_MAX {
-            self.known.insert(message.clone(), self.found.len());
-            self.found.push(Finding { message, weight, places: vec![place.to_string()], more: 0 });
-        } else {
-            self.untold += 1;
+            return;
+        };
+
+        if finding.places.len() == PLACES_MAX {
+            finding.more += 1;
+            return;
+        }
+        let place = match about {
+            Some(about) if message != finding.message => format!("{place}: {:?}", about.value),
+            _ => place.to_string(),
+        };
+        if !finding.places.contains(&place) {
+            finding.places.push(place);
         }
     }
 
@@ -79,7 +108,13 @@ impl Findings {
 
     /// Returns the diagnostics about invalid entries.
     pub(super) fn misfits(&self) -> Vec<String> {
-        self.found.iter().filter(|finding| finding.weight == Severity::Misfit).map(Finding::to_string).collect()
+        let invalid = self.found.iter().filter(|it| matches!(it.weight, Severity::Misfit | Severity::Dropped));
+        invalid.map(Finding::to_string).collect()
+    }
+
+    /// Returns the diagnostics about invalid entries that are skipped.
+    pub(super) fn dropped(&self) -> Vec<String> {
+        self.found.iter().filter(|finding| finding.weight == Severity::Dropped).map(Finding::to_string).collect()
     }
 
     pub(super) fn kinds(&self) -> WarningKinds {
@@ -89,7 +124,7 @@ impl Findings {
                 Severity::Note => {}
                 Severity::LostDefault => drop(kinds.lost_defaults.insert(finding.to_string())),
                 Severity::SecretName(name) => drop(kinds.secret_names.insert(finding.to_string(), name.clone())),
-                Severity::Misfit => kinds.has_invalid_entries = true,
+                Severity::Misfit | Severity::Dropped => kinds.has_invalid_entries = true,
             }
         }
         kinds

@@ -10,8 +10,8 @@ use super::csv::Split;
 use super::memory::Memory;
 use super::tree::{Tree, Value};
 use super::{
-    FileFormat, InventoryError, ansible, clustershell, confluent, csv, ini, lists, record_search, refuse, slurm,
-    warewulf, xcat,
+    FileFormat, InventoryError, ansible, clustershell, confluent, csv, ini, lists, native, record_search, refuse,
+    slurm, warewulf, xcat,
 };
 
 /// Passes a text in one format to the builder.
@@ -20,7 +20,8 @@ type Reader = fn(&str, &mut InventoryBuilder) -> Result<(), InventoryError>;
 type Mark = fn(&str) -> bool;
 
 /// The formats that can be recognized unambiguously.
-const MARKED: [(Mark, Reader); 6] = [
+const MARKED: [(Mark, Reader); 7] = [
+    (native::is_marked, native::read_text),
     (slurm::is_one, slurm::read),
     (lists::are_ethers, lists::read_ethers),
     (lists::is_ssh, lists::read_ssh),
@@ -53,7 +54,8 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
         Some(FileFormat::Names) => lists::read_names(text, builder),
         Some(FileFormat::Genders) => lists::read_genders(text, builder),
         Some(FileFormat::Csv | FileFormat::Excel) => csv::read(text, builder),
-        Some(FileFormat::Yaml) | None => guess(text, builder),
+        Some(FileFormat::Yaml) => native::read_text(text, builder),
+        None => guess(text, builder),
     }
 }
 
@@ -144,6 +146,9 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
 
 /// Reads JSON or YAML. If the user has mapped columns or selected parts, it is read as a list of records.
 fn read_document(tree: &Tree<'_>, text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    if native::is_one(tree) {
+        return native::read(tree, builder);
+    }
     if builder.reading.part.is_some() || builder.reading.names_nodes() {
         return record_search::read(tree, builder);
     }

@@ -183,6 +183,11 @@ fn is_sum(cells: &[String]) -> bool {
 /// # Errors
 /// As [`Table::read`].
 pub(super) fn read(mut tables: Vec<Table<'_>>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    // The logins in the other tables override these.
+    for table in tables.extract_if(.., |table| xcat::has_logins(table)) {
+        xcat::read_logins(&table, builder);
+    }
+
     // xCAT's table of groups is read first, because it determines which names in the others are groups.
     tables.sort_by_key(|table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
     let is_naming = |name: &String| fields::rank(name).is_some() || builder.reading.told(name) == Some(NODE);

@@ -24,7 +24,8 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
             let (name, kind) = section.rsplit_once(':').unwrap_or((section, "hosts"));
             if !["hosts", "children", "vars"].contains(&kind) {
                 let message = format!("[{section}]: skipped: expected [GROUP], [GROUP:children] or [GROUP:vars]");
-                builder.report(Severity::Misfit, &place, message);
+                builder.plan.has_dropped_rows = true;
+                builder.report(Severity::Dropped, &place, message);
             }
             (group, part) = (name.trim(), kind);
             groups.add(group, &place);
@@ -83,10 +84,10 @@ fn host(
 /// Reads a variable of a group, as in `ntp_server = "192.0.2.1"`.
 fn variable(line: &str, group: &str, place: &String, groups: &mut Hierarchy, builder: &mut InventoryBuilder) {
     let Some((name, value)) = line.split_once('=').filter(|(name, _)| !name.trim().is_empty()) else {
-        return builder.leave_out(place, "expected NAME=VALUE in the variables of a group");
+        return builder.leave_out_value(place, "expected NAME=VALUE in the variables of a group");
     };
     if group == UNGROUPED {
-        return builder.leave_out(place, "variables of the group ungrouped are not supported");
+        return builder.leave_out_value(place, "variables of the group ungrouped are not supported");
     }
     let value = literal(value.trim());
     if name.trim() == GROUP_PRIORITY {

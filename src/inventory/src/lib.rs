@@ -1,4 +1,4 @@
-//! Importers for inventories in the formats of other tools: their nodes, groups and attributes.
+//! Importers for inventories in Collective's own format and in those of other tools.
 //!
 //! This crate must never know the database, the network or the core: it turns the bytes of a file into an
 //! [`Inventory`], and [`changes`] returns what that would change in a store.
@@ -8,7 +8,7 @@
 //! applies the user's corrections, validates the values, and records the column mapping.
 //!
 //! ```text
-//! bytes -> text -> format -> ansible, ini, confluent, slurm -----------------------> builder -> Inventory
+//! bytes -> text -> format -> native, ansible, ini, confluent, slurm ---------------> builder -> Inventory
 //!                         -> record_search -> records (JSON, YAML) --> table, columns -^
 //!                         -> csv, aligned --> grid ------------------^
 //!       -> workbook -----------------------^
@@ -38,6 +38,7 @@ mod lists;
 #[cfg(test)]
 mod mapping_tests;
 mod memory;
+mod native;
 mod ranges;
 mod record_search;
 mod records;
@@ -54,6 +55,7 @@ mod xcat;
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use collective_import::Pruning;
 pub use collective_import::reading_notes;
 pub use collective_import::{
     ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, Inventory, InventoryError, InventoryProblem, NODE,
@@ -68,6 +70,7 @@ use self::builder::{InventoryBuilder, Severity};
 pub use self::diagnostics::WarningKinds;
 pub use self::fields::destination;
 use self::memory::Memory;
+pub use self::native::to_yaml;
 pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
@@ -127,9 +130,28 @@ pub fn read_classified(import: &Import, memory: &Allowance) -> Result<(Inventory
         bytes = Cow::Owned(decoded);
     }
     let (read, kinds) = read_bytes_within(&bytes, &reading, memory)?;
-    let Reading { replace, new_only, skip_unreachable, regroup, file, .. } = reading;
-    let mut inventory = Inventory { replace, new_only, skip_unreachable, regroup, file, ..read };
-    inventory.scope.groups.extend(reading.prune_groups);
+    let mut inventory = Inventory {
+        is_check: import.dry_run && reading.is_check(),
+        replace: reading.replace,
+        new_only: reading.new_only,
+        skip_unreachable: reading.skip_unreachable,
+        regroup: reading.regroup || reading.prune,
+        rename: reading.rename,
+        file: reading.file,
+        prune_groups: reading.prune_groups,
+        ..read
+    };
+    if reading.prune {
+        // A word of the noderange may be a group that has left the file.
+        let words = reading.prune_nodes.iter().flat_map(|noderange| noderange.split(','));
+        inventory.prune_groups.extend(words.map(|word| word.trim_start_matches('@').to_owned()));
+        inventory.pruning = Some(Pruning {
+            noderange: reading.prune_nodes,
+            yes: reading.yes,
+            anyway: reading.anyway,
+            confirmed: reading.confirmed_nodes,
+        });
+    }
     inventory.use_stored_names(reading.stored_names);
     if inventory.replace == Replace::All {
         // This group always exists, and may have attributes that the inventory lacks.

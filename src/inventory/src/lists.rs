@@ -1,14 +1,15 @@
 //! Imports line-based formats: /etc/hosts, /etc/ethers, plain names, `nodeattrib` output and genders.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 
-use super::builder::InventoryBuilder;
-use super::fields::KEY;
+use super::builder::{InventoryBuilder, Severity};
+use super::fields::{self, KEY};
 use super::footprint::{self, RECORD_BYTES};
 use super::table::Table;
 use super::{InventoryError, values};
@@ -34,6 +35,7 @@ pub(super) fn bare_address(word: &str) -> &str {
 pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("a hosts file", true);
     let mut table = Table::of_format(&[("aliases", "net.hostname")]);
+    let mut hosts = Vec::new();
     for (line, text) in lines(text) {
         // The address is usually first, but some people write it after the name.
         let is_address = |word: &&str| bare_address(word).parse::<IpAddr>().is_ok();
@@ -61,9 +63,61 @@ pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(
             continue;
         }
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
-        table.add(line, [(KEY, *name), ("address", address), ("aliases", &others.join(","))]);
+        hosts.push(Host { line, name, address, others });
     }
-    table.read(builder)
+
+    let names: BTreeSet<&str> = hosts.iter().map(|host| host.name).collect();
+    let is_warewulf = text.lines().any(|line| line.starts_with('#') && line.to_lowercase().contains("warewulf"));
+    let mut networks = Vec::new();
+    for host in &hosts {
+        match host.network_of_other(&names) {
+            Some((node, network)) if is_warewulf || host.has_nic_alias(node) => {
+                networks.push((host, node, network));
+                continue;
+            }
+            Some(_) => {
+                let message = "imported as a node, although its name extends that of another node".to_owned();
+                builder.report(Severity::Note, format_args!("line {}, {}", host.line, host.name), message);
+            }
+            None => {}
+        }
+        table.add(host.line, [(KEY, host.name), ("address", host.address), ("aliases", &host.others.join(","))]);
+    }
+    table.read(builder)?;
+
+    for (host, node, network) in networks {
+        let place = format!("line {}", host.line);
+        if let Some(node) = builder.node(node, &place)? {
+            let to = format!("net.{network}.ipv4_address");
+            builder.set(&Owner::Node(node), &format!("address {network}"), Some(&to), host.address, &place);
+        }
+    }
+    Ok(())
+}
+
+/// A line of a hosts file.
+struct Host<'t> {
+    line: usize,
+    name: &'t str,
+    address: &'t str,
+    /// Its other names.
+    others: Vec<&'t str>,
+}
+
+impl<'t> Host<'t> {
+    /// Splits a name such as `node1-secondary` into another host and a word. The table itself recognizes the usual
+    /// names of BMCs and NICs.
+    fn network_of_other(&self, names: &BTreeSet<&str>) -> Option<(&'t str, &'t str)> {
+        let mut splits = self.name.match_indices('-').map(|(at, _)| (&self.name[..at], &self.name[at + 1..]));
+        let (node, network) = splits.find(|(node, _)| names.contains(node))?;
+        let is_word = network.starts_with(char::is_alphabetic) && !network.contains('.');
+        (is_word && !fields::is_bmc(network) && !fields::is_nic(network)).then_some((node, network))
+    }
+
+    /// Returns whether another of its names is that of a NIC of this node, such as `node1-eth1`.
+    fn has_nic_alias(&self, node: &str) -> bool {
+        self.others.iter().filter_map(|alias| alias.strip_prefix(node)?.strip_prefix('-')).any(fields::is_nic)
+    }
 }
 
 /// Returns whether all lines are a hardware address and a name, as in /etc/ethers.

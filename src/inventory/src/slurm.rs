@@ -175,7 +175,7 @@ impl Cluster {
             if is_shared || items.len() >= names.len() {
                 settings.push((*key, items));
             } else {
-                builder.leave_out(&place, format!("{key} has fewer values than there are nodes"));
+                builder.leave_out_value(&place, format!("{key} has fewer values than there are nodes"));
             }
         }
         let naming = settings.iter().position(|(key, _)| builder.reading.told(key) == Some(NODE));

@@ -230,7 +230,7 @@ fn owners(
         }
         // `Mar-01` may be a name.
         Some(cell) if cell.is_typed && cell.text.starts_with(char::is_numeric) && values::is_date(&cell.text) => {
-            builder.leave_out(place, date_warning(&cell.text));
+            builder.leave_out_quoted(place, date_warning(&cell.text), "date as a name", &cell.text);
         }
         Some(Cell { text, tree: Some(_), .. }) => {
             for name in text.lines() {
@@ -239,7 +239,7 @@ fn owners(
         }
         Some(cell) => nodes = builder.nodes(&cell.text, column.eq_ignore_ascii_case("noderange"), &place)?,
     }
-    builder.plan.is_partial |= nodes.is_empty();
+    builder.plan.has_dropped_rows |= nodes.is_empty();
     nodes.iter().take(1).for_each(|node| builder.show(column, NODE, node.as_str()));
     Ok(nodes.into_iter().map(Owner::Node).collect())
 }
@@ -285,7 +285,7 @@ fn import_cell(
         _ if !(column.is_own && name.contains('.')) && values::is_no_value(text) && cell.tree.is_none() => {}
         _ if to == Some("") && !column.is_specified => {
             builder.show(name, "", "");
-            builder.leave_out(place, "the column has no header");
+            builder.leave_out_value(place, "the column has no header");
         }
         // A node may have several NICs. The first address of each family is its own.
         _ if text.contains(is_separator) && (is_address || cell.tree.is_some()) => {
@@ -316,7 +316,7 @@ fn import_cell(
             }
             None if is_checked && values::is_date(text) && is_never_a_date(attribute) => {
                 builder.name(name).has_invalid_values.set(true);
-                builder.leave_out(place, date_warning(text));
+                builder.leave_out_quoted(place, date_warning(text), "date as a value", text);
             }
             None => builder.set(owner, name, to, text, place),
         },

@@ -24,8 +24,18 @@ const COPIES_MAX: usize = 1_000_000;
 #[derive(Clone, Debug)]
 pub(super) struct Tree<'a> {
     /// Line and column in YAML; none in JSON, where a path shows the place.
-    mark: Option<(u32, u32)>,
+    mark: Option<Mark>,
     value: Value<'a>,
+}
+
+/// The position of a value in YAML, counted from 1.
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    line: u32,
+    /// Zero if only the line matters.
+    column: u32,
+    /// The line of its key, if it is in a map. A nested block begins below its key.
+    key_line: u32,
 }
 
 /// The content of a value. Lists and maps are shared, because the readers clone a value at each level of their search.
@@ -55,7 +65,7 @@ pub(super) type Entries<'a> = Vec<(Cow<'a, str>, Tree<'a>)>;
 pub(super) struct Place<'p> {
     above: Option<&'p Place<'p>>,
     step: Step<'p>,
-    mark: Option<(u32, u32)>,
+    mark: Option<Mark>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +84,12 @@ impl<'p> Place<'p> {
         Place { above: Some(self), step: Step::Key(name), mark: tree.mark }
     }
 
+    /// Returns the place of an entry's key.
+    pub(super) fn line_of(&'p self, name: &'p str, tree: &Tree<'_>) -> Place<'p> {
+        let mark = tree.mark.map(|mark| Mark { line: mark.key_line, column: 0, ..mark });
+        Place { mark, ..self.key(name, tree) }
+    }
+
     /// Returns the place of an item.
     pub(super) fn item(&'p self, index: usize, tree: &Tree<'_>) -> Place<'p> {
         Place { above: Some(self), step: Step::Item(index), mark: tree.mark }
@@ -82,8 +98,10 @@ impl<'p> Place<'p> {
 
 impl fmt::Display for Place<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((line, column)) = self.mark {
-            return write!(f, "line {line}, column {column}");
+        match self.mark {
+            Some(Mark { line, column: 0, .. }) => return write!(f, "line {line}"),
+            Some(Mark { line, column, .. }) => return write!(f, "line {line}, column {column}"),
+            None => {}
         }
         if let Some(above) = self.above {
             // The levels above are shown as a path, even if they have a mark.
@@ -242,11 +260,14 @@ fn open(raw: &RawValue) -> Value<'_> {
     opened.unwrap_or_else(|_| Value::Text(text.trim_matches('"').into()))
 }
 
+/// A key with its line.
+type Key<'a> = (Cow<'a, str>, u32);
+
 /// Builds a tree from the events of the YAML parser.
 #[derive(Default)]
 struct Builder<'a> {
     /// The open values, the innermost last: the value so far, its anchor, and the key that waits for a value.
-    open: Vec<(Tree<'a>, usize, Option<Cow<'a, str>>)>,
+    open: Vec<(Tree<'a>, usize, Option<Key<'a>>)>,
     anchors: BTreeMap<usize, (Tree<'a>, usize)>,
     documents: Vec<Tree<'a>>,
     copies: usize,
@@ -301,7 +322,9 @@ impl<'a> Builder<'a> {
         self.documents.retain(|document| !matches!(document.value, Value::Nothing));
         Ok(match <[Tree<'a>; 1]>::try_from(self.documents) {
             Ok([document]) => document,
-            Err(documents) => Tree { mark: Some((1, 1)), value: Value::List(documents.into()) },
+            Err(documents) => {
+                Tree { mark: Some(Mark { line: 1, column: 1, key_line: 1 }), value: Value::List(documents.into()) }
+            }
         })
     }
 
@@ -333,10 +356,13 @@ impl<'a> Builder<'a> {
             None => self.documents.push(tree),
             Some((Tree { value: Value::List(items), .. }, ..)) => Rc::make_mut(items).push(tree),
             Some((Tree { value: Value::Map(entries), .. }, _, key)) => match key.take() {
-                Some(name) => Rc::make_mut(entries).push((name, tree)),
+                Some((name, key_line)) => {
+                    let mark = tree.mark.map(|mark| Mark { key_line, ..mark });
+                    Rc::make_mut(entries).push((name, Tree { mark, ..tree }));
+                }
                 None => match tree.value {
-                    Value::Text(text) | Value::Plain(text) => *key = Some(text),
-                    Value::Nothing => *key = Some("".into()),
+                    Value::Text(text) | Value::Plain(text) => *key = Some((text, short(span.start.line()))),
+                    Value::Nothing => *key = Some(("".into(), short(span.start.line()))),
                     _ => {
                         let cause = "expected a name before the colon, not a list or map".to_owned();
                         return Err(refuse(line(span), cause));
@@ -387,9 +413,13 @@ fn text_bytes(tree: &Tree<'_>) -> usize {
     }
 }
 
-fn mark(span: &Span) -> Option<(u32, u32)> {
-    let short = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Some((short(span.start.line()), short(span.start.col() + 1)))
+fn mark(span: &Span) -> Option<Mark> {
+    let line = short(span.start.line());
+    Some(Mark { line, column: short(span.start.col() + 1), key_line: line })
+}
+
+fn short(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
 }
 
 fn line(span: &Span) -> String {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use collective_nodes::addresses::BMC_SYSTEM;
+use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
 use collective_nodes::expression::Expression;
 pub use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER};
@@ -14,6 +14,9 @@ use super::fields::{ADDRESS, METHOD};
 
 /// Attributes with whole numbers. Spreadsheets and data frames also write 12 as `12.0` or `1.2E+01`.
 const NUMBERS: [&str; 7] = ["port", "vlan", "index", "height", "u", "mtu", "vlan_id"];
+
+/// The lowest port at which BMCs usually listen.
+const HTTPS_PORT: u16 = 443;
 
 /// Returns a value of another program as an attribute holds it, and that attribute; none for an address that is other
 /// text, such as a street.
@@ -44,6 +47,8 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
         CONTROLLER => bmc_url(value).map_or(value, |(address, _)| address).into(),
         // A number is a code of the other program.
         METHOD if !value.contains(char::is_alphabetic) => return Ok((None, value.into())),
+        // A column such as `iDRAC Port` more often holds a switch port, or the number of a network socket.
+        BMC_PORT if !value.parse::<u16>().is_ok_and(|port| port >= HTTPS_PORT) => return Ok((None, value.into())),
         METHOD => method(value).into(),
         BMC_SYSTEM => system_id(value).unwrap_or(value).into(),
         _ => value.into(),

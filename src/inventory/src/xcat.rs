@@ -6,14 +6,14 @@ mod formula;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_nodes::attributes::GROUPS;
-use collective_types::name::NodeName;
+use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
+use collective_types::name::{GroupName, NodeName};
 
 use super::InventoryError;
 use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY, METHOD, PASSWORD, USER};
 use super::hierarchy::ALL;
-use super::table::{Cell, Table};
+use super::table::{Cell, Row, Table};
 use formula::Formula;
 
 /// xCAT's own names. The first two mean this only in the table of BMCs, and the last only in that of switches.
@@ -23,6 +23,8 @@ const COLUMNS: &[(&str, &str)] = &[
     ("mgt", METHOD),
     ("mtm", "id.model"),
     ("macs", "custom.macs"),
+    // It selects the shared or the dedicated network socket of the BMC.
+    ("bmcport", "custom.bmcport"),
     ("port", "net.switchport"),
 ];
 
@@ -63,7 +65,7 @@ pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
         let has = |wanted| table.names.iter().any(|name| name == wanted);
         table.format = Some(&COLUMNS[if has("bmc") { 0 } else { 2 }..COLUMNS.len() - usize::from(!has("switch"))]);
         table.rows.retain(|row| {
-            let is_enabled = ["", "0", "no"].contains(&&*row.text(table.names.len() - 1).to_lowercase());
+            let is_enabled = is_enabled(row, &table.names);
             if !is_enabled {
                 builder.report(
                     Severity::Note,
@@ -92,11 +94,13 @@ pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     convert(table, builder);
 }
 
-/// Converts formulas to expressions. Of `MAC!NAME|MAC!NAME`, only the first address is the node's own, and all of them
-/// are kept under another name.
+/// Converts formulas to expressions. Of `MAC!NAME|MAC!NAME`, only one address is the node's own, and all of them are
+/// kept under another name.
 fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     let macs = table.format.map(|_| table.column("macs"));
+    let naming = table.names.iter().position(|name| fields::rank(name).is_some()).unwrap_or_default();
     for row in table.rows.iter_mut().filter(|row| macs.is_some() || row.is_group) {
+        let node = row.text(naming).to_owned();
         let mut all = None;
         row.cells.retain_mut(|cell| {
             let name = &table.names[cell.column];
@@ -105,17 +109,22 @@ fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
                 Some(Formula::Other) => {
                     let why = "only regular expressions that use the numbers in node names can be converted; set an \
                          expression such as 10.0.0.{n1} instead";
-                    builder.leave_out(format_args!("{}, {name}", row.place), why);
+                    builder.leave_out_value(format_args!("{}, {name}", row.place), why);
                     return false;
                 }
                 None if name == "mac" => {
-                    all = match macs {
-                        Some(column) if cell.text.contains('|') => {
-                            Some(Cell { column, text: cell.text.clone(), ..Cell::default() })
-                        }
-                        _ => None,
+                    let own = own_mac(&cell.text, &node).map(str::to_owned);
+                    if let Some(column) = macs
+                        && (cell.text.contains('|') || own.is_none())
+                    {
+                        all = Some(Cell { column, text: cell.text.clone(), ..Cell::default() });
+                    }
+                    let Some(own) = own else {
+                        let message = "kept as custom.macs: none of these addresses has the node's name".to_owned();
+                        builder.report(Severity::Note, format_args!("{}, {name}", row.place), message);
+                        return false;
                     };
-                    cell.text.truncate(cell.text.find(['|', '!']).unwrap_or(usize::MAX));
+                    cell.text = own;
                 }
                 None => {}
             }
@@ -123,6 +132,45 @@ fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
         });
         row.cells.extend(all);
     }
+}
+
+/// Returns the entry of a MAC list that gets the node's IP address. Each other entry is followed by another host name,
+/// or by `*NOIP*`.
+fn own_mac<'t>(list: &'t str, node: &str) -> Option<&'t str> {
+    let is_node = |host: &str| host.split('.').next() == node.split('.').next();
+    list.split('|').map(str::trim).find_map(|entry| match entry.split_once('!') {
+        Some((mac, host)) => (host.is_empty() || is_node(host)).then_some(mac),
+        None => Some(entry),
+    })
+}
+
+/// Returns whether a table is `passwd`, which has the default logins.
+pub(super) fn has_logins(table: &Table<'_>) -> bool {
+    let names = table.names.iter().map(|name| name.trim_start_matches('#'));
+    is_header(&table.names) && names.take(3).eq(["key", "username", "password"])
+}
+
+/// Reads the default login of the BMCs from the table `passwd`.
+pub(super) fn read_logins(table: &Table<'_>, builder: &mut InventoryBuilder) {
+    let enabled = || table.rows.iter().filter(|row| is_enabled(row, &table.names));
+    let login = ["ipmi", "openbmc"].iter().find_map(|key| enabled().find(|row| row.text(0) == *key));
+    if let (Some(row), Ok(everything)) = (login, GroupName::new(EVERYTHING)) {
+        let owner = Owner::Group(everything);
+        for (column, attribute) in [(1, USER), (2, PASSWORD)] {
+            let (name, value) = (&table.names[column], row.text(column));
+            if !value.is_empty() {
+                builder.set(&owner, name, Some(attribute), value, format_args!("{}, {name}", row.place));
+            }
+        }
+    }
+
+    for row in enabled().filter(|row| login.is_none_or(|login| login.place != row.place)) {
+        builder.report(Severity::Note, &row.place, "skipped: only one login for BMCs is imported".to_owned());
+    }
+}
+
+fn is_enabled(row: &Row<'_>, names: &[String]) -> bool {
+    ["", "0", "no"].contains(&&*row.text(names.len() - 1).to_lowercase())
 }
 
 /// Reads stanzas. Nodes and groups are imported, other objects are reported.
@@ -147,7 +195,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
             );
         }
     }
-    let (mut table, mut members) = (Table::of_format(&COLUMNS[2..5]), Vec::new());
+    let (mut table, mut members) = (Table::of_format(&COLUMNS[2..COLUMNS.len() - 1]), Vec::new());
     // `default-node:` has values for the nodes below it.
     let mut defaults: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     let mut unused = BTreeSet::new();

@@ -107,6 +107,7 @@ fn long_lists_are_announced() {
     check(1, "[|[0,0,0,0,0,0,0,0],|[]]");
     check(1, "- name: n1\n  ip: 10.0.0.1\n  a: [|a,|a]");
     check(ITEMS, "|10.0.0.1 n#\n|");
+    check(ITEMS, "collective: 1\nnodes:\n|  n#: {id.serial: a, location.u: b}\n|");
 }
 
 #[test]
@@ -116,6 +117,7 @@ fn different_names_are_announced() {
     check(1, r#"{"nodegroups":{},"nodes":{"n1":{|"custom.k#":{"value":"a"},|"z":0}}}"#);
     check(1, "- name: n1\n  ip: 10.0.0.1\n|  k#: a\n|");
     check(1, "nodeprofiles: {}\nnodes:\n  n1:\n    tags:\n|      k#: a\n|");
+    check(1, "collective: 1\nnodes:\n  n1:\n|    custom.k#: a\n|");
     check(1, "node|,k#|\nn1");
     check(1, "[web]\nn1| k#=1|");
     check(1, "n1:\n    objtype=node\n|    k#=a\n|");

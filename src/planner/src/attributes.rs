@@ -13,7 +13,6 @@ pub mod group_attributes;
 pub mod group_membership;
 pub mod import;
 mod import_candidates;
-pub mod import_scope;
 pub mod indexes;
 pub mod names;
 pub mod node_states;

@@ -28,6 +28,8 @@ use collective_types::time::WallTime;
 
 use crate::actions::spellings::needs_rewrite;
 use crate::attributes::address_cache::AddressCache;
+use crate::attributes::import::differences;
+use crate::attributes::import::renames::require_renames_made;
 use crate::attributes::sealer::Sealer;
 use crate::jobs::plans::{OtherMembers, is_job_request};
 use crate::lookups::members_of;
@@ -166,9 +168,22 @@ impl Planner {
         }
         let is_import = matches!(request, Request::ImportParsed { .. });
         let changes_entities = request.lock() == Some(Lock::Nodes);
-        // An import removes nothing, and is too large to copy.
-        let may_remove = (changes_entities && !is_import).then(|| request.clone());
-        let mut plan = match (self.plan_and_review(request), &copy) {
+        let mut may_remove = changes_entities;
+        if let Request::ImportParsed { inventory, .. } = &request {
+            // Only pruning removes anything, and an inventory is too large to copy in vain.
+            may_remove &= inventory.pruning.is_some();
+            if may_remove {
+                self.memory.spend(footprint::of_inventory(inventory))?;
+            }
+        }
+        let may_remove = may_remove.then(|| request.clone());
+        let planned = match request {
+            Request::ImportParsed { inventory, dry_run } if inventory.is_file() => {
+                self.plan_file(*inventory, dry_run).map(|(plan, report)| (plan, Some(Box::new(report))))
+            }
+            request => self.plan_and_review(request).map(|plan| (plan, None)),
+        };
+        let (mut plan, report) = match (planned, &copy) {
             (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),
             (planned, _) => planned?,
         };
@@ -185,7 +200,11 @@ impl Planner {
             self.note_sites(&request, &mut plan);
         }
         if plan.dry_run {
-            return Ok(Plan::Reply(Response::Done(self.report_dry_run(plan, is_import))));
+            let done = if is_import { differences::preview(plan, report) } else { self.report_dry_run(plan) };
+            return Ok(Plan::Reply(Response::Done(done)));
+        }
+        if let Some(report) = &report {
+            require_renames_made(report)?;
         }
         if let Some(request) = may_remove {
             // A majority must know of a removal before any value is deleted.
@@ -203,6 +222,7 @@ impl Planner {
             plan.puts.push(put_revocation(&self.values, &self.roster, &plan.message));
         }
         let mut write = self.prepare(plan)?;
+        write.response.import = report;
         if awaits_sites {
             self.await_sites(&mut write);
         }
@@ -222,29 +242,38 @@ impl Planner {
     }
 
     /// Plans what a request would write, and checks that against the limits and the user's rights.
-    fn plan_and_review(&self, request: Request) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn plan_and_review(&self, request: Request) -> Result<PlannedWrite, Refusal> {
         // Whatever an earlier release could store can be restored.
         let is_restore =
             matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
         let is_typed = !matches!(request, Request::ImportParsed { .. }) && !self.is_undo();
         let mut plan = self.plan(request)?;
+        self.check_and_review(&mut plan, is_restore, is_typed)?;
+        Ok(plan)
+    }
+
+    /// Checks a plan against the limits, unless it `is_restore`, and against the user's rights.
+    pub(crate) fn check_and_review(
+        &self,
+        plan: &mut PlannedWrite,
+        is_restore: bool,
+        is_typed: bool,
+    ) -> Result<(), Refusal> {
         self.memory.spend(footprint::of_finishing(&plan.puts, plan.dry_run))?;
         if !is_restore {
             check_capacity(&self.values, plan.stored())?;
         }
-        self.review(&mut plan)?;
-        self.complete_assignments(&mut plan, is_typed)?;
-        Ok(plan)
+        self.review(plan)?;
+        self.complete_assignments(plan, is_typed)
     }
 
     /// Returns the response to a dry run.
-    fn report_dry_run(&self, plan: PlannedWrite, is_import: bool) -> Done {
+    fn report_dry_run(&self, plan: PlannedWrite) -> Done {
         let mut changes: Vec<_> =
             if plan.is_precaution { Vec::new() } else { plan.puts.iter().filter_map(describe).collect() };
         changes.extend(plan.changes.iter().cloned());
         let mut message = plan.message.clone();
-        // An import builds its own message, and its internal values only remember the file.
-        if changes.is_empty() && !is_import {
+        if changes.is_empty() {
             if self.would_change(&plan) {
                 // Internal values, such as reservations, have no description of their own.
                 changes.push(message.clone());

@@ -1,6 +1,7 @@
 //! The collective on which the examples of one guide run: real members, and the nodes n1 to n4 in the group `rack1`.
 
 use std::io::{Read, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,6 +16,8 @@ pub(super) struct Testbed {
     members: Vec<TestMember>,
     /// The UDP address of each member.
     addresses: Vec<String>,
+    /// The address of the HTTPS API of mgt1, if the examples use it.
+    https: Option<String>,
     _bmcs: Bmcs,
     /// The working directory of the commands. It also holds the programs in `bin`.
     directory: TempDir,
@@ -35,9 +38,14 @@ impl Testbed {
             Some(2 | 3) => 3,
             _ => 1,
         };
+        let https = examples.contains("token hosts --pem").then(free_tcp_address);
         let mut members = Vec::new();
         for number in 1..=count {
-            let mut member = Plan::new(&format!("mgt{number}")).lan().prepare();
+            let mut plan = Plan::new(&format!("mgt{number}")).lan();
+            if let (1, Some(address)) = (number, &https) {
+                plan = plan.with_variable("COLLECTIVE_HTTPS", address);
+            }
+            let mut member = plan.prepare();
             symlink(&bin, member.home().join("bin")).expect("a fresh directory");
             std::fs::write(member.home().join("collective.toml"), "").expect("a fresh directory");
             member.start();
@@ -46,7 +54,7 @@ impl Testbed {
         assemble(&members[..count.min(3)]);
         define_rack(&members[0], count > 1);
         let addresses = members.iter().map(TestMember::address).collect();
-        Self { members, addresses, _bmcs: bmcs, directory }
+        Self { members, addresses, https, _bmcs: bmcs, directory }
     }
 
     /// Creates a file that a guide shows. A file in `/etc/collective` is created on every member.
@@ -114,9 +122,14 @@ impl Testbed {
             ("/usr/share/doc/collective/examples", Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples")),
         ];
         let paths = paths.into_iter().map(|(shown, actual)| (shown.to_owned(), actual.display().to_string()));
+        let paths = paths.chain(self.https.iter().map(|actual| ("mgt1:7464".to_owned(), actual.clone())));
         let addresses = (1..).zip(&self.addresses);
         paths.chain(addresses.map(|(number, actual)| (format!("10.1.0.{number}:7461"), actual.clone()))).collect()
     }
+}
+
+fn free_tcp_address() -> String {
+    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").to_string()
 }
 
 fn define_rack(member: &TestMember, has_peers: bool) {

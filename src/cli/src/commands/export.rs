@@ -7,6 +7,7 @@ mod fleet;
 pub(crate) mod formats;
 mod hosts;
 mod template;
+mod yaml;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -63,13 +64,15 @@ pub(crate) struct ExportArgs {
     stale: bool,
 }
 
-const HELP: &str = "The formats confluent, ansible and csv can be imported again with `collective node import`. The \
-     formats confluent and ansible preserve groups with their attributes, expressions, and empty values that override \
+const HELP: &str = "The formats yaml, confluent, ansible and csv can be imported again with `collective node import`. \
+     The first three preserve groups with their attributes, expressions, and empty values that override \
      inherited ones. The format csv contains the effective values of each node.";
 
 /// For whom nodes are written down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum ExportFormat {
+    /// Collective's own inventory file, to edit by hand and keep in git
+    Yaml,
     /// A Confluent dump (main.json) with all nodes and groups
     Confluent,
     /// An Ansible JSON inventory with group and host variables
@@ -114,6 +117,9 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         &[("--exact-names", args.exact_names && args.format != ExportFormat::Ansible)],
         "except for Ansible",
     )?;
+    if args.format == ExportFormat::Yaml {
+        return yaml::export(cx, args);
+    }
     let password = password(cx, args)?;
     let mut fleet = read_fleet(cx, args)?;
     if args.format == ExportFormat::Ansible {
@@ -132,6 +138,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         let text = match args.format {
             ExportFormat::Confluent => formats::pretty(&confluent::dump(&fleet, None).main),
             ExportFormat::Ansible => ansible::ansible(&fleet, args.exact_names),
+            ExportFormat::Yaml => return yaml::export(cx, args),
             ExportFormat::Csv => formats::csv(&fleet),
             ExportFormat::Prometheus => formats::prometheus(&fleet, &managers(cx, args)?),
             ExportFormat::Hosts => hosts::text(cx, &fleet)?,

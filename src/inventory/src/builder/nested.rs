@@ -28,7 +28,7 @@ impl InventoryBuilder {
                 }
             }
             Value::Sealed => self.leave_secret("vars", VAULT, place),
-            _ => self.leave_out(place, "expected a map of names to values"),
+            _ => self.leave_out_value(place, "expected a map of names to values"),
         }
     }
 
@@ -96,7 +96,7 @@ impl InventoryBuilder {
         match &*tree.open() {
             _ if self.memory.is_exhausted() => {}
             _ if depth == DEPTH_MAX => {
-                self.leave_out(at.1, format!("lists and maps are nested more than {DEPTH_MAX} levels deep"));
+                self.leave_out_value(at.1, format!("lists and maps are nested more than {DEPTH_MAX} levels deep"));
             }
             Value::Nothing => return Some("null".to_owned()),
             Value::Text(text) | Value::Plain(text) if !at.2 && secrets::is_secret(name, text) => {

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::schema;
+
 use super::NETWORKS;
 use super::layers::{Layers, Path};
 use crate::tree::Tree;
@@ -89,7 +91,10 @@ fn primary_network(node: &str, layers: &Layers<'_>) -> Option<(String, String)> 
     if chosen.is_some() {
         layers.mark_used(PRIMARY);
     }
-    let name = chosen.as_ref().or_else(|| names.first())?;
+    // Older releases mark the network itself.
+    let is_marked =
+        |name: &&String| networks.below(name).text("primary").and_then(|it| schema::boolean(&it)) == Some(true);
+    let name = chosen.as_ref().or_else(|| names.iter().find(is_marked)).or_else(|| names.first())?;
     let network = networks.below(name);
     let has_address = ["ipaddr", "ipaddr6", "ip6addr"].iter().any(|key| network.peek(key).is_some());
     if name == "default" || names.len() == 1 || !has_address {
@@ -165,7 +170,7 @@ fn add_disks(layers: &Layers<'_>, attributes: &mut Attributes) {
 }
 
 fn is_off(layers: &Layers<'_>, key: &str) -> bool {
-    layers.peek(key).is_some_and(|text| collective_nodes::schema::boolean(&text) == Some(false))
+    layers.peek(key).is_some_and(|text| schema::boolean(&text) == Some(false))
 }
 
 /// Marks the settings of a network that need no attribute of their own.

@@ -30,7 +30,7 @@ impl Formula {
             }
         })?;
         let expression = pattern.is_none_or(takes_numbers_in_order).then(|| expression(template)).flatten();
-        let expression = expression.or_else(|| replacement(pattern?, template));
+        let expression = expression.or_else(|| replacement(pattern?, template)).or_else(|| affixes(pattern?, template));
         Some(expression.map_or(Self::Other, Self::Expression))
     }
 }
@@ -81,11 +81,25 @@ fn replacement(pattern: &str, template: &str) -> Option<String> {
     let letters = pattern.strip_prefix('^')?.replace("[0-9]", "\\d").strip_suffix("(\\d+)$")?.to_owned();
     let template = template.replace("($1)", "$1");
     let (before, behind) = template.split_once("$1")?;
-    let is_plain =
-        |text: &str| text.chars().all(|sign| sign.is_ascii_alphanumeric() || matches!(sign, '-' | '.' | '_'));
     let is_prefix = !letters.is_empty() && letters.chars().all(|letter| letter.is_ascii_alphabetic());
     (is_prefix && is_plain(before) && is_plain(behind))
         .then(|| format!("{{node.replace('{letters}','{before}')}}{behind}"))
+}
+
+/// Returns the expression for the whole name with text around it: `|\z|-imm|` or `|(.*)|($1)-imm|`.
+fn affixes(pattern: &str, template: &str) -> Option<String> {
+    let template = template.replace("($1)", "$1");
+    let (before, behind) = match pattern {
+        "$" | "\\z" | "\\Z" => ("", &*template),
+        "^" | "\\A" => (&*template, ""),
+        _ if ["(.*)", "(.+)", "(\\S+)"].contains(&pattern.trim_matches(['^', '$'])) => template.split_once("$1")?,
+        _ => return None,
+    };
+    (is_plain(before) && is_plain(behind)).then(|| format!("{before}{{node}}{behind}"))
+}
+
+fn is_plain(text: &str) -> bool {
+    text.chars().all(|sign| sign.is_ascii_alphanumeric() || matches!(sign, '-' | '.' | '_'))
 }
 
 /// Returns the length of the text up to the parenthesis that closes the first one.
@@ -105,6 +119,10 @@ mod tests {
     #[test]
     fn a_formula_becomes_an_expression_with_the_same_meaning() {
         for (formula, expression) in [
+            ("|(.*)|($1)-bmc|", "{node}-bmc"),
+            ("|\\z|-imm|", "{node}-imm"),
+            ("/$/-imm/", "{node}-imm"),
+            ("|^|bmc-|", "bmc-{node}"),
             ("|10.1.0.($1)|", "10.1.0.{n1}"),
             ("|\\D+(\\d+)|10.0.0.($1+100)|", "10.0.0.{n1+100}"),
             ("|\\D+(\\d+)\\D+(\\d+).*$|10.0.$1.($2)|", "10.0.{n1}.{n2}"),
@@ -115,7 +133,7 @@ mod tests {
         ] {
             assert_eq!(Formula::read(formula), Some(Formula::Expression(expression.to_owned())), "{formula}");
         }
-        for formula in ["|(.*)|($1)-bmc|", "|\\w+(\\d+)|10.0.0.$1|", "|rack2(\\d+)|10.0.0.($1)|", "|n(\\d+)|{$1}|"] {
+        for formula in ["|(.)|($1)-bmc|", "|\\w+(\\d+)|10.0.0.$1|", "|rack2(\\d+)|10.0.0.($1)|", "|n(\\d+)|{$1}|"] {
             assert_eq!(Formula::read(formula), Some(Formula::Other), "{formula}");
         }
         for plain in ["/node([0-9]+)$/rack(($1-1)/24+1)/", "10.0.0.1", "/opt/x/", "/opt/a/b/", "|a|", "|", "", "a|b|c"]

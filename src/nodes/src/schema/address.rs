@@ -214,7 +214,10 @@ pub fn hardware_addresses(value: &str) -> Vec<String> {
 
 /// Returns a MAC address in the usual notation, `52:54:00:12:34:56`; none if the text is not one.
 pub fn hardware_address(text: &str) -> Option<String> {
-    let digits: String = text.trim().chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
+    // `ibstat` prints an InfiniBand GUID as one hexadecimal number.
+    let text = text.trim();
+    let text = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).filter(|it| it.len() == 16).unwrap_or(text);
+    let digits: String = text.chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
     let is_one = matches!(digits.len(), 12 | 16 | 40) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     let pairs = || digits.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_lowercase());
     is_one.then(|| pairs().collect::<Vec<_>>().join(":"))

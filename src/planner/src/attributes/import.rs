@@ -1,12 +1,17 @@
 //! Plans an inventory import. It is validated as a whole before any of it is written.
 
+pub(crate) mod differences;
+mod removals;
+pub(crate) mod renames;
+mod scope;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Refusal, Right};
+use collective_api::{ImportReport, Refusal, Right, WARNING_PREFIX};
 use collective_db::{Entity, Put};
 use collective_import::{Inventory, Replace};
-use collective_nodes::attributes::{EVERYTHING, PRESENT, Source, effective};
-use collective_nodes::schema::{self, MANAGER};
+use collective_nodes::attributes::{EVERYTHING, Owner, PRESENT, Source, effective};
+use collective_nodes::schema::{self, CANDIDATES, INDEX, MANAGER};
 use collective_nodes::secrets;
 use collective_types::count::{count, tally};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
@@ -15,6 +20,8 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::attributes::boot_columns::notes_on_boot_columns;
 use crate::attributes::credentials::Replay;
 use crate::attributes::import_candidates::ForeignCandidates;
+use crate::attributes::observed::{is_bmc_record, is_observed, numbers_nodes};
+use crate::deployment::{PROFILE, value_of};
 use crate::lookups::some_of;
 use crate::placement::manager_records::put_record;
 use crate::planner::Planner;
@@ -115,7 +122,8 @@ struct Skipped {
 }
 
 impl Skipped {
-    fn notes(self) -> Vec<String> {
+    /// Returns the notes, and adds those about invalid values to `dropped`.
+    fn notes(self, dropped: &mut Vec<String>) -> Vec<String> {
         let dynamic = |group| format!("no node is added to the group {group}: it is defined by a noderange");
         let mut notes: Vec<_> = self.dynamic_groups.into_iter().map(dynamic).collect();
         if !self.kept_groups.is_empty() {
@@ -131,88 +139,240 @@ impl Skipped {
             let more = owners.len().saturating_sub(OWNERS_LISTED_MAX);
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             let owners = owners[..owners.len().min(OWNERS_LISTED_MAX)].join(", ");
-            notes.push(format!("{attribute}={value}: skipped for {owners}{more}: {why}"));
+            let note = format!("{attribute}={value}: skipped for {owners}{more}: {why}");
+            // The manager may be a server of another collective, which is no mistake in the file.
+            if attribute.as_str() != MANAGER {
+                dropped.push(note.clone());
+            }
+            notes.push(note);
         }
         notes
     }
 }
 
 impl Planner {
+    /// Plans and reviews the import of a user's file, with its renames and removals.
+    pub(crate) fn plan_file(
+        &self,
+        mut inventory: Inventory,
+        dry_run: bool,
+    ) -> Result<(PlannedWrite, ImportReport), Refusal> {
+        // Even a comparison would confirm a guessed secret.
+        let is_check = dry_run && inventory.is_check;
+        if is_check && !self.has_right(&Right::Secrets) {
+            inventory.leave_secrets();
+        }
+
+        // These depend on all nodes of the file, so they precede any step that leaves some out.
+        let earlier = self.earlier_scope(&inventory);
+        let covered = self.find_covered(&inventory, &earlier)?;
+        let renames = self.take_renames(&mut inventory, &covered.missing)?;
+        let mut report = ImportReport { renames, ..ImportReport::default() };
+        self.decide_removal(&mut inventory, &covered, &mut report, dry_run)?;
+        let scope = self.record_scope(&inventory, &earlier, &report.removed_nodes);
+        inventory.scope.extend(earlier);
+
+        let pruned = self.owners_to_prune(&inventory, &covered);
+        let mut plan = self.plan_inventory(&mut inventory, pruned.as_ref(), dry_run)?;
+        plan.message = outcome(&plan, &report);
+        self.add_removal(&report, &mut plan)?;
+        if plan.puts.is_empty() {
+            plan.unreported.extend(scope);
+        } else {
+            plan.bookkeeping.extend(scope);
+        }
+
+        report.dropped = inventory.dropped;
+        report.secrets_not_compared = inventory.secrets_not_compared;
+        if is_check {
+            self.finish_check(&mut plan, &mut report)?;
+        } else {
+            self.check_and_review(&mut plan, false, false)?;
+        }
+        Ok((plan, report))
+    }
+
+    /// Plans a restore or an undo.
     pub(crate) fn plan_import(&self, mut inventory: Inventory, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        if !inventory.is_undo() {
+            inventory.note_doubles(&self.values, &inventory.renames(&self.values));
+        }
+        self.plan_inventory(&mut inventory, None, dry_run)
+    }
+
+    /// Plans the definitions and values of an inventory. If `pruned` is given, only those nodes and groups lose values.
+    fn plan_inventory(
+        &self,
+        inventory: &mut Inventory,
+        pruned: Option<&BTreeSet<Owner>>,
+        dry_run: bool,
+    ) -> Result<PlannedWrite, Refusal> {
         let members: BTreeSet<MemberName> = self.roster.members().map(|member| member.name.clone()).collect();
         inventory.name_candidates(&members);
-        if inventory.skip_unreachable {
-            let skipped: BTreeSet<_> =
-                inventory.named_nodes().filter(|node| self.is_unreachable(node)).cloned().collect();
-            inventory.leave_nodes(&skipped);
-            let names = some_of(&Vec::from_iter(skipped.iter().cloned()));
-            inventory
-                .warnings
-                .extend((!skipped.is_empty()).then(|| format!("! left out because of a partition: {names}")));
+        self.leave_unreachable(inventory);
+        let all = self.count_imported(inventory);
+        let mut plan = self.begin_import(inventory, &all, dry_run);
+
+        let foreign_candidates = ForeignCandidates::take_from(inventory, &members);
+        let is_covered = |owner: &Owner| pruned.is_none_or(|pruned| pruned.contains(owner));
+        inventory.clear_what_left(&self.values, &is_covered, &|owner, name| self.survives_pruning(owner, name));
+        let mut skipped =
+            Skipped { dynamic_groups: inventory.leave_dynamic_groups(&self.values), ..Skipped::default() };
+        if inventory.is_file() {
+            inventory.leave_unchanged(&self.values);
+            plan.notes.extend(self.leave_observed(inventory));
         }
-        let stored = &self.values;
+        self.plan_parts(inventory, &members, &mut plan, &mut skipped)?;
+
+        let (source, replay) = match (inventory.is_file(), inventory.is_undo()) {
+            (true, _) => (ValueSource::File, Replay::Import),
+            (_, true) => (ValueSource::Past, Replay::Undo),
+            _ => (ValueSource::Past, Replay::Restore),
+        };
+        self.keep_credentials(&mut plan, replay)?;
+        self.complete(&mut plan, source)?;
+
+        if !changes_values(&plan) {
+            let would = if dry_run { "nothing would change" } else { "nothing changed" };
+            plan.message = format!("{would}: {all} are unchanged");
+        }
+        plan.notes.extend(skipped.notes(&mut inventory.dropped));
+        plan.notes.extend(foreign_candidates.notes(&self.values, &plan.puts));
+        // An undo builds its own message.
+        if !inventory.is_undo() {
+            let mut changed = Changed::default();
+            changed.add(&plan.puts, &self.values);
+            plan.notes.extend(changed.notes(dry_run));
+        }
+        Ok(plan)
+    }
+
+    /// Returns whether the user has a right for all nodes.
+    fn has_right(&self, right: &Right) -> bool {
+        self.person().is_none_or(|person| has_right(&self.values, person, right))
+    }
+
+    /// Removes the nodes that cannot be written because of a partition, if the user has asked for that.
+    fn leave_unreachable(&self, inventory: &mut Inventory) {
+        if !inventory.skip_unreachable {
+            return;
+        }
+        let skipped: BTreeSet<_> = inventory.named_nodes().filter(|node| self.is_unreachable(node)).cloned().collect();
+        if !skipped.is_empty() {
+            inventory.leave_nodes(&skipped);
+            let names = some_of(&Vec::from_iter(skipped));
+            inventory.warnings.push(format!("! left out because of a partition: {names}"));
+        }
+    }
+
+    /// Counts the nodes and groups of an inventory, as in `2 nodes and 1 group`.
+    fn count_imported(&self, inventory: &Inventory) -> String {
         let is_imported = |group: &&GroupName| {
-            group.as_str() != EVERYTHING && (inventory.replace != Replace::Nodes || !stored.group_exists(group))
+            group.as_str() != EVERYTHING && (inventory.replace != Replace::Nodes || !self.values.group_exists(group))
         };
         let groups = inventory.groups.iter().filter(is_imported).count();
-        let all = format!("{} and {}", count(inventory.nodes.len(), "node"), count(groups, "group"));
-        let mut counts = all.clone();
+        format!("{} and {}", count(inventory.nodes.len(), "node"), count(groups, "group"))
+    }
+
+    /// Returns a plan with the message, the notes on the file, and the rights that the file grants. `all` counts the
+    /// nodes and groups of the file.
+    fn begin_import(&self, inventory: &mut Inventory, all: &str, dry_run: bool) -> PlannedWrite {
+        let mut counts = all.to_owned();
         if inventory.new_only {
-            let groups = inventory.groups.iter().filter(|group| !stored.group_exists(group)).count();
-            let left = inventory.leave_existing(stored);
-            inventory
-                .warnings
-                .extend((left > 0).then(|| format!("skipped because they already exist: {}", count(left, "node"))));
+            let groups = inventory.groups.iter().filter(|group| !self.values.group_exists(group)).count();
+            let left = inventory.leave_existing(&self.values);
+            if left > 0 {
+                inventory.warnings.push(format!("skipped because they already exist: {}", count(left, "node")));
+            }
             counts = format!("{} and {}", count(inventory.nodes.len(), "node"), count(groups, "group"));
         }
-        let (import, imported) = match inventory.replace {
-            Replace::Nothing => ("import", "imported"),
-            Replace::Nodes | Replace::All => ("restore", "restored"),
-        };
-        let is_import = inventory.replace == Replace::Nothing && !inventory.read_as.is_empty();
-        let is_undo = inventory.is_undo();
-        let source =
-            if is_undo || inventory.replace != Replace::Nothing { ValueSource::Past } else { ValueSource::File };
-        // An undo builds its own message.
-        let mut changed = (is_import || inventory.replace != Replace::Nothing && !is_undo).then(Changed::default);
-        let message = match inventory.message.take() {
+
+        let is_restore = inventory.replace != Replace::Nothing;
+        let (import, imported) = if is_restore { ("restore", "restored") } else { ("import", "imported") };
+        let message = match &inventory.message {
             Some(message) if dry_run => format!("would undo: {message}"),
-            Some(message) => message,
+            Some(message) => message.clone(),
             None if dry_run => format!("would {import} {counts}"),
             None => format!("{counts} {imported}"),
         };
-        let mut plan = PlannedWrite {
-            message,
-            is_undo,
-            notes: collective_import::reading_notes(&inventory)
-                .into_iter()
-                .chain(if is_import { notes_on_boot_columns(&inventory) } else { Vec::new() })
-                .chain(inventory.skipped_note())
-                .chain(inventory.warnings.iter().cloned())
-                .collect(),
-            dry_run,
-            ..PlannedWrite::default()
-        };
-        let roles = std::mem::take(&mut inventory.roles);
-        if self.person().is_none_or(|person| has_right(&self.values, person, &Right::All)) {
-            let (puts, notes) = self.plan_roles(&roles);
+        let mut plan = PlannedWrite { message, dry_run, is_undo: inventory.is_undo(), ..PlannedWrite::default() };
+
+        plan.notes = collective_import::reading_notes(inventory);
+        // These notes help with the mapping of columns.
+        if inventory.is_file() && !inventory.is_check && !inventory.is_complete() {
+            plan.notes.extend(notes_on_boot_columns(inventory));
+        }
+        plan.notes.extend(inventory.skipped_note());
+        plan.notes.append(&mut inventory.warnings);
+        if inventory.secrets_not_compared > 0 {
+            let secrets = count(inventory.secrets_not_compared, "secret");
+            plan.notes
+                .push(format!("{WARNING_PREFIX}{secrets} not compared, because that requires the right `secrets`"));
+        }
+
+        if self.has_right(&Right::All) {
+            let (puts, notes) = self.plan_roles(&inventory.roles);
             plan.puts.extend(puts);
             plan.notes.extend(notes);
-        } else if !roles.is_empty() {
+        } else if !inventory.roles.is_empty() {
             plan.notes.push("users and their roles are skipped: importing them requires the right `all`".to_owned());
         }
-        plan.notes.extend(self.notes_on_namesakes(&inventory));
-        let foreign_candidates = ForeignCandidates::take_from(&mut inventory, &members);
-        let scope = self.extend_scope(&mut inventory);
-        inventory.clear_what_left(stored);
-        let (groups, mut skipped) = (inventory.groups.clone(), Skipped::default());
+        plan.notes.extend(self.notes_on_namesakes(inventory));
+        plan
+    }
+
+    /// Returns whether a value stays although the file lacks it.
+    fn survives_pruning(&self, owner: &Owner, attribute: &str) -> bool {
+        match owner {
+            _ if is_bmc_record(attribute) => true,
+            Owner::Node(node) => is_observed(&self.values, node, attribute),
+            // Collective sets these itself. Without the candidates, no node would have a manager.
+            Owner::Group(group) if group.as_str() == EVERYTHING => {
+                attribute == CANDIDATES || (attribute == INDEX && numbers_nodes(&self.values))
+            }
+            Owner::Group(_) => false,
+        }
+    }
+
+    /// Removes the values that would overwrite observed ones. Returns a note if a node runs another profile.
+    fn leave_observed(&self, inventory: &mut Inventory) -> Option<String> {
+        let mut other_profile = Vec::new();
+        for (owner, values) in &mut inventory.assignments {
+            let Owner::Node(node) = owner else { continue };
+            for (name, value) in values.extract_if(.., |(name, _)| is_observed(&self.values, node, name.as_str())) {
+                if name.as_str() == PROFILE && value != value_of(&self.values, node, PROFILE) {
+                    other_profile.push(node.clone());
+                }
+            }
+        }
+
+        if other_profile.is_empty() {
+            return None;
+        }
+        let nodes = some_of(&other_profile);
+        Some(format!(
+            "! the file has another {PROFILE} for {nodes}, but a deployed node keeps its own; to change it: collective \
+             deploy NODES PROFILE"
+        ))
+    }
+
+    /// Moves the values of an inventory into a plan, a few nodes at a time.
+    fn plan_parts(
+        &self,
+        inventory: &mut Inventory,
+        members: &BTreeSet<MemberName>,
+        plan: &mut PlannedWrite,
+        skipped: &mut Skipped,
+    ) -> Result<(), Refusal> {
+        let groups = inventory.groups.clone();
         while let Some(mut part) = inventory.take_part(PART_NODES) {
             if !inventory.strict {
-                for (value, owners) in part.remove_unknown_managers(&members) {
+                for (value, owners) in part.remove_unknown_managers(members) {
                     skipped.managers.entry(value).or_default().extend(owners);
                 }
             }
-            let puts = self.plan_part(part, &groups, &mut plan, &mut skipped)?;
+            let puts = self.plan_part(part, &groups, plan, skipped)?;
+
             // The values are moved out of the inventory, so only the list itself needs more memory.
             if plan.puts.len() + puts.len() > plan.puts.capacity() {
                 let more = puts.len() + plan.puts.len() / 8;
@@ -221,25 +381,7 @@ impl Planner {
             }
             plan.puts.extend(puts);
         }
-        let replay = match source {
-            _ if is_undo => Replay::Undo,
-            ValueSource::Past => Replay::Restore,
-            _ => Replay::Import,
-        };
-        self.keep_credentials(&mut plan, replay)?;
-        self.complete(&mut plan, source)?;
-        changed.iter_mut().for_each(|changed| changed.add(&plan.puts, stored));
-        if plan.puts.is_empty() || (dry_run && plan.puts.iter().all(|put| describe(put).is_none())) {
-            let would = if dry_run { "nothing would change" } else { "nothing changed" };
-            plan.message = format!("{would}: {all} are unchanged");
-        }
-        if !plan.puts.is_empty() {
-            plan.bookkeeping.extend(scope);
-        }
-        plan.notes.extend(skipped.notes());
-        plan.notes.extend(foreign_candidates.notes(stored, &plan.puts));
-        plan.notes.extend(changed.map(|changed| changed.notes(dry_run)).unwrap_or_default());
-        Ok(plan)
+        Ok(())
     }
 
     /// Returns the puts of one part of an inventory. `groups` are those of the whole inventory.
@@ -251,7 +393,6 @@ impl Planner {
         skipped: &mut Skipped,
     ) -> Result<Vec<Put>, Refusal> {
         let (stored, sealer) = (&self.values, self.sealer());
-        skipped.dynamic_groups.extend(part.leave_dynamic_groups(stored));
         skipped.kept_groups.extend(part.leave_existing_groups(stored));
         let keys = sealer.keyring();
         let changes =
@@ -293,15 +434,35 @@ impl Planner {
     /// Returns a note for each name that both a node and a group have. Those within the inventory were reported when it
     /// was read.
     fn notes_on_namesakes(&self, inventory: &Inventory) -> Vec<String> {
-        let nodes = inventory.nodes.keys().filter(|node| {
-            GroupName::new(node.as_str())
-                .is_ok_and(|name| !inventory.groups.contains(&name) && self.values.group_exists(&name))
+        let nodes = self.values.groups().filter(|group| {
+            !inventory.groups.contains(*group)
+                && NodeName::new(group.as_str()).is_ok_and(|name| inventory.nodes.contains_key(&name))
         });
         let groups = inventory.groups.iter().filter(|group| {
             NodeName::new(group.as_str())
                 .is_ok_and(|name| !inventory.nodes.contains_key(&name) && self.values.node_exists(&name))
         });
-        let names = nodes.map(NodeName::as_str).chain(groups.map(GroupName::as_str));
+        let names = nodes.chain(groups).map(GroupName::as_str);
         names.map(collective_import::shared_name_note).collect()
     }
+}
+
+fn changes_values(plan: &PlannedWrite) -> bool {
+    plan.puts.iter().any(|put| !plan.dry_run || describe(put).is_some())
+}
+
+/// Returns the message of an import, given the plan of its values.
+fn outcome(plan: &PlannedWrite, report: &ImportReport) -> String {
+    let would = if plan.dry_run { "would be " } else { "" };
+    let mut parts = Vec::new();
+    if !report.renames.is_empty() {
+        parts.push(format!("{} {would}renamed", count(report.renames.len(), "node")));
+    }
+    if changes_values(plan) || (report.renames.is_empty() && !report.has_removals()) {
+        parts.push(plan.message.clone());
+    }
+    if report.has_removals() {
+        parts.push(format!("{} {would}removed", report.count_removed()));
+    }
+    parts.join("; ")
 }

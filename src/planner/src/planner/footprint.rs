@@ -1,7 +1,7 @@
 //! Estimates how many bytes the steps of planning a write allocate. `tests/system/limits.py` checks that they
 //! are high enough.
 
-use collective_db::Put;
+use collective_db::{Put, Values};
 use collective_import::Inventory;
 use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{Assignment, Owner, Source};
@@ -12,6 +12,8 @@ const DRAFTED_VALUE_BYTES: usize = 260;
 const STORED_PUT_BYTES: usize = 130;
 /// The size of a put as a line in the output of a dry run.
 const DESCRIBED_PUT_BYTES: usize = 70;
+/// A difference in the response to a check, and its JSON, without its text.
+const DIFFERENCE_BYTES: usize = 600;
 
 /// Estimates the puts for assignments to nodes or groups.
 pub(crate) fn of_assignments(stored: &impl Source, owners: &[Owner], assignments: &[Assignment]) -> usize {
@@ -47,6 +49,12 @@ pub(crate) fn of_removal(stored: &impl Source, owners: &[Owner]) -> usize {
 pub(crate) fn of_inventory(inventory: &Inventory) -> usize {
     let values = inventory.assignments.values().flatten().map(|(_, value)| size_of::<Put>() + value.len());
     inventory.nodes.len() * DRAFTED_VALUE_BYTES + values.sum::<usize>()
+}
+
+/// Estimates the differences that a check lists for these puts.
+pub(crate) fn of_differences(stored: &Values, puts: &[Put]) -> usize {
+    let old = |put: &Put| stored.get(&put.entity, &put.attribute).map_or(0, str::len);
+    of_finishing(puts, true) + puts.iter().map(|put| DIFFERENCE_BYTES + 2 * old(put)).sum::<usize>()
 }
 
 /// Estimates the review of puts, and their conversion to a response or to changes.

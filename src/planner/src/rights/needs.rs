@@ -189,6 +189,9 @@ impl Held<'_> {
             Request::PlanUndo { .. } | Request::Undo { .. } => somewhere(Edit, "undo changes"),
             // The review decides by the settings that would change.
             Request::RestoreSettings { .. } => somewhere(Edit, "restore settings"),
+            // Every user may read what a check compares, once the planner has removed the secrets.
+            Request::Import(import) if import.dry_run && import.reading.is_check() => somewhere(Look, "check files"),
+            Request::ImportParsed { inventory, dry_run: true } if inventory.is_check => somewhere(Look, "check files"),
             Request::Import(_) => somewhere(Edit, "import nodes"),
             Request::ImportParsed { inventory, .. } => {
                 somewhere(Edit, "import nodes")?;

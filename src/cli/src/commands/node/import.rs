@@ -1,27 +1,28 @@
 //! `collective node import`: previews how an inventory file is interpreted, and sends it to the daemon.
 
 mod ansible_vars;
+mod apply;
+mod confirmation;
 mod corrections;
 mod includes;
 mod preview;
 mod progress;
-mod prune;
-mod renames;
 pub(crate) mod summary;
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use collective_api::text::undo_note;
-use collective_api::{Done, ErrorCode, Import, Request, Response};
+use collective_api::{AttributeEffect, Done, ErrorCode, Import, Response, ValueChange};
 use collective_inventory::{
     DumpKey, DumpKeyError, FileFormat, Inventory, Reading, WarningKinds, read_classified, reading_notes,
 };
+use collective_types::count::count;
 use collective_types::memory::Allowance;
+use collective_types::name::NodeName;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
@@ -29,15 +30,11 @@ use self::corrections::Corrections;
 use self::progress::Progress;
 use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::options::Format;
-use crate::timeouts::BULK_TIMEOUT;
-use crate::unreachable::with_skip_hint;
-use crate::warnings::confirm_warnings;
+use crate::text::shown;
 
 const TAR_MAGIC_AT: usize = 257;
 const GNU_TAR_MAGIC: &[u8] = b"ustar  \0";
 
-/// How long the requests that prepare an import may take.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of an inventory in bytes: what the daemon accepts, minus the quoting.
 const IMPORT_BYTES_MAX: u64 = 47 << 20;
 /// How many warnings a terminal shows without -v.
@@ -80,7 +77,7 @@ pub(crate) struct ImportArgs {
     /// Leave out the nodes of unreachable sites, instead of failing
     #[arg(long)]
     skip_unreachable: bool,
-    /// Remove the nodes, memberships and values that left the file, within its groups or within this noderange
+    /// Remove the nodes, memberships and values that left the file, or only the nodes within this noderange
     #[arg(long, value_name = "NODERANGE", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     prune: Option<String>,
     /// Accept the detected column mapping, and rename and remove nodes without confirmation
@@ -95,7 +92,7 @@ pub(crate) struct ImportArgs {
     /// Show what would change without changing anything
     #[arg(long, default_value_if("check", "true", "true"))]
     dry_run: bool,
-    /// Like --dry-run --strict, but exit with 1 if the database differs from the file
+    /// List the differences between the database and the file, and exit with 1 if there are any; needs only `look`
     #[arg(long)]
     check: bool,
     /// File with the password of a Confluent dump [default: prompt if needed]
@@ -106,8 +103,8 @@ pub(crate) struct ImportArgs {
 const HELP: &str =
     "The import first shows the column mapping (-v shows all columns) and, on a terminal, asks for confirmation if it \
     had to guess. It defines nodes and groups and sets attributes; it removes nothing without --prune. A known \
-    machine under a new name is offered as a rename. Invalid names and values are skipped with a warning. Values that \
-    look like secrets are stored encrypted and shown as ********.
+    machine under a new name is offered as a rename. Invalid names and values are skipped, and the import then \
+    exits with 1. Values that look like secrets are stored encrypted and shown as ********.
 
 For Ansible, import the output of `ansible-inventory --list --export`. Without --export, group variables are copied \
     to every host, so later changes to a group do not affect its nodes.";
@@ -116,6 +113,8 @@ For Ansible, import the output of `ansible-inventory --list --export`. Without -
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum ImportArg {
+    /// Collective's own inventory file, marked by `collective: 1`
+    Yaml,
     /// An Ansible inventory in YAML or INI, or the output of `ansible-inventory --list --export`
     Ansible,
     /// A table with any common delimiter, or aligned with spaces
@@ -139,6 +138,7 @@ enum ImportArg {
 impl From<ImportArg> for FileFormat {
     fn from(format: ImportArg) -> Self {
         match format {
+            ImportArg::Yaml => Self::Yaml,
             ImportArg::Ansible => Self::Ansible,
             ImportArg::Csv => Self::Csv,
             ImportArg::Excel => Self::Excel,
@@ -159,13 +159,48 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     cx.guard_change(args.prune.as_deref().unwrap_or_default())?;
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
+    let mut import = request_for(cx, args, &file, &corrections)?;
+
+    // Only the daemon reads the file of a check, which halves its cost.
+    let needs_reading = !args.check || cx.verbose || args.save_reading.is_some() || ansible_vars::may_exist(args);
+    let review = if needs_reading { review(cx, args, &file, &import, corrections)? } else { Review::default() };
+    if !args.yes && !args.dry_run && can_ask(cx, args) {
+        confirmation::confirm_preview(cx, args, &mut import)?;
+    }
+
+    let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
+    let progress = is_shown.then(|| Progress::start(cx, review.nodes, args.dry_run, file.display().to_string()));
+    let done = apply::send(cx, import);
+    drop(progress);
+    let mut done = done?;
+
+    if is_shown {
+        done.notes.retain(|note| !review.shown_notes.contains(note));
+    }
+    if let Some(unread) = review.unread_variables {
+        if unread.are_dropped {
+            done.import.get_or_insert_default().dropped.push(unread.warning.clone());
+        }
+        done.notes.push(unread.warning);
+    }
+    print_result(cx, args, done, is_shown && review.has_invalid_entries)
+}
+
+/// Reads the file, and returns the request that imports it.
+fn request_for(
+    cx: &mut Context<'_, '_>,
+    args: &ImportArgs,
+    file: &Path,
+    corrections: &Corrections,
+) -> Result<Import, Failure> {
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };
-    let bytes = includes::resolve(&file, cx.read_bytes(&file, IMPORT_BYTES_MAX)?);
+    let bytes = includes::resolve(file, cx.read_bytes(file, IMPORT_BYTES_MAX)?);
     if bytes.get(TAR_MAGIC_AT..).is_some_and(|rest| rest.starts_with(GNU_TAR_MAGIC)) {
         let message = format!("{} is a tar file, not an inventory", file.display());
         let hint = "for a backup: collective restore FILE; for an OS image: collective os import NAME FILE";
         return Err(refuse(ErrorCode::BadData, message, hint));
     }
+
     // Text is sent as it is, unless its quotes and line ends would take more space than base64.
     let quoting = bytes.iter().filter(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | b'\t')).count();
     let text = if quoting > bytes.len() / 4 {
@@ -175,6 +210,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     };
     let base64 = text.is_err();
     let document = text.unwrap_or_else(|bytes| BASE64.encode(&bytes));
+
+    // A dry run at a terminal shows the renames that the import would offer.
+    let accepts_renames = args.yes || (args.dry_run && can_ask(cx, args));
     let reading = Reading {
         format: corrections.format.map(Into::into),
         file: file.file_name().filter(|name| *name != "-").map(|name| name.to_string_lossy().into_owned()),
@@ -184,87 +222,106 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         part: corrections.part.clone(),
         new_only: args.new_only,
         skip_unreachable: args.skip_unreachable,
-        regroup: args.prune.is_some(),
-        prune_groups: prune::named_groups(args),
+        check: args.check,
+        prune: args.prune.is_some(),
+        prune_nodes: args.prune.clone().filter(|noderange| !noderange.is_empty()),
+        yes: args.yes && args.prune.is_some(),
+        anyway: args.anyway,
+        rename: accepts_renames.then_some(true),
         base64,
         strict: args.strict,
         key,
         ..Reading::default()
     };
-    let mut import = Import { dry_run: args.dry_run, ..Import::new(reading, document) };
+    Ok(Import { dry_run: args.dry_run, ..Import::new(reading, document) })
+}
+
+/// What the command line has found in a file before it is sent.
+#[derive(Default)]
+struct Review {
+    /// The notes of the response that would only repeat what was shown.
+    shown_notes: Vec<String>,
+    has_invalid_entries: bool,
+    unread_variables: Option<ansible_vars::Unread>,
+    nodes: BTreeSet<NodeName>,
+}
+
+/// Shows how the file is read, and asks for a confirmation if that involves guesses.
+fn review(
+    cx: &mut Context<'_, '_>,
+    args: &ImportArgs,
+    file: &Path,
+    import: &Import,
+    corrections: Corrections,
+) -> Result<Review, Failure> {
     // If it cannot be read, the daemon refuses it, too, and says why.
-    let (mut shown_notes, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
-    let mut has_invalid_entries = false;
-    let mut left_out = None;
-    let mut nodes = BTreeSet::new();
-    if let Ok((inventory, kinds)) = read_classified(&import, &Allowance::default()) {
-        shown_notes = show(cx, args, &file, &inventory, &kinds)?;
-        left_out = ansible_vars::check(args, &inventory, &import.document)?;
-        if let Some(warning) = &left_out {
-            cx.warn(warning)?;
-        }
-        has_invalid_entries = kinds.has_invalid_entries;
-        // A `reading` file may apply to several inventories, but command-line options are meant for this one.
-        let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
-        let mut typed = columns.chain(args.group_by.iter().map(|word| (word.as_str(), "--group-by")));
-        if let Some((message, flag)) = typed.find_map(|(name, flag)| Some((inventory.absent.get(name.trim())?, flag))) {
-            return Err(refuse(ErrorCode::BadData, message, format!("nothing was imported; correct {flag}")));
-        }
-        if let Some(path) = &args.save_reading {
-            corrections.save(cx, path, &inventory)?;
-        }
-        let is_guess = !inventory.guesses.is_empty() || inventory.columns.iter().any(|column| column.is_guess);
-        let asks = (is_guess || inventory.is_misnamed) && !args.yes && !args.dry_run && !cx.quiet;
-        if asks && can_ask(cx, args) && !confirm(cx, args, "Import with this mapping?")? {
-            let hint = "adjust the mapping with --column, --part or --format, or accept it with -y";
-            return Err(refuse(ErrorCode::NeedsForce, "nothing was imported", hint));
-        }
-        let mut missing = prune::Missing::of(cx, args, &inventory)?;
-        renames = renames::plan(cx, args, &inventory, &missing.nodes)?;
-        missing.nodes.retain(|node| renames.iter().all(|rename| rename.from != *node));
-        gone = prune::plan(cx, args, &inventory, missing)?;
-        nodes = inventory.nodes.into_keys().collect();
+    let Ok((inventory, kinds)) = read_classified(import, &Allowance::default()) else { return Ok(Review::default()) };
+    let shown_notes = show(cx, args, file, &inventory, &kinds)?;
+    let unread_variables = ansible_vars::check(args, &inventory, &import.document)?;
+    if let Some(unread) = &unread_variables {
+        cx.warn(&unread.warning)?;
     }
-    if !args.dry_run {
-        renames::apply(cx, &renames)?;
-    } else {
-        import.reading.stored_names = renames.iter().map(|rename| (rename.to.clone(), rename.from.clone())).collect();
+
+    // A `reading` file may apply to several inventories, but command-line options are meant for this one.
+    let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
+    let mut typed = columns.chain(args.group_by.iter().map(|word| (word.as_str(), "--group-by")));
+    if let Some((message, flag)) = typed.find_map(|(name, flag)| Some((inventory.absent.get(name.trim())?, flag))) {
+        return Err(refuse(ErrorCode::BadData, message, format!("nothing was imported; correct {flag}")));
     }
-    let request = Request::Import(import);
-    if !args.yes {
-        confirm_warnings(cx, &request, IMPORT_TIMEOUT)?;
+    if let Some(path) = &args.save_reading {
+        corrections.save(cx, path, &inventory)?;
     }
-    let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
-    let progress = is_shown.then(|| Progress::start(cx, nodes, args.dry_run, file.display().to_string()));
-    let answer = cx.request(&request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure));
-    drop(progress);
-    let mut done = Done::try_from(answer?)?;
-    if is_shown {
-        done.notes.retain(|note| !shown_notes.contains(note));
+
+    let is_guess = !inventory.guesses.is_empty() || inventory.columns.iter().any(|column| column.is_guess);
+    let asks = (is_guess || inventory.is_misnamed) && !args.yes && !args.dry_run && !cx.quiet;
+    if asks && can_ask(cx, args) && !confirm(cx, args, "Import with this mapping?")? {
+        let hint = "adjust the mapping with --column, --part or --format, or accept it with -y";
+        return Err(refuse(ErrorCode::NeedsForce, "nothing was imported", hint));
     }
-    done.notes.extend(left_out);
-    note_undo(&mut done);
-    renames::report(&renames, &mut done);
-    let removed = prune::remove(cx, &gone, args.dry_run);
-    if let Ok(Some(removed)) = &removed {
-        done.changes.extend(removed.changes.iter().cloned());
-        done.notes.extend(removed.notes.iter().cloned());
-        done.message = match done.changed {
-            Some(false) => removed.message.clone(),
-            _ => format!("{}; {}", done.message, removed.message),
-        };
-        done.changed = Some(true);
-    }
+
+    let nodes = inventory.nodes.into_keys().collect();
+    Ok(Review { shown_notes, has_invalid_entries: kinds.has_invalid_entries, unread_variables, nodes })
+}
+
+/// Prints the response to an import, and returns the exit code.
+fn print_result(
+    cx: &mut Context<'_, '_>,
+    args: &ImportArgs,
+    mut done: Done,
+    hints_strict: bool,
+) -> Result<u8, Failure> {
+    let report = done.import.as_deref();
+    let dropped = report.map(|report| report.dropped.clone()).unwrap_or_default();
+    dropped.iter().try_for_each(|line| cx.warn(line))?;
+
     let differs = done.changed.unwrap_or(!done.changes.is_empty());
     if !args.check {
         summary::shorten(cx, &mut done.changes);
+    } else if matches!(cx.format, Format::Table | Format::Wide) {
+        done.changes.extend(report.iter().flat_map(|report| &report.effects).flat_map(effect_lines));
     }
-    // The import is reported even if the removal failed.
+    note_undo(&mut done);
     cx.print_change(&Response::Done(done))?;
-    if has_invalid_entries && is_shown {
+
+    if !dropped.is_empty() {
+        cx.warn("! invalid or unread entries of the file are skipped; to refuse such a file, add --strict")?;
+    } else if hints_strict {
         cx.note("! the file has invalid entries; to refuse such a file, add --strict")?;
     }
-    removed.map(|_| u8::from(args.check && differs))
+    Ok(u8::from(!dropped.is_empty() || (args.check && differs)))
+}
+
+/// Says how many nodes get another value from a group or an expression, with examples.
+fn effect_lines(effect: &AttributeEffect) -> Vec<String> {
+    let value = |text: &str| if text.is_empty() { "(nothing)".to_owned() } else { shown(text).to_string() };
+    let mut lines = vec![format!("{} would change on {}:", effect.attribute, count(effect.nodes, "node"))];
+    for ValueChange { node, old, new } in &effect.examples {
+        lines.push(format!("  {node}: {} -> {}", value(old), value(new)));
+    }
+    if effect.nodes > effect.examples.len() {
+        lines.push(format!("  and {} more", effect.nodes - effect.examples.len()));
+    }
+    lines
 }
 
 /// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question.
@@ -285,7 +342,9 @@ fn show(
     // The column mapping shows where secrets go.
     let mut lines = inventory.warnings.clone();
     lines.retain(|line| !kinds.secret_names.contains_key(line) && !kinds.lost_defaults.contains(line));
+    lines.retain(|line| !inventory.dropped.contains(line));
     cut(cx, &mut lines, WARNINGS_MAX);
+    inventory.dropped.iter().try_for_each(|line| cx.warn(line))?;
     lines.iter().chain(&kinds.lost_defaults).try_for_each(|line| cx.note(line))?;
     shown_notes.extend_from_slice(&inventory.warnings);
     Ok(shown_notes)

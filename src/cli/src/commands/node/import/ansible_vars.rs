@@ -18,11 +18,23 @@ const LISTED_MAX: usize = 5;
 const PIPED_WARNING: &str = "! an inventory from stdin is imported without any group_vars and host_vars; to include \
     them, import the output of: ansible-inventory -i FILE --list --export";
 
+/// Variable files that an import does not read.
+pub(super) struct Unread {
+    pub(super) warning: String,
+    /// Whether they are known to exist.
+    pub(super) are_dropped: bool,
+}
+
+/// Returns whether the file may have such files, if it turns out to be an Ansible inventory.
+pub(super) fn may_exist(args: &ImportArgs) -> bool {
+    is_piped(args) || DIRECTORIES.iter().any(|name| args.file.with_file_name(name).is_dir())
+}
+
 /// Returns the warning about such files, if there are any. With `--strict`, they are an error.
-pub(super) fn check(args: &ImportArgs, inventory: &Inventory, document: &str) -> Result<Option<String>, Failure> {
+pub(super) fn check(args: &ImportArgs, inventory: &Inventory, document: &str) -> Result<Option<Unread>, Failure> {
     // The directories may not exist, so this is no error even with `--strict`.
     if is_piped(args) && inventory.read_as == READ_AS_ANSIBLE && !is_export(document) {
-        return Ok(Some(PIPED_WARNING.to_owned()));
+        return Ok(Some(Unread { warning: PIPED_WARNING.to_owned(), are_dropped: false }));
     }
     // An inventory without groups is just a list of names.
     if is_piped(args) || ![READ_AS_ANSIBLE, READ_AS_NAMES].contains(&inventory.read_as) {
@@ -40,7 +52,7 @@ pub(super) fn check(args: &ImportArgs, inventory: &Inventory, document: &str) ->
     if args.strict {
         return Err(refuse(ErrorCode::BadData, format!("{message}; nothing was imported"), hint));
     }
-    Ok(Some(format!("! {message}; {hint}")))
+    Ok(Some(Unread { warning: format!("! {message}; {hint}"), are_dropped: true }))
 }
 
 /// Names a directory with its first entries; none if it has nothing for Ansible.

@@ -1,0 +1,43 @@
+//! Sends an import, and before it the renames that the daemon has planned.
+
+use collective_api::{Done, ErrorCode, Import, NodeRename, Request, call};
+use collective_types::count::count;
+
+use crate::context::{Context, Failure};
+use crate::timeouts::BULK_TIMEOUT;
+use crate::unreachable::with_skip_hint;
+
+/// Imports an inventory, and returns the response with the renames added.
+pub(super) fn send(cx: &mut Context<'_, '_>, import: Import) -> Result<Done, Failure> {
+    let request = Request::Import(import);
+    // The daemon asks for the renames only once the import has passed all its other checks.
+    let refusal = match request_import(cx, &request) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::ConditionFailed => refusal,
+        result => return result,
+    };
+    let renames = request_import(cx, &request.to_dry_run())?.import.map(|report| report.renames).unwrap_or_default();
+    if renames.is_empty() {
+        return Err(refusal.into());
+    }
+
+    // Each rename is reported at once, because another command may still make the import fail.
+    for NodeRename { from, to, reason } in &renames {
+        cx.note(reason)?;
+        let done = cx.call(call::RenameNode { node: from.clone(), to: to.clone() }, BULK_TIMEOUT)?;
+        [&done.message].into_iter().chain(&done.notes).try_for_each(|line| cx.note(line))?;
+    }
+
+    let mut done = request_import(cx, &request)?;
+    let renamed = format!("{} renamed", count(renames.len(), "node"));
+    done.message = if done.changed == Some(false) { renamed } else { format!("{renamed}; {}", done.message) };
+    done.changed = Some(true);
+    done.changes.extend(renames.iter().map(|NodeRename { from, to, .. }| format!("node {from}: renamed to {to}")));
+    done.import.get_or_insert_default().renames = renames;
+    Ok(done)
+}
+
+/// Sends an import or its dry run.
+pub(super) fn request_import(cx: &mut Context<'_, '_>, request: &Request) -> Result<Done, Failure> {
+    let response = cx.request(request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure))?;
+    Ok(Done::try_from(response)?)
+}

@@ -1,0 +1,157 @@
+//! Describes the plan of an import: as the lines of a dry run, and as the data of a check.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::change_line::{Change, ChangeLine};
+use collective_api::{
+    AttributeEffect, Difference, DifferenceKind, Done, ImportReport, NodeRename, Refusal, ValueChange,
+};
+use collective_db::{Entity, Put, Values};
+use collective_nodes::attributes::derived::Resolver;
+use collective_nodes::attributes::{Changed, Lineage, Origin, PRESENT, Shown, Source, groups_of, values_of};
+use collective_nodes::{schema, secrets};
+use collective_types::name::NodeName;
+
+use crate::lookups::owner_of;
+use crate::planner::capacity::check_capacity;
+use crate::planner::{Planner, footprint};
+use crate::plans::{PlannedWrite, describe};
+use crate::rights::review::{ReviewContext, review};
+
+/// The number of examples for each attribute whose inherited or computed values change.
+const EXAMPLES_MAX: usize = 3;
+
+/// Returns the puts that users see. The values of a removed node or group go without saying.
+fn shown_puts(puts: &[Put]) -> impl Iterator<Item = &Put> {
+    let removed: BTreeSet<_> = puts.iter().filter(|put| is_removal(put)).map(|put| &put.entity).collect();
+    puts.iter().filter(move |put| &*put.attribute == PRESENT || !removed.contains(&put.entity))
+}
+
+fn is_removal(put: &Put) -> bool {
+    &*put.attribute == PRESENT && put.value.is_none()
+}
+
+/// Returns the response to the dry run of an import.
+pub(crate) fn preview(plan: PlannedWrite, import: Option<Box<ImportReport>>) -> Done {
+    let mut changes: Vec<_> = shown_puts(&plan.puts).filter_map(describe).collect();
+    for NodeRename { from, to, .. } in import.iter().flat_map(|report| &report.renames) {
+        let words = format!("renamed to {to}");
+        changes.push(ChangeLine { subject: &format!("node {from}"), change: Change::Other(&words) }.to_string());
+    }
+
+    let changed = Some(!changes.is_empty());
+    let PlannedWrite { message, notes, .. } = plan;
+    Done { message, notes, changes, dry_run: true, changed, import, ..Done::default() }
+}
+
+impl Planner {
+    /// Completes a check: it gets the warnings of the import, but needs none of its rights.
+    pub(super) fn finish_check(&self, plan: &mut PlannedWrite, report: &mut ImportReport) -> Result<(), Refusal> {
+        self.add_differences(&plan.puts, report)?;
+        check_capacity(&self.values, &plan.puts)?;
+
+        let context = ReviewContext {
+            person: None,
+            roster: &self.roster,
+            now: self.now,
+            is_undo: false,
+            is_from_past: false,
+            // The warning about replaced passwords would compare them.
+            replay_keys: None,
+            discovered: &self.discovered,
+            addresses: &self.addresses,
+            member_addresses: &self.member_addresses,
+        };
+        if !plan.puts.is_empty() {
+            plan.notes.extend(review(&self.values, &plan.puts, context)?.warnings);
+        }
+        Ok(())
+    }
+
+    /// Adds the differences that these puts and the report's renames would resolve.
+    fn add_differences(&self, puts: &[Put], report: &mut ImportReport) -> Result<(), Refusal> {
+        self.memory.spend(footprint::of_differences(&self.values, puts))?;
+        report.differences = shown_puts(puts).filter_map(|put| difference_of(&self.values, put)).collect();
+        report.differences.extend(report.renames.iter().map(|NodeRename { from, to, .. }| Difference {
+            change: DifferenceKind::Renamed,
+            node: Some(from.clone()),
+            group: None,
+            attribute: None,
+            old: Some(from.to_string()),
+            new: Some(to.to_string()),
+        }));
+        report.effects = effects(&self.values, puts);
+        Ok(())
+    }
+}
+
+fn difference_of(stored: &Values, put: &Put) -> Option<Difference> {
+    let (node, group) = match &put.entity {
+        Entity::Node(node) => (Some(node.clone()), None),
+        Entity::Group(group) => (None, Some(group.clone())),
+        _ => return None,
+    };
+    let name = &*put.attribute;
+    if name == PRESENT {
+        let change = if put.value.is_some() { DifferenceKind::Created } else { DifferenceKind::Removed };
+        return Some(Difference { change, node, group, attribute: None, old: None, new: None });
+    }
+    if schema::is_internal(name) {
+        return None;
+    }
+
+    let mut old = stored.get(&put.entity, name).map(str::to_owned);
+    if let Some(node) = node.as_ref().filter(|node| old.is_none() && stored.node_exists(node)) {
+        old = values_of(&Lineage::new(stored, node), node, &[name]).pop().filter(|value| !value.is_empty());
+    }
+    let masked = |value: &str| secrets::shown(name, value).to_owned();
+    Some(Difference {
+        change: if put.value.is_some() { DifferenceKind::Set } else { DifferenceKind::Cleared },
+        node,
+        group,
+        attribute: Some(name.to_owned()),
+        old: old.as_deref().map(masked),
+        new: put.value.as_deref().map(masked),
+    })
+}
+
+/// Returns the changes of effective values that the puts do not show: those of inherited values and expressions.
+fn effects(before: &Values, puts: &[Put]) -> Vec<AttributeEffect> {
+    let visible = puts.iter().filter(|put| !schema::is_internal(&put.attribute));
+    let written: BTreeSet<_> = visible.map(|put| &put.entity).collect();
+    if written.is_empty() {
+        return Vec::new();
+    }
+    let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
+    let after = Changed::new(before, changes);
+    let (old_values, new_values) = (Resolver::new(before), Resolver::new(&after));
+
+    let mut effects = BTreeMap::<String, AttributeEffect>::new();
+    for node in before.nodes().filter(|node| is_affected(before, node, &written) && after.node_exists(node)) {
+        let is_public = |name: &str| !schema::is_sealed(name);
+        let (old, new) = (old_values.values(node, is_public), new_values.values(node, is_public));
+        for name in old.keys().chain(new.keys().filter(|name| !old.contains_key(*name))) {
+            let (old, new) = (old.get(name), new.get(name));
+            let (old_text, new_text) = (old.map_or("", Shown::text), new.map_or("", Shown::text));
+            let is_indirect = new.or(old).is_some_and(|it| it.expression.is_some() || it.from != Origin::Own);
+            if old_text == new_text || !is_indirect {
+                continue;
+            }
+
+            let empty = || AttributeEffect { attribute: (*name).to_owned(), ..AttributeEffect::default() };
+            let effect = effects.entry((*name).to_owned()).or_insert_with(empty);
+            effect.nodes += 1;
+            if effect.examples.len() < EXAMPLES_MAX {
+                let (old, new) = (old_text.to_owned(), new_text.to_owned());
+                effect.examples.push(ValueChange { node: node.clone(), old, new });
+            }
+        }
+    }
+    effects.into_values().collect()
+}
+
+/// Returns whether a node or one of its groups is written.
+fn is_affected(stored: &Values, node: &NodeName, written: &BTreeSet<&Entity>) -> bool {
+    written.contains(&Entity::Node(node.clone()))
+        || groups_of(stored, node).into_iter().any(|group| written.contains(&Entity::Group(group)))
+}
