@@ -87,7 +87,7 @@ fn only_dropped_entries_fail_an_import_and_they_are_listed_even_if_it_is_quiet()
     let unread = member.import("hosts.ini", b"[web]\nweb1\n", &["-q"]);
     assert!(unread.code == 1 && unread.stderr.contains("web.yml"), "{unread:?}");
     assert_eq!(member.ok(&["range", "expand", "web"]), "web1\n");
-    member.import("hosts.ini", b"[web]\nweb1\n", &["--check"]).refused(65);
+    assert_eq!(member.import("hosts.ini", b"[web]\nweb1\n", &["--check"]).code, 65);
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn invalid_entries_are_reported_together_and_the_rest_is_imported() {
 
     let tried = member.import("hosts.csv", table.as_bytes(), &["--dry-run"]);
     assert!(
-        tried.code == 0 && tried.stdout.contains("would import 2 nodes") && tried.stdout.contains("node n1: created"),
+        tried.code == 1 && tried.stdout.contains("would import 2 nodes") && tried.stdout.contains("node n1: created"),
         "{tried:?}"
     );
     assert_eq!(member.ok(&["node", "list", "-q"]), "");

@@ -153,14 +153,14 @@ impl Api {
         self.access == Access::ReadOnly && caller.bearer.is_none()
     }
 
-    /// Returns whether a client may send an import, which may be large.
-    pub(super) async fn may_import(&self, caller: &Caller) -> bool {
+    /// Returns whether a caller has a right for any node.
+    pub(super) async fn has_right(&self, caller: &Caller, right: Right) -> bool {
         let person = match self.limits_of(caller).await {
             Ok(Some(person)) => person,
             Ok(None) => return !self.is_read_only_for(caller),
             Err(_) => return false,
         };
-        let request = Request::Rights { person: Some((*person).clone()), right: Some(Right::Edit), nodes: None };
+        let request = Request::Rights { person: Some((*person).clone()), right: Some(right), nodes: None };
         matches!(self.ask(request, caller).await.whole(), Response::Rights(_))
     }
 

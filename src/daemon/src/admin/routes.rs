@@ -14,7 +14,7 @@ use axum::{Extension, Router, middleware};
 use bytes::Bytes;
 use collective_api::answers::NamedKeys;
 use collective_api::{
-    ErrorCode, EventKind, LoggedEvent, Overrides, Refusal, Refused, Request, Response, Standing, WARNING_PREFIX,
+    ErrorCode, EventKind, LoggedEvent, Overrides, Refusal, Refused, Request, Response, Right, Standing, WARNING_PREFIX,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_nodes::schema::nearest;
@@ -255,13 +255,13 @@ async fn requests(
     body: Body,
 ) -> HttpResponse {
     let may_be_large = body.size_hint().upper().is_none_or(|bytes| bytes > REQUEST_BYTES_MAX);
-    let limit = if !may_be_large || !api.may_import(&caller).await {
-        REQUEST_BYTES_MAX
-    } else if headers.contains_key(RESTORE_HEADER) {
-        DATABASE_BYTES_MAX
+    // The check of an inventory needs only `look`.
+    let (large_limit, right) = if headers.contains_key(RESTORE_HEADER) {
+        (DATABASE_BYTES_MAX, Right::Edit)
     } else {
-        IMPORT_BYTES_MAX
+        (IMPORT_BYTES_MAX, Right::Look)
     };
+    let limit = if may_be_large && api.has_right(&caller, right).await { large_limit } else { REQUEST_BYTES_MAX };
     let ParsedRequest { mut request, overrides, mut warnings } = match read_request(body, uri, limit).await {
         Ok(parsed) => parsed,
         Err(refusal) => {
