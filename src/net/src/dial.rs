@@ -247,7 +247,8 @@ async fn dial_addresses(
                 Ok(connection) => return Ok(connection),
                 Err(ConnectFailure { reason, rejected }) => {
                     if let Some(rejected) = rejected {
-                        let is_other_member = presented.is_some_and(|key| is_other_member(inner, &peer.fingerprints, key));
+                        let is_other_member =
+                            presented.is_some_and(|key| is_other_member(inner, &peer.fingerprints, key));
                         rejections.push(Rejection { address: canonical(address), rejected, is_other_member });
                     }
                     problems.push(format!("{address}: {reason}"));

@@ -485,7 +485,12 @@ mod tests {
         let pins = Pins::default();
         pins.set([member, other_member].into(), [(removed, Bytes::new())].into());
         let provider = Arc::new(ring_provider());
-        let verifier = ServerPin { expected: Some(vec![member, removed, stranger]), pins: Some(pins), provider };
+        let verifier = ServerPin {
+            expected: Some(vec![member, removed, stranger]),
+            pins: Some(pins),
+            presented: Arc::default(),
+            provider,
+        };
         let name = ServerName::try_from(SERVER_NAME).expect("a name");
         let accepted =
             servers.map(|it| verifier.verify_server_cert(&it.certificate, &[], &name, &[], UnixTime::now()).is_ok());
