@@ -500,6 +500,22 @@ fn a_removal_notice_is_ignored_only_if_it_predates_a_recovery() {
 }
 
 #[test]
+fn a_node_with_much_text_is_not_read_in_the_event_loop() {
+    let mut lone = Lone::start();
+    lone.define("n1");
+    lone.finish_saves();
+    let assignments = vec![format!("custom.a={}", "x".repeat(20_000))];
+    lone.request(Request::DefineNodes { nodes: "n2".into(), assignments });
+    lone.finish_saves();
+    for (node, is_quick) in [("n1", true), ("n2", false)] {
+        let request =
+            Request::Attributes { target: Target::Nodes(node.into()), names: Vec::new(), blame: false, stale: false };
+        let snapshot = lone.core.view().snapshot_for(&request, lone.now).expect("a question about nodes");
+        assert_eq!(snapshot.is_quick(&request), is_quick, "{node}");
+    }
+}
+
+#[test]
 fn a_streamed_response_equals_the_whole_one() {
     let mut lone = Lone::start();
     lone.define("n[1-250]");

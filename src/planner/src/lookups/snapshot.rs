@@ -64,6 +64,18 @@ pub struct ReadSnapshot {
     pub live: BTreeSet<MemberId>,
 }
 
+/// Returns whether a node and its groups have so little text that all of it can be read in the event loop.
+fn is_small(values: &Values, node: &NodeName) -> bool {
+    const BYTES_MAX: usize = 16 << 10;
+    let lineage = attributes::Lineage::new(values, node);
+    let inherited = lineage.groups().iter().flat_map(|group| values.group_attributes(group));
+    let mut bytes = 0;
+    values.node_attributes(node).chain(inherited).all(|(name, value)| {
+        bytes += name.len() + value.len();
+        bytes <= BYTES_MAX
+    })
+}
+
 impl ReadSnapshot {
     /// Returns whether answering a request takes no longer than handing it to another thread: it names one node and a
     /// few attributes. Any noderange may take long, however few nodes there are.
@@ -74,6 +86,7 @@ impl ReadSnapshot {
                 names.len() <= FEW_NAMES
                     && names.iter().all(|name| name.len() <= ATTRIBUTE_NAME_BYTES_MAX)
                     && is_node(name)
+                    && NodeName::new(name).is_ok_and(|node| is_small(&self.values, &node))
             }
             Request::Managers { nodes: Some(name), why: false } => is_node(name),
             Request::Resources { selection: ResourceSelection::Name(_) | ResourceSelection::Id(_), .. } => true,
