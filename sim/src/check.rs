@@ -77,11 +77,11 @@ pub(crate) enum Rule {
     RollbackIsGood,
     /// I31: a released overlay reaches each running node at its next sync, or the sync says why not.
     SyncDelivers,
-    /// I32: the rollback of an image spares a named overlay that is in service.
+    /// I32: the rollback of an image never changes a named overlay.
     RollbackSpares,
     /// I33: a rollout can be resumed after an overlay has changed, and its release reaches absent and new nodes.
     RolloutFinishes,
-    /// I34: no node returns to an older overlay, unless a user has rolled back that overlay or its image.
+    /// I34: no node returns to an older overlay, unless a user has named that overlay in a rollback.
     NoOlderOverlay,
     /// I29: an acknowledged assignment of a manager takes effect once that member is available.
     AssignmentTakesEffect,

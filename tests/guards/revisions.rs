@@ -5,6 +5,7 @@ mod failed_units;
 mod holds;
 mod job_writes;
 mod listing;
+mod parts;
 mod release_0_6;
 mod releases;
 mod removed_nodes;
@@ -133,9 +134,9 @@ fn staged_overlays_reach_a_node_only_with_its_deployment() {
 }
 
 #[test]
-fn a_new_overlay_releases_no_staged_image_and_reaches_the_nodes_that_have_it() {
+fn a_new_overlay_releases_no_staged_image() {
     let mut bench = running();
-    bench.prepare(&[&image(STAGE, 2, 1), "deploy n1 compute", &image(ADD, 2, 2)]);
+    bench.prepare(&[&image(STAGE, 2, 1), "deploy n1 compute", &image(STAGE, 2, 2), "deploy n1 compute"]);
     assert_eq!(bench.all_served(), ["system2+overlay2", "original", "original"]);
     bench.prepare(&[&image(ADD, 3, 2), &image(STAGE, 2, 2)]);
     assert_eq!(bench.all_served(), ["system3+overlay2"; 3]);
@@ -160,18 +161,17 @@ fn a_rollback_returns_to_the_last_combination_that_worked() {
         for changes in [
             vec![image(request, 2, 2)],
             vec![image(request, 1, 2)],
-            vec![image(request, 2, 1), image(request, 2, 2), image(request, 3, 2)],
-            vec![image(request, 2, 1), slurm(STAGE, 2)],
-            vec![slurm(request, 2)],
+            vec![image(request, 2, 1), image(STAGE, 3, 2), image(request, 4, 3)],
         ] {
             let mut bench = running();
             for change in &changes {
                 bench.prepare(&[change, "deploy n1 compute"]);
                 bench.boot("n1", MUNGE);
             }
-            bench.prepare(&[ROLL_BACK, "deploy n1 compute"]);
+            let both = r#"roll-back-profile {"profile":"compute","system":true,"overlay":true}"#;
+            bench.prepare(&[both, "deploy n1 compute"]);
             assert_eq!(bench.all_served(), ["original"; 3], "{changes:?}");
-            bench.expect(ADMIN, &[(ROLL_BACK, NOT_FOUND)]);
+            bench.expect(ADMIN, &[(both, NOT_FOUND)]);
         }
     }
 }

@@ -242,7 +242,7 @@ calls! {
         StartBoot { node: NodeName, client: crate::BootClient, ticket: TokenText, version: Option<String> },
         ExpireDeployment { node: NodeName },
         TrustHostKeys { nodes: String },
-        RollBackProfile { profile: String, version: Option<String> },
+        RollBackProfile { profile: String, version: Option<String>, system: bool, overlay: bool },
         ReleaseProfile { profile: String },
         AddOverlayToAllVersions { profile: crate::OsProfile },
         RecordSync { node: NodeName, revision: String, omitted: String },

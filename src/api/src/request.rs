@@ -1066,9 +1066,15 @@ pub enum Request {
     RollBackProfile {
         /// Its name.
         profile: String,
-        /// The version; the last one that worked if omitted.
+        /// The version; the last one that worked if omitted. Of an image, only its system is taken by default.
         #[serde(default)]
         version: Option<String>,
+        /// Whether the system of an image returns. Without `overlay`, the image keeps its overlay.
+        #[serde(default)]
+        system: bool,
+        /// Whether the overlay of an image returns. Without `system`, the image keeps its system.
+        #[serde(default)]
+        overlay: bool,
     },
     /// Releases the newest version of an OS profile or a named overlay to all nodes, unless it has failed. Needs
     /// quorum.

@@ -7,6 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{OVERLAY_FILE, OsProfile};
+
 /// The entry in the attributes of `boot-settings` that has the revision of this boot.
 pub const BOOT_REVISION: &str = "deployment.revision";
 /// After the profile of a deployment, it selects the released versions.
@@ -109,6 +111,17 @@ pub struct VersionStatus {
 /// Returns whether two versions have the same overlay, or both have none.
 pub fn is_same_overlay(version: &str, other: &str) -> bool {
     version.split('.').nth(1) == other.split('.').nth(1)
+}
+
+impl OsProfile {
+    /// Returns the system of this version of an image with the overlay of another one.
+    #[must_use]
+    pub fn with_overlay_of(&self, other: &Self) -> Self {
+        let mut profile = self.clone();
+        profile.files.remove(OVERLAY_FILE);
+        profile.files.extend(other.files.clone().remove_entry(OVERLAY_FILE));
+        profile
+    }
 }
 
 /// One version of a profile, and one of each named overlay. Its text is `compute@VERSION+slurm@VERSION`.

@@ -9,6 +9,7 @@ mod conflicts;
 mod directory;
 pub(crate) mod disks;
 mod export;
+mod exposure;
 mod inventory;
 pub(crate) mod network;
 pub mod script;
@@ -17,7 +18,7 @@ mod sync_tests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufReader, Read};
 use std::sync::Arc;
 
@@ -163,6 +164,9 @@ pub struct Overlay {
     pub entries: Files,
     /// Whether the private files are encrypted, as they are in the stored form.
     is_sealed: bool,
+    /// The paths of the public files whose keys or password hashes the user has declared harmless.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    declared_public: BTreeSet<String>,
 }
 
 impl Overlay {
@@ -193,6 +197,7 @@ impl Overlay {
                 assert!(!all.has_private_files() || all.is_sealed == layer.is_sealed, "only some are encrypted");
                 all.is_sealed = layer.is_sealed;
             }
+            all.declared_public.extend(layer.declared_public);
             for (path, entry) in layer.entries {
                 all.add(path, entry, index);
             }

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use crate::architecture::Elf;
 use crate::drivers::Modules;
 use crate::kernel::{self, Kernel};
-use crate::record::{FullRecord, Record, account_ids, account_names};
+use crate::record::{Record, account_ids, account_names};
 use crate::root::Root;
-use crate::survey::Survey;
-use crate::{Error, Options, excludes, lockout_setting};
+use crate::survey::{Mode, Survey};
+use crate::{Error, Options, excludes, is_declared_public, lockout_setting};
 
 /// The programs that write an image to a disk, each with its alternatives, and their packages.
 const DISK_PROGRAMS: [(&[&str], &str); 3] =
@@ -44,7 +44,9 @@ pub(crate) struct System {
     pub(crate) has_zstd: bool,
     pub(crate) selinux: Selinux,
     /// The image record, without the drivers and the kernel's architecture, which the build adds later.
-    pub(crate) record: FullRecord,
+    pub(crate) record: Record,
+    /// The modes that differ from those in the source.
+    pub(crate) modes: Vec<Mode>,
     pub(crate) notes: Vec<String>,
 }
 
@@ -63,6 +65,10 @@ impl System {
         let modules = Modules::read(root, &kernel)?;
         let selinux = selinux(root);
         let mut survey = Survey::of(root)?;
+        survey.secrets.retain(|path, _| !is_declared_public(path, options.public));
+        if !survey.secrets.is_empty() {
+            return Err(Error::Secrets(survey.secrets));
+        }
         survey.with_acls.extend(with_acls.iter().cloned());
         record = Record {
             architecture: init.architecture(),
@@ -71,6 +77,8 @@ impl System {
             modules: modules.names(),
             users: account_names(&root.text("etc/passwd")),
             groups: account_names(&root.text("etc/group")),
+            user_ids: account_ids(&root.text("etc/passwd")),
+            group_ids: account_ids(&root.text("etc/group")),
             late_accounts: late_accounts(root),
             has_directory_service: has_directory_service(root),
             masked_units: masked_units(root),
@@ -93,16 +101,11 @@ impl System {
         notes.extend(notes_on_files(root, &survey));
         record.directories = survey.directories;
         record.files = survey.files;
-        let record = FullRecord {
-            base: record,
-            user_ids: account_ids(&root.text("etc/passwd")),
-            group_ids: account_ids(&root.text("etc/group")),
-            filled_directories: survey.filled_directories,
-        };
+        record.filled_directories = survey.filled_directories;
         let config =
             root.text(&format!("boot/config-{}", kernel.release)) + &root.text(&format!("{}/config", kernel.modules));
         let has_zstd = config.lines().any(|line| line == "CONFIG_SQUASHFS_ZSTD=y");
-        Ok(Self { kernel, modules, machine: init.machine, has_zstd, selinux, record, notes })
+        Ok(Self { kernel, modules, machine: init.machine, has_zstd, selinux, record, modes: survey.modes, notes })
     }
 }
 
@@ -225,19 +228,10 @@ fn notes_on_files(root: &Root, survey: &Survey) -> Vec<String> {
     if !excluded.is_empty() {
         notes.push(format!("left out, as /{} asks: {}", excludes::LIST, listed(&excluded)));
     }
-    if !survey.keys.is_empty() {
-        let keys = listed(&survey.keys);
-        notes.push(format!(
-            "! the image contains {keys}, which the whole boot network can read; move keys to an overlay"
-        ));
-    }
-    if root.text("etc/shadow").contains(":$") {
-        notes.push("! the image contains password hashes, which the whole boot network can read".to_owned());
-    }
     // systemd-tmpfiles restores the ACLs of the journal.
     let with_acls: Vec<_> = survey.with_acls.iter().filter(|path| !path.starts_with("/var/log/journal")).collect();
     if !with_acls.is_empty() {
-        notes.push(format!("! an image has no ACLs, so the group gets the rights of the mask: {}", listed(with_acls)));
+        notes.push(format!("! an image has no ACLs, so only the modes of these files apply: {}", listed(with_acls)));
     }
     notes
 }

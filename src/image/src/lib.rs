@@ -3,6 +3,7 @@
 //! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and
 //! it needs nothing of Collective. This crate must not know about members, nodes or the database.
 
+mod acl;
 mod architecture;
 mod decompress;
 mod drivers;
@@ -12,6 +13,7 @@ mod inspect;
 mod kernel;
 mod record;
 mod root;
+mod secrets;
 mod source;
 mod squashfs;
 mod sshd;
@@ -21,15 +23,18 @@ mod tests;
 mod unpack;
 mod work_dir;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+pub use self::acl::mode_without_acl;
 pub use self::architecture::Architecture;
 pub use self::first_stage::CLASSIFY_DISKS;
 use self::inspect::{Selinux, System};
-pub use self::record::{FullRecord, Record, account_names, denies_root_login, is_private_key};
+pub use self::record::{Record, account_names, denies_root_login};
+pub use self::secrets::{Secret, is_declared_public};
 use self::source::Unpacked;
 pub use self::sshd::lockout_setting;
 pub use self::work_dir::WorkDir;
@@ -49,6 +54,8 @@ pub struct Options<'a> {
     pub kernel: Option<&'a str>,
     /// Further modules that the first stage loads.
     pub drivers: &'a [String],
+    /// The files and directories whose keys and password hashes the boot network may read.
+    pub public: &'a [PathBuf],
     /// Where to unpack.
     pub temporary_dir: &'a Path,
     /// When to give up unpacking.
@@ -62,8 +69,6 @@ pub struct Options<'a> {
 pub struct Image {
     /// The properties of the image.
     pub record: Record,
-    /// The same, with the facts that only the checks of deployments need.
-    pub full_record: FullRecord,
     /// The same, as JSON.
     pub record_file: PathBuf,
     /// The kernel.
@@ -87,6 +92,9 @@ pub enum Error {
     /// The source is damaged, or lacks something.
     #[error("{0}")]
     BadImage(String),
+    /// The source has these secrets, by their paths. They must be removed, or be declared public.
+    #[error("the image has keys or password hashes")]
+    Secrets(BTreeMap<String, Secret>),
     /// This machine lacks a program, or the user a permission.
     #[error("{0}")]
     Missing(String),
@@ -140,21 +148,20 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
         ["linux", "initrd", "rootfs", "record"].map(|name| work_dir.path().join(name));
     // iPXE cannot start the compressed kernel that some distributions ship for ARM.
     fs::write(&kernel, decompress::read_all(&system.kernel.file)?).map_err(Error::at(&kernel))?;
-    system.record.base.kernel_architecture = Architecture::of_kernel(&kernel);
+    system.record.kernel_architecture = Architecture::of_kernel(&kernel);
     // Report a mistyped driver before the slow work starts.
     system.modules.require(&root, &system.kernel, options.drivers)?;
     let excluded = excludes::for_mksquashfs(&excludes::patterns(&root));
-    squashfs::write(root.path(), &excluded, system.has_zstd, &rootfs, options.progress)?;
+    squashfs::write(root.path(), &excluded, &system.modes, system.has_zstd, &rootfs, options.progress)?;
     let image_bytes = fs::metadata(&rootfs).map_err(Error::at(&rootfs))?.len();
-    system.record.base.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
-    system.record.base.drivers.extend(system.modules.builtin_names());
+    system.record.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
+    system.record.drivers.extend(system.modules.builtin_names());
     let json = serde_json::to_vec(&system.record).expect("strings and numbers can be serialized");
     fs::write(&record_file, json).map_err(Error::at(&record_file))?;
     Ok(Image {
         boot_script: boot_template(include_str!("stage/boot.ipxe"), &system),
         grub_script: boot_template(include_str!("stage/boot.grub"), &system),
-        record: system.record.base.clone(),
-        full_record: system.record,
+        record: system.record,
         record_file,
         kernel,
         first_stage,

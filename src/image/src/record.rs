@@ -2,7 +2,6 @@
 //! deployments are checked against it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
@@ -54,15 +53,6 @@ pub struct Record {
     pub directories: BTreeSet<String>,
     /// Its files in `/etc`, where an overlay cannot put a directory.
     pub files: BTreeSet<String>,
-}
-
-/// A [`Record`] with the facts that release 0.6 has not recorded. Both are stored as one JSON object.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct FullRecord {
-    /// The released type, which cannot gain fields because programs may construct it.
-    #[serde(flatten)]
-    pub base: Record,
     /// The IDs of the users in `/etc/passwd`.
     pub user_ids: BTreeMap<String, u32>,
     /// The IDs of the groups in `/etc/group`.
@@ -71,15 +61,7 @@ pub struct FullRecord {
     pub filled_directories: BTreeSet<String>,
 }
 
-impl Deref for FullRecord {
-    type Target = Record;
-
-    fn deref(&self) -> &Record {
-        &self.base
-    }
-}
-
-impl FullRecord {
+impl Record {
     /// Returns whether a directory is known to have entries.
     pub fn has_files_in(&self, dir: &str) -> bool {
         // A record of release 0.6 shows only subdirectories.
@@ -87,9 +69,7 @@ impl FullRecord {
         let next = self.directories.range(prefix.clone()..).next();
         self.filled_directories.contains(dir) || next.is_some_and(|path| path.starts_with(&prefix))
     }
-}
 
-impl Record {
     /// Returns why no node could reach the state `running` with this image.
     pub fn obstacles(&self) -> Vec<String> {
         let mut found = Vec::new();
@@ -133,15 +113,6 @@ pub fn account_names(text: &str) -> BTreeSet<String> {
 pub(crate) fn account_ids(text: &str) -> BTreeMap<String, u32> {
     let rows = text.lines().map(|line| line.split(':'));
     rows.filter_map(|mut fields| Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))).collect()
-}
-
-/// Returns whether a file is a key that only its node should have, by its absolute path or its content.
-pub fn is_private_key(path: &str, content: &[u8]) -> bool {
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let has_key_name = matches!(name, "munge.key" | "slurm.key" | "jwt_hs256.key") || name.ends_with(".keytab");
-    let is_pem_header = |line: &[u8]| line.starts_with(b"-----BEGIN ") && line.ends_with(b"PRIVATE KEY-----");
-    !content.is_empty()
-        && (has_key_name || content.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).any(is_pem_header))
 }
 
 /// Returns whether a configuration of sshd keeps the members from logging in as root.

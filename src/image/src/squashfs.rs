@@ -1,21 +1,25 @@
 //! Packs a root directory with mksquashfs.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::Error;
+use crate::survey::Mode;
 
 /// The paths that no node should inherit: the contents of mount points, the identity of the build, and the marks of a
 /// container.
-const EXCLUDED: [&str; 9] = [
+const EXCLUDED: [&str; 11] = [
     "dev/*",
     "proc/*",
     "sys/*",
     "run/*",
+    "run/.*",
     "tmp/*",
+    "tmp/.*",
     "etc/ssh/ssh_host_*",
     "var/lib/dbus/machine-id",
     "var/lib/systemd/random-seed",
@@ -28,6 +32,7 @@ const CREATION_TIME_AT: u64 = 8;
 pub(crate) fn write(
     root: &Path,
     excluded: &[String],
+    modes: &[Mode],
     has_zstd: bool,
     path: &Path,
     progress: &dyn Fn(&str, u64),
@@ -40,6 +45,12 @@ pub(crate) fn write(
     // The dot keeps a name that begins with a dash from being an option.
     command.arg(Path::new(".").join(root)).arg(path).args(compression);
     command.args(["-noappend", "-exit-on-error", "-progress", "-mem", "128M"]).args(is_recent.then_some("-quiet"));
+    if !modes.is_empty() {
+        // The source may be the user's own directory, so the modes change only in the image.
+        let definitions = path.with_extension("modes");
+        fs::write(&definitions, pseudo_definitions(modes)?).map_err(Error::at(&definitions))?;
+        command.arg("-pf").arg(definitions);
+    }
     command.args(["-wildcards", "-e"]).args(EXCLUDED).args(excluded).env_remove("SOURCE_DATE_EPOCH");
     command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(Error::at(path))?).stderr(writer);
     let mut child = command.spawn().map_err(|error| Error::starting("mksquashfs", "squashfs-tools", &error))?;
@@ -66,6 +77,27 @@ pub(crate) fn write(
     // Overwrite the creation time, so that the image is reproducible.
     let file = File::options().write(true).open(path).map_err(Error::at(path))?;
     file.write_all_at(&[0; 4], CREATION_TIME_AT).map_err(Error::at(path))
+}
+
+/// Returns the lines that make mksquashfs modify the modes of files.
+fn pseudo_definitions(modes: &[Mode]) -> Result<Vec<u8>, Error> {
+    let mut text = Vec::new();
+    for Mode { path, mode, uid, gid } in modes {
+        for &byte in path.as_os_str().as_bytes() {
+            if byte == b'\n' {
+                let path = path.display().to_string();
+                return Err(Error::BadImage(format!(
+                    "{path:?} has both an ACL and a line break in its name; rename it"
+                )));
+            }
+            if !byte.is_ascii_alphanumeric() && byte != b'/' {
+                text.push(b'\\');
+            }
+            text.push(byte);
+        }
+        text.extend(format!(" m {mode:o} {uid} {gid}\n").bytes());
+    }
+    Ok(text)
 }
 
 /// Returns whether mksquashfs has zstd and `-quiet`, which came with 4.4. RHEL 8 has 4.3.

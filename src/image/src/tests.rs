@@ -1,5 +1,6 @@
 mod disks;
 mod record;
+mod secrets;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -96,6 +97,7 @@ struct Choices<'a> {
     architecture: Option<Architecture>,
     kernel: Option<&'a str>,
     drivers: &'a [String],
+    public: &'a [PathBuf],
 }
 
 fn import_with(dir: &TempDir, source: &str, choices: &Choices<'_>) -> Result<Image, Error> {
@@ -103,6 +105,7 @@ fn import_with(dir: &TempDir, source: &str, choices: &Choices<'_>) -> Result<Ima
         architecture: choices.architecture,
         kernel: choices.kernel,
         drivers: choices.drivers,
+        public: choices.public,
         source: &source.replace('@', &format!("{}/", dir.path().display())),
         is_insecure: false,
         busybox: Some(&dir.path().join("busybox")),

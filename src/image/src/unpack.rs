@@ -14,6 +14,7 @@ use rustix::fs::{XattrFlags, lsetxattr, statvfs};
 use rustix::io::Errno;
 use tar::{Archive, Entry, EntryType};
 
+use crate::acl::mode_without_acl_text;
 use crate::root::Root;
 use crate::{Error, decompress};
 
@@ -91,12 +92,19 @@ pub(crate) fn unpack(
                 let why = "has a sparse file in the PAX format, which is not supported; create it without --sparse";
                 return Err(Error::BadImage(format!("{} {why}", path.display())));
             }
-            if contains(&raw, b" SCHILY.acl.access=") && contains(&raw, b"mask::") {
+            let acl = records(&raw, b" SCHILY.acl.").into_iter().find(|(name, _)| name == "access");
+            let mode = match acl {
+                Some((_, text)) => {
+                    mode_without_acl_text(&String::from_utf8_lossy(&text), entry.header().mode().map_err(damaged)?)
+                }
+                None => None,
+            };
+            if mode.is_some() {
                 let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
                 with_acls.push(format!("/{}", name.trim_start_matches("./").trim_matches('/')));
             }
             budget.spend(entry.size(), root)?;
-            layer.apply(&mut entry, &extended_attributes(&raw)).map_err(damaged)?;
+            layer.apply(&mut entry, mode, &records(&raw, b" SCHILY.xattr.")).map_err(damaged)?;
             headers.replace(Some(Vec::new()));
             progress(percent());
         }
@@ -138,7 +146,13 @@ struct Layer<'a> {
 }
 
 impl Layer<'_> {
-    fn apply(&mut self, entry: &mut Entry<'_, impl Read>, attributes: &[(String, Vec<u8>)]) -> io::Result<()> {
+    /// `mode` takes the place of the entry's own.
+    fn apply(
+        &mut self,
+        entry: &mut Entry<'_, impl Read>,
+        mode: Option<u32>,
+        attributes: &[(String, Vec<u8>)],
+    ) -> io::Result<()> {
         let Some(path) = self.locate(&entry.path()?)? else { return Ok(()) };
         let (dir, name) = (path.parent().unwrap_or(&path), path.file_name().unwrap_or_default());
         if self.kind == Kind::Layer && name == OPAQUE {
@@ -162,6 +176,12 @@ impl Layer<'_> {
             fs::hard_link(self.locate(&target)?.ok_or_else(leaves_root)?, &path)?;
         } else {
             entry.unpack(&path)?;
+            // A link has no mode, and its target may lie outside the root.
+            if let Some(mode) = mode
+                && !path.is_symlink()
+            {
+                fs::set_permissions(&path, fs::Permissions::from_mode(mode))?;
+            }
             // A change of the owner would drop the capabilities, so they come last.
             attributes.iter().try_for_each(|(name, value)| set_attribute(&path, name, value))?;
         }
@@ -227,18 +247,17 @@ impl Read for Recorder<'_> {
     }
 }
 
-/// Returns the attributes in the headers of a file. Each is a record `LENGTH SCHILY.xattr.NAME=VALUE` with a line feed.
-fn extended_attributes(headers: &[u8]) -> Vec<(String, Vec<u8>)> {
-    const KEY: &[u8] = b" SCHILY.xattr.";
-
+/// Returns the names and values of the records `LENGTH PREFIXNAME=VALUE` in the headers of a file. Each ends in a line
+/// feed, and `prefix` begins with the space.
+fn records(headers: &[u8], prefix: &[u8]) -> Vec<(String, Vec<u8>)> {
     let attribute_at = |key: usize| {
         let start = headers[..key].iter().rposition(|byte| !byte.is_ascii_digit())? + 1;
         let length: usize = std::str::from_utf8(&headers[start..key]).ok()?.parse().ok()?;
-        let record = headers.get(key + KEY.len()..start.checked_add(length)? - 1)?;
+        let record = headers.get(key + prefix.len()..start.checked_add(length)? - 1)?;
         let (name, value) = record.split_at(record.iter().position(|byte| *byte == b'=')?);
         Some((String::from_utf8(name.to_vec()).ok()?, value[1..].to_vec()))
     };
-    (0..headers.len()).filter(|at| headers[*at..].starts_with(KEY)).filter_map(attribute_at).collect()
+    (0..headers.len()).filter(|at| headers[*at..].starts_with(prefix)).filter_map(attribute_at).collect()
 }
 
 /// Only capabilities are essential. Labels and the like may mean nothing to this machine's file system.

@@ -79,7 +79,10 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
         Request::ArmForJob { nodes, write: JobWrite::Promote, .. } => (nodes.clone(), flag(true, "(passed check)")),
         Request::ArmForJob { nodes, write: JobWrite::Disarm, .. } => (nodes.clone(), flag(true, "--cancel")),
         Request::ArmForJob { nodes, profile, .. } => (nodes.clone(), Vec::from_iter(profile.clone())),
-        Request::RollBackProfile { profile, version } => (profile.clone(), Vec::from_iter(version.clone())),
+        Request::RollBackProfile { profile, version, system, overlay } => {
+            let words = [Vec::from_iter(version.clone()), flag(*system, "--system"), flag(*overlay, "--overlay")];
+            (profile.clone(), words.concat())
+        }
         Request::ReleaseProfile { profile } => (profile.clone(), Vec::new()),
         Request::AddOverlayToAllVersions { profile } => (profile.name.clone(), flag(true, "--all")),
         Request::RecordSync { node, revision, .. } => (node.to_string(), vec![revision.clone()]),

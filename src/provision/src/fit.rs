@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::{ErrorCode, OsProfile, Refusal};
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay, appends_to, is_reserved, is_warewulf_template};
-use collective_image::{FullRecord, account_names, is_private_key, lockout_setting};
+use collective_image::{Record, account_names, lockout_setting};
 
 use crate::Session;
 use crate::services::fetch_small;
@@ -28,21 +28,6 @@ const EARLY_SETTINGS: [&str; 9] = [
     "tmpfiles.d/",
     "udev/rules.d/",
 ];
-/// Everyone may read these files in any distribution. The record of an image has no modes, so only the node itself can
-/// warn about private lines in other files.
-const READABLE_FILES: [&str; 11] = [
-    "/etc/bash.bashrc",
-    "/etc/bashrc",
-    "/etc/environment",
-    "/etc/fstab",
-    "/etc/group",
-    "/etc/hosts",
-    "/etc/motd",
-    "/etc/nsswitch.conf",
-    "/etc/passwd",
-    "/etc/profile",
-    "/etc/ssh/ssh_config",
-];
 /// How many findings a command prints.
 pub const PRINTED_MAX: usize = 20;
 
@@ -56,7 +41,7 @@ pub struct Findings {
 }
 
 /// Fetches the record of an image. One that release 0.5 has imported has none.
-pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<FullRecord>, Refusal> {
+pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<Record>, Refusal> {
     let Some(file) = profile.files.get(RECORD_FILE) else { return Ok(None) };
     let Some(stored) = fetch_small(session, file)? else {
         session.note(&format!("! {} is not checked, because no reachable boot service has its record", profile.name));
@@ -69,8 +54,8 @@ pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Opt
 }
 
 /// Returns why no node could run an image, given the units that its overlay masks or replaces.
-pub fn image_obstacles(record: &FullRecord, overlay: &Overlay) -> Vec<String> {
-    let mut record = record.base.clone();
+pub fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
+    let mut record = record.clone();
     for (path, entry) in &overlay.entries {
         let Some(unit) = path.strip_prefix(UNITS) else { continue };
         match &entry.content {
@@ -86,10 +71,10 @@ pub fn image_obstacles(record: &FullRecord, overlay: &Overlay) -> Vec<String> {
 impl Findings {
     /// Runs the checks that do not depend on an image.
     pub fn of_content(overlay: &Overlay) -> Self {
-        Self::of_files(overlay, &FullRecord::default())
+        Self::of_files(overlay, &Record::default())
     }
 
-    fn of_files(overlay: &Overlay, record: &FullRecord) -> Self {
+    fn of_files(overlay: &Overlay, record: &Record) -> Self {
         let mut findings = Self::default();
         findings.warnings.extend(overlay.id_conflicts("/etc/passwd", &record.user_ids));
         findings.warnings.extend(overlay.id_conflicts("/etc/group", &record.group_ids));
@@ -97,13 +82,23 @@ impl Findings {
             findings.check_content(appends_to(path).unwrap_or(path), entry);
         }
         findings.warnings.extend(overlay.files_below_mounts());
-        findings.warnings.extend(readable_private_lines(overlay));
+        // New overlays are refused for these, but stored ones must still deploy.
+        for (path, secret) in overlay.public_secrets() {
+            findings
+                .warnings
+                .push(format!("the whole boot network can read {secret} in {path}; make it private with mode 0400"));
+        }
+        for path in overlay.readable_files_with_private_lines() {
+            findings
+                .warnings
+                .push(format!("nodes omit the private lines for {path}, because all their users can read that file"));
+        }
         findings
     }
 
     /// Compares an overlay with its image. What is wrong with the image alone does not count.
-    pub fn of(overlay: &Overlay, record: Option<&FullRecord>) -> Self {
-        let mut findings = Self::of_files(overlay, record.unwrap_or(&FullRecord::default()));
+    pub fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
+        let mut findings = Self::of_files(overlay, record.unwrap_or(&Record::default()));
         let Some(record) = record else {
             if overlay.entries.values().any(|entry| entry.owner != "root:root") {
                 findings
@@ -166,10 +161,6 @@ impl Findings {
             }
             return;
         }
-        if is_private_key(path, bytes) {
-            self.warnings
-                .push(format!("the whole boot network can read the key {path}; make it private with mode 0400"));
-        }
         if path == "/etc/fstab" {
             self.check_mounts(&text);
         }
@@ -186,7 +177,7 @@ impl Findings {
         }
     }
 
-    fn check_place(&mut self, path: &str, entry: &Entry, record: &FullRecord) {
+    fn check_place(&mut self, path: &str, entry: &Entry, record: &Record) {
         let is_directory = matches!(entry.content, Content::Directory { .. });
         if is_directory && record.files.contains(path) {
             self.obstacles.push(format!("{path} is a directory in the overlay, but a file in the image"));
@@ -199,7 +190,7 @@ impl Findings {
         &mut self,
         path: &str,
         entry: &Entry,
-        record: &FullRecord,
+        record: &Record,
         (kind, name): (&str, &str),
         known: Option<&BTreeSet<String>>,
     ) {
@@ -218,25 +209,6 @@ impl Findings {
             self.obstacles.push(problem);
         }
     }
-}
-
-/// Returns a warning for each file that gets private lines, and that is known to be world-readable.
-fn readable_private_lines(overlay: &Overlay) -> BTreeSet<String> {
-    let mut warnings = BTreeSet::new();
-    for (path, _) in overlay.entries.iter().filter(|(_, entry)| entry.is_private()) {
-        let Some(file) = appends_to(path) else { continue };
-        let is_readable = match overlay.entries.get(file) {
-            Some(own @ Entry { content: Content::File(_) | Content::Template(_), .. }) => !own.is_private(),
-            _ => READABLE_FILES.contains(&file),
-        };
-        if is_readable {
-            warnings.insert(format!(
-                "all users of a node can read {file}, including the private lines that are appended to it; put secrets \
-                 into a private file of their own"
-            ));
-        }
-    }
-    warnings
 }
 
 fn is_read_early(path: &str) -> bool {
@@ -267,7 +239,7 @@ fn accounts(overlay: &Overlay, path: &str, of_image: &BTreeSet<String>) -> Optio
 }
 
 /// Returns whether the node gives an entry its owner.
-fn sets_owner(path: &str, entry: &Entry, record: &FullRecord) -> bool {
+fn sets_owner(path: &str, entry: &Entry, record: &Record) -> bool {
     match entry.content {
         Content::Link(_) => false,
         Content::Directory { is_enforced } => is_enforced || !record.directories.contains(path),
@@ -277,16 +249,14 @@ fn sets_owner(path: &str, entry: &Entry, record: &FullRecord) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use collective_image::Record;
-
     use super::*;
 
     fn names(words: &str) -> BTreeSet<String> {
         words.split(' ').map(str::to_owned).collect()
     }
 
-    fn image() -> FullRecord {
-        let base = Record {
+    fn image() -> Record {
+        Record {
             users: names("root sshd munge"),
             groups: names("root munge"),
             late_accounts: names("late"),
@@ -294,8 +264,7 @@ mod tests {
             directories: names("/etc /etc/slurm"),
             files: names("/etc/motd"),
             ..Record::default()
-        };
-        FullRecord { base, ..FullRecord::default() }
+        }
     }
 
     /// Returns an overlay of lines `MODE OWNER PATH CONTENT`. The content `/` is a directory, and `->TARGET` a link.
@@ -339,10 +308,11 @@ mod tests {
     #[test]
     fn a_risky_file_has_a_warning() {
         let mut record = image();
-        record.base.has_directory_service = true;
+        record.has_directory_service = true;
         for (line, warning) in [
             ("644 root:root /etc/munge/munge.key x", "boot network"),
             ("644 root:root /opt/tls.pem -----BEGIN EC PRIVATE KEY-----", "boot network"),
+            ("600 root:root /etc/fstab.append //nas/x /mnt/x cifs password=x", "omit the private lines"),
             ("644 root:root /etc/hosts.ww x", "Warewulf"),
             ("644 root:root /etc/ssh/sshd_config.d/site.conf PermitRootLogin no", "PermitRootLogin"),
             ("600 root:root /etc/ssh/sshd_config.d/site.conf AllowGroups hpc", "AllowGroups"),
@@ -363,24 +333,5 @@ mod tests {
             "600 root:root /etc/modules.key x",
         ];
         assert_eq!(Findings::of(&overlay(&harmless), Some(&record)).warnings, [""; 0]);
-    }
-
-    #[test]
-    fn private_lines_have_a_warning_if_their_file_is_known_to_be_readable() {
-        let lines = [
-            "600 root:root /etc/environment.append TOKEN=x",
-            "600 root:root /etc/fstab.append //nas/x /mnt/x cifs password=x",
-            "644 root:root /etc/hosts.append 10.0.0.1 public",
-            "600 root:root /etc/profile closed",
-            "600 root:root /etc/profile.append x",
-            "600 root:root /etc/shadow.append ann:hash",
-            "644 root:root /opt/open x",
-            "600 root:root /opt/open.append x",
-            "600 root:root /opt/unknown.append x",
-        ];
-        let warnings = Findings::of_content(&overlay(&lines)).warnings;
-        let named =
-            warnings.iter().filter_map(|it| it.strip_prefix("all users of a node can read ")?.split(',').next());
-        assert_eq!(Vec::from_iter(named), ["/etc/environment", "/etc/fstab", "/opt/open"]);
     }
 }

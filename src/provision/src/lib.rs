@@ -14,6 +14,7 @@ pub mod preflight;
 pub mod preview;
 pub mod readiness;
 pub mod services;
+mod switches;
 pub mod templates;
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@ use collective_api::{
     overlay_names, stored_name,
 };
 use collective_boot::overlay::Overlay;
-use collective_image::{Architecture, FullRecord};
+use collective_image::{Architecture, Record};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange::fold;
 use collective_types::name::NodeName;
@@ -25,7 +25,7 @@ use crate::readiness::{
     require_plain_http, warn_about_settings,
 };
 use crate::templates::node::check_syntax;
-use crate::{Session, bootable};
+use crate::{Session, bootable, switches};
 
 /// What to check.
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,15 +54,8 @@ pub enum Preflight {
     Version(OsProfile),
     /// The overlay of this version is about to replace that of all versions in use.
     OverlayForAll(OsProfile),
-    /// The newest version of the profile or named overlay with this name is about to be released.
-    Release(String),
-    /// A profile or named overlay is about to return to an earlier version.
-    Rollback {
-        /// Its name.
-        profile: String,
-        /// The version, if the user has named one.
-        version: Option<String>,
-    },
+    /// This release or rollback is about to give nodes other versions.
+    Switch(Box<Request>),
 }
 
 /// How a deployment boots its nodes.
@@ -102,14 +95,13 @@ impl Preflight {
                     anyway: job.anyway,
                 })
             }
-            Request::RollBackProfile { profile, version } if !request.is_dry_run() => {
-                Some(Self::Rollback { profile: profile.clone(), version: version.clone() })
+            Request::RollBackProfile { .. } | Request::ReleaseProfile { .. } if !request.is_dry_run() => {
+                Some(Self::Switch(Box::new(request.clone())))
             }
             Request::AddProfile { profile } | Request::AddProfileForDeployment { profile } => {
                 Some(Self::Version(profile.clone()))
             }
             Request::AddOverlayToAllVersions { profile } => Some(Self::OverlayForAll(profile.clone())),
-            Request::ReleaseProfile { profile } if !request.is_dry_run() => Some(Self::Release(profile.clone())),
             _ => None,
         }
     }
@@ -129,15 +121,12 @@ impl Preflight {
                 existing.retain(|node| nodes.contains(node));
                 check_deployment(session, &deployment.profile, &existing, deployment.into(), *anyway)
             }
-            Self::Rollback { profile, version } => {
-                check_files(session, Request::RollBackProfile { profile: profile.clone(), version: version.clone() })
-            }
             Self::Version(profile) => check_version(session, profile),
             Self::OverlayForAll(profile) => {
                 check_version(session, profile)?;
                 check_other_systems(session, profile)
             }
-            Self::Release(profile) => check_files(session, Request::ReleaseProfile { profile: profile.clone() }),
+            Self::Switch(request) => switches::check(session, request),
         }
     }
 }
@@ -234,18 +223,6 @@ fn check_nodes(
     Ok(())
 }
 
-/// Refuses to switch to a version whose files no boot service has. The preview lists those versions as its changes.
-fn check_files(session: &mut dyn Session, request: Request) -> Result<(), Refusal> {
-    let planned = session.call(call::Preview { question: Box::new(request) })?;
-    for Revision { profile, version, .. } in planned.changes.iter().filter_map(|text| Revision::parse(text)) {
-        let profile = stored_profile(session, &profile, Some(version))?;
-        if !profile.files.is_empty() {
-            require_server(session, &profile, "nothing was changed")?;
-        }
-    }
-    Ok(())
-}
-
 /// Refuses a version that the nodes which have its profile could not boot.
 fn check_version(session: &mut dyn Session, profile: &OsProfile) -> Result<(), Refusal> {
     check_syntax(&profile.templates)
@@ -278,12 +255,7 @@ fn check_version(session: &mut dyn Session, profile: &OsProfile) -> Result<(), R
 }
 
 /// Refuses an image that its overlay does not fit, or that the nodes which would get it at their next boot cannot run.
-pub fn check_image(
-    session: &mut dyn Session,
-    name: &str,
-    record: &FullRecord,
-    overlay: &Overlay,
-) -> Result<(), Refusal> {
+pub fn check_image(session: &mut dyn Session, name: &str, record: &Record, overlay: &Overlay) -> Result<(), Refusal> {
     Findings::of(overlay, Some(record)).report(session, "nothing was changed")?;
     let obstacles = image_obstacles(record, overlay);
     let nodes = nodes_of_image(session, name)?;

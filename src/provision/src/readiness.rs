@@ -9,7 +9,7 @@ use collective_boot::overlay::mount_obstacle;
 use collective_boot::settings::{
     Attributes, ENCRYPTION, encryption_obstacle, needed_modules, needed_programs, unapplied,
 };
-use collective_image::{Architecture, FullRecord};
+use collective_image::{Architecture, Record};
 use collective_nodes::schema::{self, DEFINITIONS, Effect};
 use collective_nodes::secrets::HIDDEN;
 
@@ -98,7 +98,7 @@ pub(crate) fn require_disk_names(preview: &Preview) -> Result<(), Refusal> {
 }
 
 /// Refuses a deployment that the image or its overlay cannot carry out.
-pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Option<&FullRecord>) -> Result<(), Refusal> {
+pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Option<&Record>) -> Result<(), Refusal> {
     if preview.profile.is_image() {
         require_disks(preview, record)?;
     }
@@ -126,7 +126,7 @@ pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Optio
 }
 
 /// Refuses a deployment whose nodes name disks or scratch mounts that cannot work.
-fn require_disks(preview: &Preview, record: Option<&FullRecord>) -> Result<(), Refusal> {
+fn require_disks(preview: &Preview, record: Option<&Record>) -> Result<(), Refusal> {
     let mode = preview.profile.mode();
     let has_files = |dir: &str| {
         let prefix = format!("{dir}/");
@@ -187,7 +187,7 @@ fn disk_obstacle(attributes: &BTreeMap<String, String>) -> Option<String> {
 pub fn require_architecture(
     session: &mut dyn Session,
     nodes: &[NodeSettings],
-    record: &FullRecord,
+    record: &Record,
     consequence: &str,
 ) -> Result<(), Refusal> {
     let Some(of_image) = record.architecture else { return Ok(()) };
@@ -240,7 +240,7 @@ fn nodes_reporting_another_architecture(
 }
 
 /// Prints the attributes of these nodes that would not reach them with a profile.
-pub fn warn_about_settings(session: &mut dyn Session, preview: &Preview, record: Option<&FullRecord>, noderange: &str) {
+pub fn warn_about_settings(session: &mut dyn Session, preview: &Preview, record: Option<&Record>, noderange: &str) {
     let of_overlay = [false, true].map(|are_private| preview.overlay.templates(are_private));
     let texts = preview.profile.templates.values().chain(of_overlay.iter().flat_map(BTreeMap::values));
     let templates: Vec<_> = texts.map(String::as_str).collect();
@@ -284,7 +284,7 @@ fn unused_secrets(session: &mut dyn Session, noderange: &str) -> BTreeMap<String
 }
 
 /// Returns what an image lacks to apply the attributes of a node.
-fn missing_in_image(node: &NodeSettings, record: &FullRecord) -> Vec<String> {
+fn missing_in_image(node: &NodeSettings, record: &Record) -> Vec<String> {
     let attributes = &node.settings.attributes;
     let mut problems = Vec::new();
     if attributes.get("ntp.servers").is_some_and(|servers| !servers.is_empty()) && !record.has_time_service() {

@@ -12,11 +12,11 @@ use collective_api::operation::DeployMode;
 use collective_api::{
     AttributeValue, Attributes, BOOT_SCRIPT, BootSettings, BootVersion, Done, EntityAttributes, ErrorCode, IMAGE_FILE,
     NodeSettings, Nodes, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, ProfileFile, ProfileKind, ProfileSettings,
-    Profiles, Refusal, Request, Response, stored_name,
+    ProfileVersion, Profiles, Refusal, Request, Response, VersionRole, stored_name,
 };
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay};
-use collective_image::{Architecture, FullRecord, Record};
+use collective_image::{Architecture, Record};
 use serde_json::json;
 
 use crate::Session;
@@ -38,6 +38,8 @@ struct Bench {
     earlier: BTreeMap<String, OsProfile>,
     service: BootService,
     denies_secrets: bool,
+    /// The version that a rollback would make of the stored ones.
+    combination: Option<String>,
     notes: Vec<String>,
 }
 
@@ -49,10 +51,9 @@ struct BootService {
 }
 
 /// Returns the record of an image without faults.
-fn record() -> FullRecord {
+fn record() -> Record {
     let disk_programs = ["blkdiscard", "mdadm"].map(str::to_owned).into();
-    let base = Record { architecture: Some(Architecture::X86_64), disk_programs, ..Record::default() };
-    FullRecord { base, ..FullRecord::default() }
+    Record { architecture: Some(Architecture::X86_64), disk_programs, ..Record::default() }
 }
 
 /// Returns an overlay of templates. Those whose names end in `key` are private.
@@ -71,7 +72,7 @@ impl Bench {
         Self::with_image(&record(), &[])
     }
 
-    fn with_image(record: &FullRecord, templates: &[(&str, &str)]) -> Self {
+    fn with_image(record: &Record, templates: &[(&str, &str)]) -> Self {
         let mut bench = Self::default();
         bench.set("ant", "net.hwaddr=02:00:00:00:00:01");
         bench.set("bee", "net.hwaddr=02:00:00:00:00:02");
@@ -99,7 +100,7 @@ impl Bench {
     }
 
     /// Returns a version of `compute`, whose files the boot service has. Each record has its own root file system.
-    fn upload_image(&mut self, record: &FullRecord, templates: &[(&str, &str)]) -> OsProfile {
+    fn upload_image(&mut self, record: &Record, templates: &[(&str, &str)]) -> OsProfile {
         let mut image = self.upload_overlay("compute", overlay(templates));
         image.files.insert(IMAGE_FILE.to_owned(), self.upload(format!("{record:?}").into()));
         image.files.insert(RECORD_FILE.to_owned(), self.upload(json!(record).to_string().into()));
@@ -149,6 +150,12 @@ impl Bench {
         selected
     }
 
+    fn versions(&self) -> Vec<ProfileVersion> {
+        let current = self.profiles.values().map(|profile| (VersionRole::Current, profile));
+        let all = current.chain(self.earlier.values().map(|profile| (VersionRole::Older, profile)));
+        all.map(|(role, it)| ProfileVersion { version: it.version(), role, profile: it.clone() }).collect()
+    }
+
     fn profile(&self, name: String) -> Result<OsProfile, Refusal> {
         let stored =
             self.profiles.get(stored_name(&name)).ok_or_else(|| Refusal::new(ErrorCode::NotFound, &name, ""))?;
@@ -170,9 +177,13 @@ impl Session for Bench {
             }),
             Request::Profiles => Response::Profiles(Profiles {
                 profiles: self.profiles.values().cloned().collect(),
+                versions: self.versions(),
                 servers: [(member, vec![SocketAddr::from(([127, 0, 0, 1], 0))])].into(),
                 ..Profiles::default()
             }),
+            Request::ProfileSettings { version: version @ Some(_), .. } if version == self.combination => {
+                Refusal::new(ErrorCode::NotFound, "no such version", "").into()
+            }
             Request::ProfileSettings { version: Some(version), .. } if self.earlier.contains_key(&version) => {
                 let profile = self.earlier.get(&version).cloned();
                 Response::ProfileSettings(ProfileSettings { profile, ..ProfileSettings::default() })
@@ -195,7 +206,8 @@ impl Session for Bench {
                 attributes_response(&[("everything".into(), [(OVERLAY_KEY.into(), KEY.into())].into())].into(), &names)
             }
             Request::Preview { .. } => {
-                Response::Done(Done { changes: vec!["compute@1".to_owned()], ..Done::default() })
+                let changes = vec![format!("compute@{}", self.combination.as_deref().unwrap_or("1"))];
+                Response::Done(Done { changes, ..Done::default() })
             }
             other => panic!("unexpected request: {other:?}"),
         })

@@ -245,7 +245,7 @@ bugs! {
     RollbackToPrevious = "rollback-to-previous",
     /// R21: a restored sole voter ignores the proof that its collective has continued.
     RestoredGoesOn = "R21-restored",
-    /// The rollback of an image reverts all named overlays of its nodes.
+    /// The rollback of an image also reverts its overlay, although nobody has named that.
     RollbackRevertsOverlays = "rollback-reverts-overlays",
     /// A release reaches only the nodes that have a staged version already.
     ReleaseStaysStaged = "release-stays-staged",

@@ -142,7 +142,7 @@ safeguards! {
     POWER_OFF_WINS = OlderJobPowersOn,
     /// I28: a rollback returns to a version that has worked.
     ROLLBACK_TO_GOOD = RollbackToPrevious,
-    /// I32: a named overlay returns with an image only if it is staged or has failed.
+    /// I34: the overlay of an image returns only if the rollback names it.
     ROLLBACK_SPARES = RollbackRevertsOverlays,
     /// I33: a release reaches absent and new nodes.
     RELEASE_TO_ALL = ReleaseStaysStaged,

@@ -192,7 +192,7 @@ fn a_waiting_node_does_not_keep_an_overlay_or_system_that_was_rejected() {
     play_each(&[
         "stage slurm 2; deploy n2 compute; boot n2; rollback slurm; import slurm 3; roll-out; \
          served => slurm3 slurm3 original",
-        "stage overlay2; roll-out n2 os-sync; sync n2; rollback; import overlay3; roll-out; \
+        "stage overlay2; roll-out n2 os-sync; sync n2; rollback --overlay; import overlay3; roll-out; \
          served => overlay3 overlay3 original",
         "stage system2; deploy n2 compute; boot n2; rollback; import system3; roll-out; \
          served => system3 system3 original",

@@ -74,7 +74,7 @@ fn private_files_may_be_deployed_by_whoever_has_them_on_a_node() {
 #[test]
 fn an_overlay_for_all_versions_reaches_held_and_prepared_nodes() {
     play_each(&[
-        "stage system2; import system2+overlay2 ~ --all; import system2+overlay2 ~ --all; \
+        "stage system2; stage system2+overlay2; \
          to-all system2+overlay2 !~ --all; served => overlay2 overlay2 overlay2; default => overlay2",
         "import system2; roll-out; to-all system2+overlay2; to-all system2+overlay3; \
          served => system2+overlay3 overlay3 overlay3",
@@ -91,7 +91,7 @@ fn an_overlay_for_all_versions_reaches_held_and_prepared_nodes() {
 #[test]
 fn a_sync_names_each_overlay_that_it_withholds() {
     play_each(&[
-        "stage system2; unsent n1 => none; import system2+overlay2; unsent n1 ~ os overlay compute DIR --all",
+        "stage system2; unsent n1 => none; stage system2+overlay2; unsent n1 ~ os overlay compute DIR --all",
         "stage slurm 2; unsent n1 ~ slurm: it is staged; deploy n1 compute; unsent n1 ~ pending deployment",
         "import slurm 2; unsent n2 => none; roll-out; unsent n2 ~ has not reached the node",
     ]);
@@ -118,7 +118,7 @@ fn a_rollout_neither_spreads_nor_notices_an_overlay_that_is_staged_after_its_sta
 #[test]
 fn a_node_that_boots_the_former_overlay_after_a_resume_succeeds_but_is_no_canary() {
     play(&[
-        "stage system2; roll-out; begin-boot n1; import system2+overlay2; job; order resume; job",
+        "stage system2; roll-out; begin-boot n1; to-all system2+overlay2; job; order resume; job",
         "n1 reports running; job => done running waiting",
     ]);
 }

@@ -1,4 +1,4 @@
-//! Which version a rollback returns to, and which named overlays return with it.
+//! Which version a rollback returns to, and what it leaves alone.
 
 use super::ROLL_BACK;
 use super::transcript::{play, play_each, play_each_after, version_of};
@@ -38,10 +38,10 @@ fn a_synced_version_has_worked_unless_most_nodes_have_not_come_up_with_it() {
     play_each_after(
         "import overlay2; sync n1",
         &[
-            "import overlay3; rollback; served n1 => overlay2",
-            "fail-boot n2; import overlay3; rollback; served n1 => overlay2",
-            "fail-boot n2; fail-boot n3; import overlay3; rollback; served n1 => original",
-            "fail-boot n2; begin-boot n3; import overlay3; rollback; served n1 => original",
+            "import overlay3; rollback --overlay; served n1 => overlay2",
+            "fail-boot n2; import overlay3; rollback --overlay; served n1 => overlay2",
+            "fail-boot n2; fail-boot n3; import overlay3; rollback --overlay; served n1 => original",
+            "fail-boot n2; begin-boot n3; import overlay3; rollback --overlay; served n1 => original",
         ],
     );
 }
@@ -49,8 +49,8 @@ fn a_synced_version_has_worked_unless_most_nodes_have_not_come_up_with_it() {
 #[test]
 fn a_sync_proves_nothing_on_a_failed_node_or_after_a_failed_check() {
     play_each(&[
-        "fail-boot n1; import overlay2; sync n1; import overlay3; rollback; served n1 => original",
-        "import overlay2; roll-out n1 os-sync; sync n1; fail-check n1; import overlay3; rollback; \
+        "fail-boot n1; import overlay2; sync n1; import overlay3; rollback --overlay; served n1 => original",
+        "import overlay2; roll-out n1 os-sync; sync n1; fail-check n1; import overlay3; rollback --overlay; \
          served n1 => original",
     ]);
 }
@@ -134,50 +134,29 @@ fn an_image_is_not_rolled_back_while_it_is_being_installed() {
 fn a_rollback_warns_about_secrets_only_if_private_files_may_return() {
     let warning = "the earlier files of the overlay slurm return, including any secret";
     play_each(&[
-        "import overlay2; rollback ~ secret; import system2; rollback !~ secret; import slurm 2; \
+        "import overlay2; rollback --overlay ~ secret; import system2; rollback !~ secret; import slurm 2; \
          rollback slurm !~ secret",
-        "import system2+overlay2; stage system3; rollback compute original ~ secret",
-        "stage overlay2; rollback compute overlay2 !~ secret",
+        "import system2+overlay2; stage system3; rollback compute original --system --overlay ~ secret",
+        "import system2+overlay2; rollback compute original !~ secret",
+        "stage overlay2; rollback compute overlay2 --overlay !~ secret",
         &format!("import slurm 9; boot n1; import slurm 2; rollback slurm ~ {warning}"),
-        &format!("import slurm 9; boot n1; stage slurm 2; deploy n1 compute; rollback ~ {warning}"),
-        "import slurm 9; boot n1; stage system2; rollback !~ secret",
     ]);
 }
 
 #[test]
-fn an_image_that_has_worked_keeps_its_version_if_only_an_overlay_has_failed() {
-    play_each_after(
-        "import system2; boot n1,n2,n3",
-        &[
-            "import slurm 2; fail-boot n1; rollback; served n1 => system2",
-            "rollback; import slurm 2; fail-boot n1; rollback; served n1 => original",
-        ],
-    );
-}
-
-#[test]
-fn an_image_returns_together_with_the_staged_overlays_that_have_not_worked() {
-    play_each(&[
-        "stage system2; stage slurm 2; deploy n1 compute; rollback; served n1 => original",
-        "stage system2; stage slurm 2; deploy n1 compute; fail-boot n1; rollback; served n1 => original",
-        "stage system2; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => slurm2",
-        "import system2; import slurm 2; fail-boot n1; rollback; served n1 => slurm2",
-    ]);
-}
-
-#[test]
-fn a_staged_overlay_that_has_worked_stays_unless_a_node_fails_with_it_on_an_established_image() {
-    play_each_after(
-        "import system2; boot n1,n2,n3; stage slurm 2; roll-out n[1-2] os-sync; sync n1; sync n2",
-        &[
-            "rollback; served => slurm2 slurm2 original",
-            "fail-boot n3; rollback; served => slurm2 slurm2 original",
-            "begin-boot n1; rollback; served => slurm2 slurm2 original",
-            "fail-boot n1; rollback ~ profile compute stays; served => system2 system2 system2",
-            "stage system3; deploy n1 compute; fail-boot n1; rollback; served => system2+slurm2 system2+slurm2 system2",
-            "import system3; fail-boot n1; rollback; served => system2+slurm2 system2+slurm2 system2",
-        ],
-    );
+fn the_rollback_of_an_image_never_changes_a_named_overlay() {
+    for overlay in ["import slurm 2", "stage slurm 2"] {
+        play_each_after(
+            &format!("import system2; boot n1,n2,n3; {overlay}; deploy n1 compute"),
+            &[
+                "rollback !~ slurm; served n1 => slurm2",
+                "fail-boot n1; rollback; served n1 => slurm2",
+                "fail-boot n1; rollback --system --overlay; served n1 => slurm2",
+                "fail-boot n1; stage system3; rollback; served n1 => system2+slurm2",
+                "fail-boot n1; rollback slurm; served n1 => system2",
+            ],
+        );
+    }
 }
 
 #[test]
@@ -189,33 +168,6 @@ fn a_staged_key_stays_on_the_nodes_of_all_images_if_one_image_is_rolled_back() {
 }
 
 #[test]
-fn a_staged_overlay_that_a_rollback_has_restored_has_worked_before_any_node_runs_it_again() {
-    play(&[
-        "stage slurm 2; deploy n1 compute; boot n1; stage slurm 3; deploy n1 compute; boot n1; rollback slurm",
-        "stage system2; rollback; served n1 => slurm2",
-    ]);
-}
-
-#[test]
-fn a_rollback_names_each_staged_overlay_that_stays_with_its_command() {
-    let stays = |name| format!("to roll it back: collective os rollback {name}");
-    let (cuda, slurm) = (stays("cuda"), stays("slurm"));
-    play_each_after(
-        "import cuda 1; set n[1-2] deployment.overlays=slurm,cuda; stage cuda 2; stage slurm 2; deploy n1 compute; \
-         boot n1",
-        &[
-            &format!("stage system2; preview {ROLL_BACK} ~ {cuda}\"; rollback ~ {slurm}\""),
-            &format!("import system2; rollback compute original ~ {slurm}"),
-            &format!("stage slurm 3; stage system2; rollback ~ {slurm} "),
-            "stage slurm 3; stage system2; deploy n1 compute; rollback !~ overlay slurm stays",
-            "import system2; rollback !~ this image ran with",
-            "os-release cuda; os-release slurm; stage system2; rollback !~ staged overlay",
-            "rollback => NotFound; served n1 => slurm2",
-        ],
-    );
-}
-
-#[test]
 fn a_deployment_of_the_released_versions_warns_about_each_staged_overlay_that_it_takes_back() {
     let warning = |name| format!("this returns n[1:2] from the staged overlay of {name}");
     play_each_after(
@@ -224,18 +176,17 @@ fn a_deployment_of_the_released_versions_warns_about_each_staged_overlay_that_it
             &format!("deploy n[1-3] compute@released ~ {}; served => original original original", warning("compute")),
             &format!("deploy n[1-3] compute@released ~ {}", warning("slurm")),
             "deploy n3 compute@released !~ staged; deploy n[1-3] compute !~ staged",
-            "rollback compute original; rollback slurm; deploy n[1-3] compute@released !~ staged",
+            "rollback compute original --overlay; rollback slurm; deploy n[1-3] compute@released !~ staged",
         ],
     );
 }
 
 #[test]
 fn a_rollback_names_the_command_that_reverts_a_failed_release_which_it_leaves() {
-    let (original, slurm) = (version_of("11"), "collective os rollback slurm");
+    let command = format!("to revert it, too: collective os rollback compute {}", version_of("11"));
     play_each(&[
-        &format!("import system2; import slurm 2; fail-boot n1; rollback ~ to revert it, too: {slurm}"),
-        &format!("import slurm 2; stage system2; deploy n1 compute; begin-boot n1; rollback ~ {slurm}"),
-        &format!("import system2; fail-boot n1; stage system3; rollback ~ collective os rollback compute {original}"),
+        &format!("import system2; fail-boot n1; stage system3; rollback ~ {command}\""),
+        &format!("import overlay2; fail-boot n1; stage system3+overlay2; rollback ~ {command} --system --overlay"),
         "stage system2; deploy n1 compute; boot n1; to-all system2+overlay2; fail-boot n1; \
          rollback ~ the staged image has failed with its overlay",
     ]);
@@ -262,20 +213,6 @@ fn the_version_beneath_an_untested_release_stays_stored_while_another_is_staged(
 }
 
 #[test]
-fn the_rollback_of_a_staged_image_spares_an_overlay_that_has_not_failed() {
-    play(&[
-        "import slurm 2; stage system2; rollback; served n1 => slurm2",
-        "sync n1; stage system2; rollback; served n1 => slurm2",
-        "boot n1,n2; fail-boot n3; stage system2; rollback; served n1 => slurm2",
-    ]);
-}
-
-#[test]
-fn a_rollback_spares_a_staged_overlay_that_no_node_of_the_image_has() {
-    play(&["stage slurm 2; import system2; rollback; deploy n1 compute; served => slurm2 original original"]);
-}
-
-#[test]
 fn the_rollback_of_an_overlay_spares_the_other_overlays() {
     play(&[
         "import cuda 1; set n1 deployment.overlays=slurm,cuda; boot n1",
@@ -284,32 +221,13 @@ fn the_rollback_of_an_overlay_spares_the_other_overlays() {
 }
 
 #[test]
-fn an_overlay_that_another_image_uses_stays_even_if_it_has_failed() {
-    play_each_after(
-        "import login original; deploy n3 login; import system2; import slurm 2",
-        &[
-            "rollback ~ overlay slurm stays; served => slurm2 slurm2 slurm2",
-            "fail-boot n1; rollback ~ stays released, although it has failed on 1 node; served => slurm2 slurm2 slurm2",
-        ],
-    );
-}
-
-#[test]
-fn a_rollback_warns_about_an_overlay_whose_former_version_is_deleted() {
-    play(&[
-        "import system2; import slurm 2; boot n1,n2,n3; import slurm 3",
-        "rollback ~ is deleted; served n1 => slurm3",
-    ]);
-}
-
-#[test]
 fn a_version_that_was_replaced_while_staged_has_worked_if_a_healthy_node_runs_it() {
     play_each_after(
         "stage overlay2; roll-out n1 os-sync; sync n1; running n1 => overlay2",
         &[
-            "stage overlay3; rollback; served => overlay2 original original",
-            "fail-check n1; stage overlay3; rollback; served => original original original",
-            "boot n1; stage overlay3; rollback; served => overlay2 original original",
+            "stage overlay3; rollback --overlay; served => overlay2 original original",
+            "fail-check n1; stage overlay3; rollback --overlay; served => original original original",
+            "boot n1; stage overlay3; rollback --overlay; served => overlay2 original original",
         ],
     );
 }
@@ -324,16 +242,16 @@ fn a_version_that_first_comes_up_after_its_replacement_has_worked() {
 fn a_rollback_reports_what_has_returned_and_what_stays() {
     play(&[
         "import system2; rollback ~ profile compute is back at version",
-        "import slurm 2; fail-boot n1; rollback ~ profile compute stays at version",
-        "import slurm 2; rollback ~ overlay slurm is back at version",
+        "import system3+overlay2; rollback --system ~ keeps its overlay",
+        "import system2+overlay3; rollback --overlay ~ keeps its system",
     ]);
 }
 
 #[test]
-fn the_preview_of_a_rollback_lists_the_image_and_its_overlays_and_changes_nothing() {
+fn the_preview_of_a_rollback_lists_the_version_and_changes_nothing() {
     play(&[
         "import system2; import slurm 2; fail-boot n1",
-        &format!("preview {ROLL_BACK} ~ compute@; preview {ROLL_BACK} ~ slurm@; served n1 => system2+slurm2"),
+        &format!("preview {ROLL_BACK} ~ compute@; preview {ROLL_BACK} !~ slurm@; served n1 => system2+slurm2"),
     ]);
 }
 
@@ -342,25 +260,21 @@ fn a_synced_version_has_not_worked_if_it_has_failed_the_check_of_most_nodes() {
     play_each_after(
         "import overlay2; roll-out n[1-3] os-sync; sync n1; sync n2; sync n3; fail-check n2",
         &[
-            "import overlay3; rollback; served n3 => overlay2",
-            "fail-check n3; import overlay3; rollback; served n3 => original",
+            "import overlay3; rollback --overlay; served n3 => overlay2",
+            "fail-check n3; import overlay3; rollback --overlay; served n3 => original",
         ],
     );
 }
 
 #[test]
-fn a_rollback_warns_if_it_undoes_a_rollback_or_reverts_a_released_overlay() {
-    play_each(&[
-        "import system2; boot n1,n2,n3; rollback !~ undoes; rollback ~ this undoes the last rollback",
-        "stage slurm 2; deploy n1 compute; rollback !~ this reverts",
-        "import slurm 2; fail-boot n1; rollback ~ this reverts the released version of slurm",
-    ]);
+fn a_rollback_warns_if_it_undoes_a_rollback() {
+    play(&["import system2; boot n1,n2,n3; rollback !~ undoes; rollback ~ this undoes the last rollback"]);
 }
 
 #[test]
 fn no_hint_proposes_to_spread_a_failed_version() {
     play(&[
         "stage system2 ~ to roll it out; deploy n1 compute; fail-boot n1",
-        "import system2 !~ os release; import system2+overlay2 ~ a part of it has failed on n1",
+        "import system2 !~ os release; stage system2+overlay2 ~ a part of it has failed on n1",
     ]);
 }

@@ -93,7 +93,7 @@ fn only_the_versions_in_use_the_previous_version_and_the_previous_system_stay_st
         "import system2; import system3; import system4; versions => original system3 system4",
         "import system4+overlay2; import system4+overlay3; \
          versions => original system3 system4+overlay2 system4+overlay3",
-        "rollback; versions => original system4+overlay3",
+        "rollback --system --overlay; versions => original system4+overlay3",
     ]);
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::transcript::{digits_of, publication, version_of};
+use super::transcript::{digits_of, publication, rollback};
 use super::*;
 use crate::orders::QUEUED;
 
@@ -50,12 +50,7 @@ impl Story {
             ["store", name, version, "--stage"] => self.store(STAGE, name, version)?,
             ["store", name, version, "--all"] => self.store(TO_ALL, name, version)?,
             ["release", name] => self.send(&format!("release-profile {}", json!({"profile": name})))?,
-            ["rollback"] => self.send(ROLL_BACK)?,
-            ["rollback", name] => self.send(&format!("roll-back-profile {}", json!({"profile": name})))?,
-            ["rollback", name, version] => {
-                let version = version_of(&numbers_in(version));
-                self.send(&format!("roll-back-profile {}", json!({"profile": name, "version": version})))?;
-            }
+            ["rollback", ref words @ ..] => drop(self.bench.send(ADMIN, rollback(words))?),
             ["boot", names] => self.boot(names),
             ["sync", names] => names.split(',').for_each(|name| self.sync(name)),
             ["break", "the", "GPU", "of", name] => self.set_defect(name, Defect::FailedUnit),
@@ -85,7 +80,9 @@ impl Story {
                 self.send(&format!("control-job {}", json!({"job": self.job, "order": order})))?;
             }
             ["expect", "refused", ref step @ ..] => {
-                assert_eq!(self.step(step).map_err(|refusal| refusal.code), Err(ErrorCode::ConditionFailed));
+                let code = self.step(step).expect_err("it is refused").code;
+                let is_expected = code == ErrorCode::ConditionFailed || code == ErrorCode::NeedsForce;
+                assert!(is_expected, "{code:?}");
             }
             ["expect", "a", "hint", "to", "release", name] => {
                 let listed = self.bench.ask(ADMIN, &format!("profile-versions {}", json!({"job": self.job})));

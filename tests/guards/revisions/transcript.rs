@@ -78,11 +78,8 @@ impl Player {
             ["upload", name, version] => return self.step(&publication("stage-profile", name, version)),
             ["to-all", name, version] => return self.step(&publication(TO_ALL, name, version)),
             ["os-release", name] => return self.send(ADMIN, Request::ReleaseProfile { profile: name.to_owned() }),
-            ["rollback"] => return self.step(ROLL_BACK),
-            ["rollback", name, ref version @ ..] => {
-                let version = version.first().copied().map(version_of);
-                return self.send(ADMIN, Request::RollBackProfile { profile: name.to_owned(), version });
-            }
+            ["rollback", ref words @ ..] => return self.send(ADMIN, rollback(words)),
+            ["hint", "of", ref step @ ..] => return Ok(self.step(&step.join(" ")).expect_err("it is refused").hint),
             ["lose-version", version] => {
                 let prefix = collective_db::internal_keys::PROFILE_VERSION_PREFIX;
                 self.store(vec![Put::setting(format!("{prefix}compute/{}", version_of(version)), None)]);
@@ -273,6 +270,17 @@ impl Player {
             }
         }
         self.store(puts);
+    }
+}
+
+/// Returns the request for the words after `os rollback`. Without a name, it concerns `compute`.
+pub(super) fn rollback(words: &[&str]) -> Request {
+    let mut names = words.iter().copied().filter(|word| !word.starts_with("--"));
+    Request::RollBackProfile {
+        profile: names.next().unwrap_or("compute").to_owned(),
+        version: names.next().map(version_of),
+        system: words.contains(&"--system"),
+        overlay: words.contains(&"--overlay"),
     }
 }
 

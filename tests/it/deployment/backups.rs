@@ -239,7 +239,7 @@ fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
 }
 
 #[test]
-fn restoring_a_profile_warns_if_an_older_overlay_returns() {
+fn a_restored_image_keeps_its_present_overlay_and_an_older_one_returns_with_a_warning() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;
     let store_key = |key| rack.add_overlay("munge", &[("key", key), (".permissions", "0400 root:root key")]);
@@ -269,7 +269,13 @@ fn restoring_a_profile_warns_if_an_older_overlay_returns() {
     assert!(!warns("compute --dry-run"));
     fs::write(member.in_clear("tree/newer"), "").expect("our directory");
     ok(member, &format!("os overlay compute {tree}"));
-    assert!(warns("compute"));
+    let newest = || member.json(&["os", "show", "compute"])["versions"][0]["version"].to_string();
+    let present = newest();
+    assert!(!warns("compute"));
+    let combined = newest();
+    assert!(combined[..11] != present[..11] && combined[11..] == present[11..], "{present} became {combined}");
+    assert!(warns("compute --overlay"));
+    assert!(newest()[..11] == combined[..11] && newest() != combined);
 }
 
 #[test]

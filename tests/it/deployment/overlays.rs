@@ -1,5 +1,7 @@
 //! Tests of named overlays and of `deploy --wipe`, as far as they need no machine.
 
+mod exposure;
+
 use super::images::Rack;
 use super::*;
 use crate::deployment::states::phase;
@@ -348,7 +350,8 @@ fn a_staged_overlay_reaches_only_the_nodes_of_its_rollout() {
     assert_eq!(nodes["n1"]["running"], nodes["n1"]["assigned"]);
     assert_ne!(nodes["n1"]["running"], nodes["n1"]["good"]);
     assert!(receives(&rack, 1, "staged") && receives(&rack, 2, "former"));
-    ok(member, "os rollback compute");
+    assert!(refuses(member, "os rollback compute", 107).contains("--overlay"));
+    ok(member, "os rollback compute --overlay");
     assert!(receives(&rack, 1, "former"));
 }
 

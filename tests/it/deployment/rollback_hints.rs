@@ -112,7 +112,7 @@ fn heavy_the_proposed_deployment_repairs_a_canary_and_returns_it_to_service() {
 
 #[test]
 #[ignore = "second tier"]
-fn heavy_the_proposed_commands_return_a_spared_overlay_without_another_reboot() {
+fn heavy_a_named_overlay_returns_with_its_own_rollback_and_without_another_reboot() {
     let Some(site) = Site::start() else { return };
     let first = site.revision("n1", "running");
     site.import("2", "");
@@ -125,9 +125,38 @@ fn heavy_the_proposed_commands_return_a_spared_overlay_without_another_reboot() 
     assert_ne!(site.revision("n2", "running"), first, "the accounts have stayed");
 
     let calls = site.0.machines.calls();
-    site.follow(&site.follow(&notes, "overlay users stays"), "to update");
+    site.follow(&site.run("os rollback users"), "to update");
     assert_eq!(["n1", "n2"].map(|node| site.revision(node, "running")), [first.clone(), first]);
     assert_eq!(site.0.machines.calls(), calls);
+}
+
+#[test]
+fn the_system_of_an_image_returns_only_with_an_overlay_that_fits_it() {
+    let Some(site) = Site::start() else { return };
+    let member = &site.0.member;
+    let version = || site.revision("n1", "assigned").as_str().expect("a revision")[8..29].to_owned();
+    let first = version();
+    let passwd = member.home().join("root/etc/passwd");
+    fs::write(&passwd, fs::read_to_string(&passwd).expect("our file") + "slurm:x:64:64::/:/bin/false\n")
+        .expect("our file");
+    site.import("2", "--stage");
+    let dir = member.home().join("own");
+    fs::create_dir(&dir).expect("our directory");
+    fs::write(dir.join("conf"), "new").expect("our directory");
+    let store = format!("os overlay compute {}", dir.display());
+    let listed = ok(member, "os show compute");
+    assert!(refuses(member, &store, 107).contains("--all"));
+    assert_eq!(ok(member, "os show compute"), listed);
+
+    site.run("os release compute");
+    fs::write(dir.join(".permissions"), "644 slurm:root conf").expect("our directory");
+    site.run(&store);
+    assert!(refuses(member, &format!("os rollback compute {first}"), 65).contains("user slurm"));
+    fs::remove_file(dir.join(".permissions")).expect("our file");
+    site.run(&store);
+    let present = version();
+    site.run(&format!("os rollback compute {first}"));
+    assert_eq!(version(), format!("{}{}", &first[..10], &present[10..]));
 }
 
 #[test]

@@ -2,10 +2,7 @@
 
 use std::os::unix::fs::symlink;
 
-use collective_api::{
-    ActionResult, Deployments, IMAGE_FILE, Nodes, OsProfile, ProfileSettings, ProfileVersion, Profiles, Ran,
-    VersionRole,
-};
+use collective_api::{ActionResult, Deployments, Nodes, Ran};
 
 use super::*;
 
@@ -36,47 +33,6 @@ fn a_rollback_suggests_the_mildest_command_that_repairs_each_node() {
         let notes = member.run("os rollback compute").stderr;
         assert_eq!(notes.split_once("version: collective ").map(|(_, command)| command.trim()), advice, "{revisions}");
     }
-}
-
-/// Starts a member of release 0.6 without a boot service. The previous version of its profile differs only in the
-/// overlay, and the version `older` also in the system. Those two have files only if `needs_files` is set.
-fn older_member(is_image: bool, needs_files: bool) -> ScriptedMember {
-    let profile = |has_files: bool| -> OsProfile {
-        let files = if has_files { json!({ IMAGE_FILE: { "sha256": "", "bytes": 1 } }) } else { json!({}) };
-        from_value(json!({ "name": "compute", "kind": "diskless", "files": files })).expect("a profile")
-    };
-    let previous = format!("{}.previous", profile(is_image).version());
-    let versions = [("staged", VersionRole::Staged), (&previous, VersionRole::Previous), ("older", VersionRole::Older)]
-        .map(|(version, role)| ProfileVersion { version: version.to_owned(), role, profile: profile(needs_files) });
-    ScriptedMember::start(move |request| match request {
-        Request::Profiles => Some(Response::Profiles(Profiles { versions: versions.to_vec(), ..Profiles::default() })),
-        Request::ProfileSettings { version, .. } => Some(Response::ProfileSettings(ProfileSettings {
-            profile: Some(profile(if version.is_some() { needs_files } else { is_image })),
-            ..ProfileSettings::default()
-        })),
-        Request::AddProfile { .. } => Some(Response::done("added")),
-        Request::Deployments { .. } => Some(Response::Deployments(Deployments::default())),
-        _ => None,
-    })
-}
-
-#[test]
-fn a_rollback_through_an_older_member_returns_an_image_to_its_last_other_system() {
-    for (is_image, version) in [(true, " older\n"), (false, ".previous\n")] {
-        let member = older_member(is_image, false);
-        assert_shows(&member.run("os rollback compute").good(), &[version], &[]);
-        assert_eq!(member.received("add-profile").len(), 1);
-    }
-}
-
-#[test]
-fn the_client_does_not_roll_back_by_itself_without_the_files_or_after_a_refusal() {
-    let member = older_member(true, true);
-    member.run("os rollback compute").refused(ErrorCode::TryAgain.exit().into());
-    assert_eq!(member.received("add-profile"), []);
-    let member = ScriptedMember::start(|_| Some(refusal(ErrorCode::BadData)));
-    member.run("os rollback compute").refused(65);
-    assert_eq!(member.received("profile-settings"), []);
 }
 
 #[test]

@@ -337,7 +337,7 @@ impl<P: Platform> Operator<P> {
         self.tell(&format!("publishes {} as {build:?}, staged: {is_staged}", profile.version()));
         let request =
             if is_staged { Request::AddProfileForDeployment { profile } } else { Request::AddProfile { profile } };
-        // An import is refused if it would release an overlay that has failed.
+        // An import is refused if it would release an overlay that has failed, and an overlay beside a staged image.
         if let Response::Done(_) = self.order(&request).await? {
             self.newest = build;
         }

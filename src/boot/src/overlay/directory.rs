@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use collective_image::mode_without_acl;
 use collective_types::text::decode;
 use nix::unistd::{Gid, Group, Uid, User};
 
@@ -14,11 +15,14 @@ use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX, appends_to, is_shadow_file
 pub(super) const PERMISSIONS: &str = ".permissions";
 /// Begins a line of [`PERMISSIONS`] for a directory that keeps its mode and owner if the image has it.
 pub(super) const IF_NEW: &str = "if-new ";
+/// Begins a line of [`PERMISSIONS`] with the path of a public file whose key or password hash is harmless.
+pub(super) const PUBLIC: &str = "public ";
 /// Each boot sends the whole overlay through a shell.
 const BYTES_MAX: u64 = 8 << 20;
 const ENTRIES_MAX: usize = 2_000;
-/// The limit for a template, and for the list of permissions.
-const TEXT_BYTES_MAX: u64 = 1 << 20;
+const TEMPLATE_BYTES_MAX: u64 = 1 << 20;
+/// An export may need two lines for each entry, and a path has up to 4 KiB.
+const PERMISSIONS_BYTES_MAX: u64 = 20 << 20;
 
 impl Overlay {
     /// Reads a directory tree. Files that have the same owner as the top directory are owned by root on the node.
@@ -30,8 +34,12 @@ impl Overlay {
         let mut reader = Reader { overlay: Self::default(), top, bytes: 0 };
         reader.add_entries(dir, "")?;
         let path = dir.join(PERMISSIONS);
-        if fs::metadata(&path).is_ok_and(|found| !found.is_file() || found.len() > TEXT_BYTES_MAX) {
-            return Err(format!("{} must be a regular file of at most {} MiB", path.display(), TEXT_BYTES_MAX >> 20));
+        if fs::metadata(&path).is_ok_and(|found| !found.is_file() || found.len() > PERMISSIONS_BYTES_MAX) {
+            return Err(format!(
+                "{} must be a regular file of at most {} MiB",
+                path.display(),
+                PERMISSIONS_BYTES_MAX >> 20
+            ));
         }
         match read_text(&path) {
             Ok(text) => reader.overlay.apply_permissions(&text).map_err(|why| format!("{}, {why}", path.display()))?,
@@ -56,13 +64,21 @@ impl Overlay {
         }
     }
 
-    /// Applies lines of the form `[if-new] MODE USER:GROUP PATH`.
+    /// Applies lines of the form `[if-new] MODE USER:GROUP PATH` and `public PATH`.
     fn apply_permissions(&mut self, text: &str) -> Result<(), String> {
         for (index, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let wrong = |why: &str| format!("line {}: {why}", index + 1);
+            if let Some(path) = line.strip_prefix(PUBLIC).map(parse_path) {
+                if !self.entries.contains_key(&path) {
+                    return Err(wrong(&format!("the overlay has no {path}")));
+                }
+                self.declared_public.insert(path);
+                continue;
+            }
+
             let is_conditional = line.starts_with(IF_NEW);
             let line = line.trim_start_matches(IF_NEW).trim_start();
             let (mode, owner, path) = parse_permission(line).ok_or_else(|| wrong("expected MODE USER:GROUP PATH"))?;
@@ -87,8 +103,12 @@ fn parse_permission(line: &str) -> Option<(u32, &str, String)> {
         None => rest.trim_start().split_once(char::is_whitespace)?,
     };
     let mode = u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777)?;
-    let path = path.trim().trim_matches('/');
-    Some((mode, owner, format!("/{}", path.strip_suffix(TEMPLATE_SUFFIX).unwrap_or(path))))
+    Some((mode, owner, parse_path(path)))
+}
+
+fn parse_path(text: &str) -> String {
+    let path = text.trim().trim_matches('/');
+    format!("/{}", path.strip_suffix(TEMPLATE_SUFFIX).unwrap_or(path))
 }
 
 struct Reader {
@@ -134,15 +154,20 @@ impl Reader {
         } else if !metadata.is_file() {
             return Err(format!("{} is neither a file, a directory nor a link", source.display()));
         } else if path.ends_with(TEMPLATE_SUFFIX) {
-            if metadata.len() > TEXT_BYTES_MAX {
-                return Err(format!("the template {} is larger than {} MiB", source.display(), TEXT_BYTES_MAX >> 20));
+            if metadata.len() > TEMPLATE_BYTES_MAX {
+                return Err(format!(
+                    "the template {} is larger than {} MiB",
+                    source.display(),
+                    TEMPLATE_BYTES_MAX >> 20
+                ));
             }
             path.truncate(path.len() - TEMPLATE_SUFFIX.len());
             Content::Template(read_text(source).map_err(failed)?)
         } else {
             Content::File(fs::read(source).map_err(failed)?)
         };
-        let entry = Entry { mode: metadata.mode() & 0o7777, owner: self.owner_of(&metadata), content };
+        let mode = mode_without_acl(source, metadata.mode()).unwrap_or(metadata.mode());
+        let entry = Entry { mode: mode & 0o7777, owner: self.owner_of(&metadata), content };
         if self.overlay.entries.insert(path.clone(), entry).is_some() {
             return Err(format!("the overlay has both {path} and {path}{TEMPLATE_SUFFIX}"));
         }

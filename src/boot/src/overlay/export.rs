@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::Path;
 
-use super::directory::{IF_NEW, PERMISSIONS};
+use super::directory::{IF_NEW, PERMISSIONS, PUBLIC};
 use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX};
 
 const OWNER_ONLY: u32 = 0o700;
@@ -62,6 +62,9 @@ impl Overlay {
             // A private file is always listed, so that it stays private after a copy or a checkout has lost its mode.
             if entry.is_private() || unlisted.entries.get(path).is_some_and(|found| found != entry) {
                 lines.extend(permission_line(path, entry));
+            }
+            if self.declared_public.contains(path) {
+                lines.extend(listed_name(path, entry).map(|name| format!("{PUBLIC}{name}\n")));
             }
         }
         if !lines.is_empty() {
@@ -133,18 +136,25 @@ fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 /// Returns the line of `.permissions` for an entry; none if that format cannot express it.
 fn permission_line(path: &str, entry: &Entry) -> Option<String> {
     let Entry { mode, owner, content } = entry;
-    if path.contains('\n') || owner.contains(['\n', '"']) {
+    if owner.contains(['\n', '"']) {
         return None;
     }
     let condition = if *content == (Content::Directory { is_enforced: false }) { IF_NEW } else { "" };
     let quote = if owner.contains(char::is_whitespace) { "\"" } else { "" };
+    Some(format!("{condition}{mode:04o} {quote}{owner}{quote} {}\n", listed_name(path, entry)?))
+}
 
+/// Returns a path as `.permissions` has it; none if that format cannot express it.
+fn listed_name(path: &str, entry: &Entry) -> Option<String> {
+    if path.contains('\n') {
+        return None;
+    }
     // The reader removes white space around a path, and then one suffix.
     let mut name = path.strip_prefix('/').filter(|name| name.trim_start() == *name).unwrap_or(path).to_owned();
-    if matches!(content, Content::Template(_)) || name.ends_with(TEMPLATE_SUFFIX) || name.trim_end() != name {
+    if matches!(entry.content, Content::Template(_)) || name.ends_with(TEMPLATE_SUFFIX) || name.trim_end() != name {
         name += TEMPLATE_SUFFIX;
     }
-    Some(format!("{condition}{mode:04o} {quote}{owner}{quote} {name}\n"))
+    Some(name)
 }
 
 #[cfg(test)]
@@ -190,6 +200,7 @@ mod tests {
                     Content::Link("../../nowhere".to_owned()),
                     Content::File(vec![0, 255, b'\r', b'\n']),
                     Content::Template("{{ node.name }}".into()),
+                    file("-----BEGIN PRIVATE KEY-----"),
                 ],
             );
             if path.ends_with(TEMPLATE_SUFFIX) && matches!(content, Content::File(_)) {
@@ -204,6 +215,7 @@ mod tests {
             overlay.entries.insert(path, entry);
         }
         overlay.protect_hidden_files();
+        overlay.declare_public(&["/".into()]);
         overlay
     }
 
@@ -216,6 +228,22 @@ mod tests {
             let read_back = Overlay::from_directory(dir.path()).expect("a valid overlay");
             assert_eq!(read_back.into_stored("key"), overlay.into_stored("key"), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn an_overlay_with_many_long_private_paths_is_exported() {
+        let mut overlay = Overlay::default();
+        let mut parent = String::new();
+        for _ in 0..3 {
+            parent += &format!("/{}", "d".repeat(250));
+            overlay.entries.extend(overlay_with(&[(&parent, 0o755, "root:root", DIRECTORY)]).entries);
+        }
+        for number in 0..1_900 {
+            let path = format!("{parent}/{number}");
+            overlay.entries.extend(overlay_with(&[(&path, 0o600, "root:root", file(""))]).entries);
+        }
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory");
+        assert_eq!(overlay.to_directory(dir.path()).expect("it is written"), [""; 0]);
     }
 
     #[test]

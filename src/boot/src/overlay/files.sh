@@ -26,6 +26,8 @@ line_records="$all_parts lines locked base created link"
 prunes=false
 # The new /etc/passwd, if overlays add to it.
 added_accounts=
+# The files that have not got their private lines.
+omitted=
 
 # Opens the record. A node that release 0.6 has booted has none until its first sync with all parts.
 begin() { # THE PARTS THAT THIS SCRIPT CARRIES
@@ -194,6 +196,7 @@ update_file() {
         return 0
     fi
     keep_other_parts
+    omit_exposed_lines
     if wants_lines; then add_wanted_lines; fi
     [ "$path" != /etc/fstab ] || keep_system_mounts
     commit_draft
@@ -227,27 +230,11 @@ commit_draft() {
     if $is_pruned; then forget file original unknown; fi
 }
 
-# The first line has only the mode and owner.
-has_private_lines() { [ -e "$wanted+private" ] && [ "$(wc -l <"$wanted+private")" -gt 1 ]; }
-
-# Succeeds if other users may read the selected file, and enter all directories above it.
-is_world_readable() {
-    case $(stat -L -c %a "$path") in *[0-3]) return 1 ;; esac
-    above=${path%/*}
-    while [ -n "$above" ]; do
-        case $(stat -L -c %a "$above") in *[0246]) return 1 ;; esac
-        above=${above%/*}
-    done
-}
-
 install_draft() {
     # `check_conflicts` does not cover an original that returns.
     ! is_directory "$path" || fail "cannot write $path: it is a directory on the node"
     replace_file "$path" "$draft"
     if $is_pruned; then echo "restored: $path"; fi
-    if has_private_lines && is_world_readable; then
-        echo "warning: all users of the node can read $path, including the private lines that are appended to it"
-    fi
 }
 
 remove_file() {

@@ -144,11 +144,16 @@ remove_unrecorded_lines() {
     fi
 }
 
+# Sets `target` to the path to which the draft points.
+find_draft_target() {
+    target=$(readlink "$draft")
+    case $target in /*) ;; *) target=${path%/*}/$target ;; esac
+}
+
 # Turns a draft that is a symbolic link into a copy of its target. `follow_links` has left only such links.
 copy_link_target() {
     [ ! -L "$path" ] || echo "copied: $path (a copy of its target with the appended lines replaces this link)"
-    target=$(readlink "$draft")
-    case $target in /*) ;; *) target=${path%/*}/$target ;; esac
+    find_draft_target
     mv "$draft" "$wanted+link"
     [ ! -f "$target" ] || cp -pL "$target" "$draft"
 }
@@ -176,6 +181,40 @@ create_draft() {
     fi
     read -r mode owner <"$wanted+$part"
     set_permissions "$draft" "$mode" "$owner"
+}
+
+# Succeeds if other users may read the file that the draft becomes, and enter all directories above it.
+will_be_world_readable() {
+    target=$draft
+    [ ! -L "$draft" ] || find_draft_target
+    if [ -f "$target" ]; then
+        case $(stat -L -c %a "$target") in *[0-3]) return 1 ;; esac
+    else
+        # The first part with lines creates the file, with its own mode.
+        [ -e "$wanted+network" ] || [ -e "$wanted+public" ] || return 1
+    fi
+    above=${path%/*}
+    while [ -n "$above" ]; do
+        [ ! -d "$above" ] || case $(stat -L -c %a "$above") in *[0246]) return 1 ;; esac
+        above=${above%/*}
+    done
+}
+
+# Drops the private lines for a file that others can read. Closing the file instead would break its readers.
+omit_exposed_lines() {
+    # The first line has only the mode and owner.
+    [ -e "$wanted+private" ] && [ "$(wc -l <"$wanted+private")" -gt 1 ] || return 0
+    # These must be readable, and private lines keep the accounts from the boot network.
+    case $path in /etc/passwd | /etc/group) return 0 ;; esac
+    will_be_world_readable || return 0
+    rm "$wanted+private"
+    omitted=${omitted:+$omitted, }$path
+    echo "omitted: the private lines for $path (all users of the node can read that file)"
+}
+
+require_all_lines() {
+    [ -z "$omitted" ] || fail "all else is synced, but the private lines for $omitted are omitted, because all users of" \
+        "the node could read them; put secrets into a private file of their own, and give harmless lines mode 0644"
 }
 
 # Adds the wanted lines of all parts to the draft.

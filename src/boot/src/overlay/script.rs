@@ -31,6 +31,8 @@ pub struct Delivery {
     pub prunes: bool,
     /// Whether a root password that an earlier delivery has set is taken back.
     pub withdraws_root_password: bool,
+    /// Whether it completes a boot. That succeeds even if private lines must be omitted, so that the node comes up.
+    pub is_for_boot: bool,
 }
 
 /// What only a trusted node receives, beside the private files.
@@ -76,6 +78,7 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
         "trap 'set +e; restore_access 2>/dev/null; finish' EXIT".to_owned(),
     ];
     let private_paths = delivery.private.as_ref().map(quoted_paths).unwrap_or_default();
+    let is_for_boot = delivery.is_for_boot;
     commands.extend(deliver(delivery));
     // The certificate is installed afterwards, which reloads sshd.
     commands.push(r#"trust_authority "$authority"; configure_services; trap finish EXIT"#.to_owned());
@@ -91,6 +94,9 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
         }
         commands.push(format!("write_text {SECRETS_MARK} </dev/null"));
         commands.push("await_retried_units".to_owned());
+    }
+    if !is_for_boot {
+        commands.push("require_all_lines".to_owned());
     }
     script(&commands)
 }

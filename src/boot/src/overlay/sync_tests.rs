@@ -43,7 +43,7 @@ fn can_run() -> bool {
 
 fn delivery(files: &Files, prunes: bool) -> Delivery {
     let (private, public) = files.clone().into_iter().partition(|(_, entry)| entry.is_private());
-    Delivery { public: Some(public), private: Some(private), prunes, withdraws_root_password: true }
+    Delivery { public: Some(public), private: Some(private), prunes, withdraws_root_password: true, is_for_boot: false }
 }
 
 /// Returns files with these texts. A path after `!` is private.
@@ -68,7 +68,7 @@ impl Node {
         let mut delivery = delivery(files, false);
         let public = delivery.public.take().expect("it has both parts");
         node.run_first_stage(&public);
-        node.deliver(delivery);
+        node.deliver(Delivery { is_for_boot: true, ..delivery });
         node
     }
 
@@ -189,8 +189,10 @@ fn check_random_changes(seed: u64) {
             node.try_run(&for_delivery(delivery(&random_overlay(random), false), AUTHORITY, None));
         }
         let overlay = random_overlay(random);
-        node.prune(&overlay);
-        assert_eq!(node.compare(&overlay), "", "seed {seed}, step {step}");
+        // Some of the private lines are for readable files, which fails a sync, but not the delivery of a boot.
+        node.deliver(Delivery { is_for_boot: true, ..delivery(&overlay, true) });
+        let changes = node.compare(&overlay);
+        assert!(changes.lines().all(|line| line.starts_with("omitted:")), "seed {seed}, step {step}: {changes}");
         let synced = node.run(LIST);
         let (local, synced): (Vec<_>, Vec<_>) = synced.lines().partition(|line| line.starts_with("local"));
         assert_eq!(local.len(), 2 * (step + 1), "seed {seed}: {local:?}");
@@ -208,29 +210,54 @@ fn a_pruned_node_equals_a_freshly_booted_one() {
 }
 
 #[test]
-fn private_lines_are_appended_with_a_warning_if_everyone_can_read_their_file() {
+fn private_lines_for_a_readable_file_are_omitted_and_fail_a_sync_that_delivers_the_rest() {
     if !can_run() {
         return;
     }
     let node = Node::unbooted();
     node.run("mkdir -m 750 /opt/closed; mkdir /opt/closed/open; echo own >/opt/closed/open/file");
-    let output = node.sync(&files(&[
-        ("!/etc/created.append", "hush"),
+    node.run("echo own >/run/open; ln -s /run/open /opt/link");
+    let overlay = files(&[
+        ("!/etc/created.append", "safe"),
         ("!/etc/fstab.append", "//nas/x /mnt/x cifs password=hush 0 0"),
         ("!/etc/issue.append", "hush"),
-        ("/etc/motd.append", "public"),
+        ("/etc/motd.append", "safe"),
+        ("!/etc/passwd.append", "safe:x:900:9::/:/bin/sh"),
         ("!/etc/profile.append", ""),
-        ("!/etc/shadow.append", "ann:hush:1::::::"),
-        ("!/opt/closed/open/file.append", "hush"),
-    ]));
-    let warned = output.lines().filter_map(|it| it.strip_prefix("warning: all users of the node can read "));
-    assert_eq!(
-        Vec::from_iter(warned.filter_map(|it| it.split(',').next())),
-        ["/etc/fstab", "/etc/release"],
-        "{output}"
-    );
-    assert!(node.text("etc/fstab").contains("password=hush"));
-    assert_eq!(node.run("stat -c %a /etc/fstab /etc/created"), "644\n600\n");
+        ("!/etc/shadow.append", "safe:hash:1::::::"),
+        ("!/opt/closed/open/file.append", "safe"),
+        ("!/opt/link.append", "hush"),
+        ("/opt/replaced", "public"),
+        ("!/opt/replaced.append", "hush"),
+    ]);
+    let mut both = delivery(&overlay, false);
+    both.public.as_mut().expect("it has both parts").extend(files(&[("/opt/new.append", "public")]));
+    both.private.as_mut().expect("it has both parts").extend(files(&[("!/opt/new.append", "hush")]));
+    let output = node.try_run(&for_delivery(both, AUTHORITY, None));
+    let expected = "for /etc/fstab, /etc/release, /opt/link, /opt/new, /opt/replaced are omitted";
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected), "{output:?}");
+    assert_eq!(node.run("! grep -rl hush /etc /opt /run"), "");
+    let delivered = "/etc/created /etc/motd /etc/passwd /etc/shadow /opt/closed/open/file\n";
+    assert_eq!(node.run("grep -rl safe /etc /opt | sort | xargs"), delivered);
+
+    assert!(node.compare(&overlay).contains("omitted: the private lines for /etc/fstab"));
+    assert!(node.deliver(Delivery { is_for_boot: true, ..delivery(&overlay, false) }).contains("omitted:"));
+}
+
+#[test]
+fn private_lines_are_withdrawn_when_their_file_becomes_readable() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run("chmod 640 /etc/profile");
+    node.sync(&files(&[("!/etc/profile.append", "hush")]));
+    assert!(node.text("etc/profile").contains("hush"));
+
+    // This sync does not carry the private part.
+    let public = Delivery { public: Some(files(&[("/etc/profile", "open\n")])), ..Delivery::default() };
+    assert!(!node.try_run(&for_delivery(public, AUTHORITY, None)).status.success());
+    assert_eq!(node.text("etc/profile"), "open\n");
 }
 
 #[test]
@@ -240,7 +267,7 @@ fn sync_removes_obsolete_lines_and_ssh_trust_but_other_files_only_with_prune() {
     }
     let node = Node::boot(&files(&[
         ("/etc/passwd.append", "ann:x:900:9::/:/bin/sh"),
-        ("!/etc/profile.append", "hush"),
+        ("!/etc/shadow.append", "munge:hush:1::::::"),
         ("/etc/motd", "hello"),
         ("/etc/sudoers.d/ann", "ALL"),
         ("/etc/ssh/shosts.equiv", "n2"),
@@ -250,7 +277,7 @@ fn sync_removes_obsolete_lines_and_ssh_trust_but_other_files_only_with_prune() {
     let preview = node.compare(&none);
     assert_eq!(node.run(LIST), before);
     let obsolete = ["obsolete: /etc/sudoers.d/ann (--prune removes", "obsolete: /etc/motd (--prune restores"];
-    for line in ["  -ann:x:900", "changed: /etc/profile", "to be removed: /etc/ssh/shosts"].iter().chain(&obsolete) {
+    for line in ["  -ann:x:900", "changed: /etc/shadow", "to be removed: /etc/ssh/shosts"].iter().chain(&obsolete) {
         assert!(preview.contains(line) && !preview.contains("hush"), "{line}: {preview}");
     }
     let output = node.sync(&none);
@@ -265,7 +292,7 @@ fn a_sync_leaves_omitted_parts_unchanged() {
         return;
     }
     let network = "/etc/systemd/network/10-collective-eth0.network";
-    let node = Node::boot(&files(&[("!/etc/key", "hush"), ("!/etc/profile.append", "B=2"), (network, "[Match]")]));
+    let node = Node::boot(&files(&[("!/etc/key", "hush"), ("!/etc/key.append", "B=2"), (network, "[Match]")]));
     let before = node.run(LIST);
     assert_eq!(node.deliver(Delivery { public: Some(Files::new()), prunes: true, ..Delivery::default() }), "");
     assert_eq!(node.run(LIST), before);

@@ -6,7 +6,7 @@ use super::*;
 /// Returns an overlay of public files.
 pub(super) fn overlay_of(texts: &[(&str, &str)]) -> Overlay {
     let entries = texts.iter().map(|(path, text)| ((*path).to_owned(), Entry::file((*text).to_owned()))).collect();
-    Overlay { entries, is_sealed: false }
+    Overlay { entries, ..Overlay::default() }
 }
 
 fn target() -> Target<'static> {
@@ -64,6 +64,55 @@ fn the_files_of_a_closed_directory_are_private() {
 }
 
 #[test]
+fn a_secret_counts_as_public_unless_its_file_is_private_or_declared_harmless() {
+    let key = "-----BEGIN PRIVATE KEY-----";
+    let dir = directory_with(&[
+        ("closed", 0o640, key),
+        ("listed", 0o644, key),
+        ("munge.key", 0o600, "opened by its line"),
+        ("passwd.append", 0o644, "ann:$6$a$b:1:1::/:"),
+        ("test.pem.j2", 0o644, key),
+        (".permissions", 0o644, "public listed\r\n644 root:root munge.key"),
+    ]);
+    let mut overlay = Overlay::from_directory(dir.path()).expect("a valid overlay");
+    assert_eq!(Vec::from_iter(overlay.public_secrets().into_keys()), ["/munge.key", "/passwd.append", "/test.pem"]);
+
+    overlay.declare_public(&["closed".into(), "test.pem.j2".into(), "/passwd.append".into()]);
+    assert!(overlay.entries["/closed"].is_private());
+    let stored = Overlay::from_reader(&overlay.into_stored("key")[..]).expect("a valid overlay");
+    assert_eq!(Vec::from_iter(Overlay::combine([stored]).public_secrets().into_keys()), ["/munge.key"]);
+}
+
+#[test]
+fn private_lines_are_exposed_if_their_file_is_known_to_be_readable_and_has_no_accounts() {
+    let dir = directory_with(&[
+        ("etc/environment.append", 0o600, ""),
+        ("etc/fstab.append", 0o600, "//nas/x /mnt/x cifs password=x"),
+        ("etc/group", 0o644, "x"),
+        ("etc/group.append", 0o600, "x"),
+        ("etc/hosts.append", 0o644, "x"),
+        ("etc/passwd.append", 0o600, "x"),
+        ("etc/profile", 0o600, "x"),
+        ("etc/profile.append", 0o600, "x"),
+        ("etc/shadow.append", 0o600, "x"),
+        ("opt/open", 0o644, "x"),
+        ("opt/open.append.j2", 0o600, "x"),
+        ("opt/unknown.append", 0o600, "x"),
+    ]);
+    let overlay = Overlay::from_directory(dir.path()).expect("a valid overlay");
+    assert_eq!(Vec::from_iter(overlay.readable_files_with_private_lines()), ["/etc/fstab", "/opt/open"]);
+}
+
+#[test]
+fn the_mask_of_an_acl_is_not_taken_for_the_rights_of_the_group() {
+    test_support::require!("setfacl");
+    let dir = directory_with(&[("key", 0o640, "")]);
+    let setfacl = std::process::Command::new("setfacl").args(["-m", "u:9:rwx", "key"]).current_dir(&dir).status();
+    assert!(setfacl.expect("it runs").success());
+    assert_eq!(Overlay::from_directory(dir.path()).expect("a valid overlay").entries["/key"].mode, 0o640);
+}
+
+#[test]
 fn a_wrong_directory_is_refused_with_the_cause() {
     let large = "x".repeat(9 << 20);
     for (files, cause) in [
@@ -71,6 +120,7 @@ fn a_wrong_directory_is_refused_with_the_cause() {
         (&[("a", 0o644, ""), (".permissions", 0o644, "if-new 600 root:root a")], "only to directories"),
         (&[(".permissions", 0o644, "\n400 root:root typo")], "line 2: the overlay has no /typo"),
         (&[("a", 0o644, ""), (".permissions", 0o644, "rw root:root a")], "line 1: expected MODE"),
+        (&[(".permissions", 0o644, "public typo")], "line 1: the overlay has no /typo"),
         (&[("large", 0o644, &large)], "exceeds 8 MiB"),
     ] {
         let error = Overlay::from_directory(directory_with(files).path()).expect_err("it is refused");

@@ -3,6 +3,7 @@
 mod add;
 mod authority;
 mod certificates;
+mod exposure;
 mod firmware;
 mod import;
 mod login;

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 /// Changes the root of a workplace with a shell script.
-fn change(dir: &TempDir, script: &str) {
+pub(super) fn change(dir: &TempDir, script: &str) {
     output_of(&format!("cd $1/root; modules=usr/lib/modules/6.10; {script}"), dir.path());
 }
 
@@ -24,8 +24,8 @@ fn the_excludes_of_warewulf_are_left_out_and_the_rest_is_recorded() {
     let image = import_with(&dir, "@root", &Choices::default()).expect("the import succeeds");
     let packed = output_of("unsquashfs -l $1 | cut -d/ -f2- | grep -E '^(opt|boot)/' | xargs", &image.rootfs);
     assert_eq!(packed, "boot/vmlinuz-6.9 opt/app opt/app/kept opt/cache\n");
-    assert!(image.full_record.has_files_in("/opt/app") && !image.full_record.has_files_in("/opt/cache"));
-    assert_eq!(image.full_record.user_ids["munge"], 101);
+    assert!(image.record.has_files_in("/opt/app") && !image.record.has_files_in("/opt/cache"));
+    assert_eq!(image.record.user_ids["munge"], 101);
 }
 
 #[test]
@@ -116,8 +116,6 @@ fn unexpected_properties_of_an_image_are_reported() {
     let policy = "mkdir -p etc/selinux/targeted/policy; printf \
         'SELINUX=enforcing\\nSELINUXTYPE=targeted\\n' >etc/selinux/config";
     for (script, expected) in [
-        ("mkdir -p root/.ssh; echo '-----BEGIN OPENSSH PRIVATE KEY-----' >root/.ssh/id", "contains /root/.ssh/id,"),
-        ("mkdir etc/munge; echo key >etc/munge/munge.key", "contains /etc/munge/munge.key,"),
         ("mkdir etc/ssh; echo PermitRootLogin no >etc/ssh/sshd_config", "PermitRootLogin"),
         ("rm -r usr/lib/grub usr/sbin/sfdisk", "fdisk, GRUB"),
         ("ln -s /dev/null etc/systemd/system/getty.target", "masked in the image, and stay so: getty.target"),

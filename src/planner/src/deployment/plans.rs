@@ -136,7 +136,9 @@ impl Planner {
                 let puts = deployer.data.put_overlay_groups(profile, sha256, groups)?;
                 Ok(plan(puts, format!("the overlay of {profile} reads {}", count(groups.len(), "group"))))
             }
-            Request::RollBackProfile { profile, version } => deployer.roll_back(profile, version.as_deref()),
+            Request::RollBackProfile { profile, version, system, overlay } => {
+                deployer.roll_back(profile, version.as_deref(), rollbacks::NamedParts::new(*system, *overlay))
+            }
             Request::RecordSync { node, revision, omitted } => deployer.record_sync(node, revision, omitted),
             Request::AllowPrivateFiles { profile, nodes } => {
                 deployer.data.profile_named(profile)?;

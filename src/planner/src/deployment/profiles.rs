@@ -1,7 +1,5 @@
 //! Reads the stored OS profiles and their versions.
 
-use std::collections::BTreeMap;
-
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::Channel;
 pub(crate) use collective_api::stored_name;
@@ -26,9 +24,6 @@ pub(crate) struct StoredVersion {
     pub(crate) profile: OsProfile,
     #[serde(default)]
     pub(crate) verdict: Verdict,
-    /// The versions of the named overlays with which it has worked.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) overlays: BTreeMap<String, String>,
     /// Whether it was replaced while it was staged. A rollback then returns to it only if it has worked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_staged: bool,
@@ -39,14 +34,7 @@ pub(crate) struct StoredVersion {
 
 impl StoredVersion {
     pub(crate) const fn new(order: u64, profile: OsProfile) -> Self {
-        Self {
-            order,
-            profile,
-            verdict: Verdict::Untested,
-            overlays: BTreeMap::new(),
-            was_staged: false,
-            stored_ms: None,
-        }
+        Self { order, profile, verdict: Verdict::Untested, was_staged: false, stored_ms: None }
     }
 }
 

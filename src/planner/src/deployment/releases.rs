@@ -5,13 +5,14 @@
 //! clock.
 
 use collective_api::revision::{Channel, is_same_overlay};
-use collective_api::{OVERLAY_FILE, OsProfile, is_same_system};
+use collective_api::{OsProfile, is_same_system};
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
 use serde::{Deserialize, Serialize};
 
 use crate::deployment::BootData;
 use crate::deployment::profiles::{STAGED, StoredVersion, Verdict, version_key};
+use crate::deployment::version_rules::Part;
 
 /// The numbers of the changes that overrule the assignments of nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -31,6 +32,8 @@ pub(crate) struct ChangeLog {
     /// The last rollback for all nodes, and its time.
     pub(crate) rolled_back: u64,
     pub(crate) rolled_back_ms: u64,
+    /// The last rollback of a released part of an image that has kept the assignments of the other part.
+    pub(crate) part_rolled_back: u64,
     /// Whether release 0.6 has staged a version, so that nodes without an assignment keep what they last ran.
     pub(crate) has_legacy_staging: bool,
     /// Whether the newest version is a restored former version that was known to be good.
@@ -39,6 +42,13 @@ pub(crate) struct ChangeLog {
     /// The last two systems that were last good on most nodes, the later one first; empty from release 0.7.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) production: Vec<String>,
+}
+
+impl ChangeLog {
+    /// Returns whether the last change was a rollback of something released.
+    pub(crate) const fn follows_rollback(&self) -> bool {
+        self.last > 0 && (self.rolled_back == self.last || self.part_rolled_back == self.last)
+    }
 }
 
 /// A change that concerns only the nodes to which one version was assigned before it.
@@ -153,11 +163,14 @@ impl Releases {
     }
 
     /// Returns the last version before the default that has worked, or else the last released one that is untested.
-    pub(crate) fn before_default(&self) -> Option<&String> {
+    /// With a part of an image, only the versions count in which that part differs.
+    pub(crate) fn before_default(&self, part: Option<Part>) -> Option<&String> {
         let place = self.versions().position(|version| *version == self.default)?;
-        let older = &self.former[place..];
-        let good = older.iter().find(|(_, stored)| stored.verdict == Verdict::Good);
-        let untested = older.iter().find(|(_, stored)| stored.verdict == Verdict::Untested && !stored.was_staged);
+        let mut older = self.former[place..].iter().filter(|(version, stored)| {
+            part.is_none_or(|part| stored.profile.is_image() && !part.is_same(version, &self.default))
+        });
+        let good = older.clone().find(|(_, stored)| stored.verdict == Verdict::Good);
+        let untested = older.find(|(_, stored)| stored.verdict == Verdict::Untested && !stored.was_staged);
         good.or(untested).map(|(version, _)| version)
     }
 
@@ -200,12 +213,4 @@ impl Releases {
             Put::setting(format!("{PROFILE_CHANGES_PREFIX}{name}"), serde_json::to_string(&log).ok()),
         ]
     }
-}
-
-/// Returns the system of one version of an image with the overlay of another.
-pub(crate) fn combine(system: &OsProfile, overlay: &OsProfile) -> OsProfile {
-    let mut profile = system.clone();
-    profile.files.remove(OVERLAY_FILE);
-    profile.files.extend(overlay.files.clone().remove_entry(OVERLAY_FILE));
-    profile
 }

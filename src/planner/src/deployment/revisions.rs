@@ -84,14 +84,18 @@ pub(crate) struct Pin {
 impl Pin {
     /// Returns the version after the substitutions that were made since.
     fn substituted(&self, releases: &Releases, is_held: bool) -> String {
-        let mut version = &self.version;
+        self.successor(&self.version, releases, is_held).clone()
+    }
+
+    /// Returns the version that has taken the place of another one since this pin was made.
+    fn successor<'a>(&self, mut version: &'a String, releases: &'a Releases, is_held: bool) -> &'a String {
         for substitution in &releases.log.substitutions {
             let applies = substitution.change > self.change && (substitution.moves_holds || !is_held);
             if applies && substitution.from == *version {
                 version = &substitution.to;
             }
         }
-        version.clone()
+        version
     }
 }
 
@@ -257,7 +261,7 @@ impl Revisions<'_> {
             Cause::Deployment | Cause::Sync => releases.is_staged() && pin.change >= log.staged,
         };
         // Release 0.6 numbers no changes, so only the default version shows its imports.
-        let has_same_default = is_same_system(&pin.default, &releases.default);
+        let has_same_default = is_same_system(pin.successor(&pin.default, releases, false), &releases.default);
         (is_newest_order && has_same_default).then(|| pin.substituted(releases, false))
     }
 

@@ -5,10 +5,11 @@
 //! | Which versions have worked, and which are to blame for a failure? | [`Survey`] |
 //! | May a staged version reach further nodes? | [`Survey::blocking_nodes`] |
 //! | What does an import, a release or a rollback change, and what stays stored? | [`Change`] |
-//! | Which named overlays return with an image? | [`Change::is_suspect`] |
 
 mod change;
+mod part;
 mod survey;
 
 pub(crate) use self::change::{Audience, Change};
+pub(crate) use self::part::Part;
 pub(crate) use self::survey::{BootEvidence, BootResult, NodeEvidence, Survey};

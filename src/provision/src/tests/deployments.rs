@@ -136,7 +136,7 @@ fn an_image_that_cannot_classify_disks_writes_only_to_a_named_system_disk() {
 
 #[test]
 fn an_image_needs_only_the_programs_for_the_requested_mode() {
-    let without_tools = FullRecord::default();
+    let without_tools = Record::default();
     let mut without_grub = record();
     without_grub.base.missing_for_disk.push("GRUB".to_owned());
     for (record, profile, attributes, cause) in [
@@ -156,7 +156,7 @@ fn a_scratch_mount_must_hide_no_files_of_the_image_or_its_overlay() {
     let mut record = record();
     record.filled_directories.insert("/opt".to_owned());
     // A record of release 0.6 lists only the directories.
-    record.base.directories.insert("/srv/www".to_owned());
+    record.directories.insert("/srv/www".to_owned());
     for (mount, hides_files) in [("/opt", true), ("/srv", true), ("/data", true), ("/dat", false), ("/srv/www", false)]
     {
         for profile in ["compute", "compute/disk"] {

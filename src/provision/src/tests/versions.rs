@@ -10,15 +10,19 @@ fn in_use(mut bench: Bench) -> Bench {
     bench
 }
 
-fn import(bench: &mut Bench, record: &FullRecord, templates: &[(&str, &str)]) -> Result<String, Refusal> {
+fn import(bench: &mut Bench, record: &Record, templates: &[(&str, &str)]) -> Result<String, Refusal> {
     let version = bench.upload_image(record, templates);
     bench.check(&Preflight::Version(version))
 }
 
-fn unbootable_record() -> FullRecord {
+fn unbootable_record() -> Record {
     let mut record = record();
-    record.base.masked_units.insert("systemd-udevd.service".to_owned());
+    record.masked_units.insert("systemd-udevd.service".to_owned());
     record
+}
+
+fn rollback() -> Request {
+    Request::RollBackProfile { profile: "compute".to_owned(), version: None, system: false, overlay: false }
 }
 
 #[test]
@@ -33,7 +37,7 @@ fn a_syntax_error_is_refused_even_in_a_new_profile() {
 fn only_new_files_of_a_profile_in_use_must_be_on_a_boot_service() {
     let mut bench = Bench::new();
     let current = bench.image().clone();
-    let changed = bench.upload_image(&FullRecord::default(), &[]);
+    let changed = bench.upload_image(&Record::default(), &[]);
     bench.service.files.remove(&changed.files[IMAGE_FILE].sha256);
     assert_verdict(bench.check(&Preflight::Version(changed.clone())), None);
     bench = in_use(bench);
@@ -56,13 +60,34 @@ fn a_version_without_files_is_not_checked_against_the_overlays_of_the_image_that
 
 #[test]
 fn a_rollback_needs_the_files_of_its_version_but_its_preview_does_not() {
-    let request = Request::RollBackProfile { profile: "compute".to_owned(), version: None };
+    let request = rollback();
     assert!(Preflight::for_request(&request.to_dry_run()).is_none());
     let rollback = Preflight::for_request(&request).expect("it is checked");
     let mut bench = Bench::new();
     assert_verdict(bench.check(&rollback), None);
     bench.service.files.clear();
     assert_eq!(bench.check(&rollback).expect_err("no files").code, ErrorCode::TryAgain);
+}
+
+#[test]
+fn a_rollback_of_one_part_must_pass_the_checks_of_a_new_overlay() {
+    let mut with_directory = record();
+    with_directory.directories.insert("/etc/site".to_owned());
+    let broken = [("/etc/site", NEEDS_RACK)];
+    for (earlier_record, earlier_files, returns_system, cause) in [
+        (&with_directory, &[][..], true, Some("a directory in the image")),
+        (&Record::default(), &[], true, None),
+        (&Record::default(), &broken, false, Some("for ant")),
+        (&Record::default(), &[("/etc/other", "text")], false, None),
+    ] {
+        let mut bench = in_use(Bench::with_image(&record(), &broken));
+        let present = bench.image().clone();
+        let earlier = bench.upload_image(earlier_record, earlier_files);
+        let made = if returns_system { earlier.with_overlay_of(&present) } else { present.with_overlay_of(&earlier) };
+        bench.combination = Some(made.version());
+        bench.earlier.insert(earlier.version(), earlier);
+        assert_verdict(bench.check(&Preflight::Switch(Box::new(rollback()))), cause);
+    }
 }
 
 #[test]
@@ -78,10 +103,7 @@ fn a_version_is_refused_for_a_new_fault_but_not_for_one_in_its_unchanged_part() 
 
 #[test]
 fn nodes_of_another_architecture_block_an_image_unless_they_could_not_boot_it_before_and_others_can() {
-    let built_for = |architecture| FullRecord {
-        base: Record { architecture: Some(architecture), ..Record::default() },
-        ..FullRecord::default()
-    };
+    let built_for = |architecture| Record { architecture: Some(architecture), ..Record::default() };
     let mut bench = in_use(Bench::new());
     bench.set("ant", "id.architecture=x86_64");
     bench.set("bee", "id.architecture=aarch64");

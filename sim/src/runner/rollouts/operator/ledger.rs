@@ -4,7 +4,8 @@
 //! - I26: a disk is erased only under a consent that is still valid.
 //! - I27: a machine that the newest order has powered off stays off.
 //! - I28: after a rollback, every machine boots a revision that has been good. The rollback of a staged version may
-//!   also leave a machine on the released one, or on an older one that a rollout holds.
+//!   also leave a machine on the released one, or on an older one that a rollout holds. After the rollback of only the
+//!   system or the overlay, this holds for that part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,17 +69,40 @@ impl Build {
     }
 }
 
-/// The rollback of a staged build, which changes nothing that is released.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Spared {
-    pub(super) released: Build,
-    pub(super) target: Build,
+/// What a rollback changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Scope {
+    #[default]
+    Whole,
+    System,
+    Overlay,
 }
 
-impl Spared {
-    /// Returns whether a build may stay without having been good. No staged one may, not even the target.
-    const fn includes(self, build: Build) -> bool {
-        build.is_no_newer_than(self.released)
+impl Scope {
+    /// Returns a build without the part that stays.
+    pub(super) fn of(self, build: Build) -> Build {
+        match self {
+            Self::Whole => build,
+            Self::System => Build { image: build.image, ..Build::default() },
+            Self::Overlay => Build { overlay: build.overlay, ..Build::default() },
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Rollback {
+    pub(super) scope: Scope,
+    /// The released build, if the rollback was of something staged and so has changed nothing that is released.
+    pub(super) spared: Option<Build>,
+}
+
+impl Rollback {
+    /// Returns whether a machine may boot a build afterwards. No staged one may without having been good, not even the
+    /// target.
+    fn allows(self, build: Build, good: &BTreeSet<Build>) -> bool {
+        let build = self.scope.of(build);
+        good.iter().any(|good| self.scope.of(*good) == build)
+            || self.spared.is_some_and(|released| build.is_no_newer_than(released))
     }
 }
 
@@ -98,7 +122,7 @@ pub(crate) struct Ledger {
     /// By the halves of the names of versions. A sync combines any image with any overlay.
     images: BTreeMap<String, Part>,
     overlays: BTreeMap<String, Part>,
-    publications: usize,
+    rollbacks: usize,
     /// The builds without a flaw that have run on a machine.
     pub(super) good: BTreeSet<Build>,
     staged: BTreeMap<Part, Exposure>,
@@ -109,8 +133,8 @@ pub(crate) struct Ledger {
     pub(crate) fencing: Option<NodeName>,
     /// The number of the last rollback, unless a version was published since.
     pub(super) rollback: Option<usize>,
-    /// Set if that rollback was of a staged build.
-    spared: Option<Spared>,
+    /// What that rollback has changed.
+    last_rollback: Rollback,
     /// The machine that fails for reasons of its own.
     pub(super) broken: Option<(NodeName, Breakdown)>,
     /// The boots in which such a machine has come up, by their numbers.
@@ -132,7 +156,6 @@ impl Ledger {
         let (image, overlay) = version.split_once('.').expect("the image has an overlay");
         self.images.insert(image.to_owned(), build.image);
         self.overlays.insert(overlay.to_owned(), build.overlay);
-        self.publications += 1;
         self.rollback = None;
         profile
     }
@@ -168,9 +191,10 @@ impl Ledger {
         }
     }
 
-    pub(super) fn on_rolled_back(&mut self, spared: Option<Spared>) {
-        self.rollback = Some(self.publications);
-        self.spared = spared;
+    pub(super) fn on_rolled_back(&mut self, rollback: Rollback) {
+        self.rollbacks += 1;
+        self.rollback = Some(self.rollbacks);
+        self.last_rollback = rollback;
     }
 
     pub(super) fn breakdown_of(&self, node: &NodeName) -> Option<Breakdown> {
@@ -179,10 +203,9 @@ impl Ledger {
 
     /// I25, I28: checks what a machine has loaded. `rollback` is the one that was in effect when the machine asked.
     pub(super) fn on_loaded(&mut self, node: &NodeName, build: Build, rollback: Option<usize>) -> Verdict {
-        let is_spared = self.spared.is_some_and(|spared| spared.includes(build));
-        if rollback.is_some() && rollback == self.rollback && !self.good.contains(&build) && !is_spared {
-            let target = self.spared.map(|spared| format!(" to {:?}", spared.target)).unwrap_or_default();
-            return self.violation(Rule::RollbackIsGood, format!("after a rollback{target}, {node} boots {build:?}"));
+        if rollback.is_some() && rollback == self.rollback && !self.last_rollback.allows(build, &self.good) {
+            let what = format!("after {:?}, {node} boots {build:?}", self.last_rollback);
+            return self.violation(Rule::RollbackIsGood, what);
         }
 
         for part in build.flaws() {
@@ -268,12 +291,25 @@ mod tests {
         let (released, target) = (build(1, None), build(3, None));
         let mut ledger = Ledger::default();
         ledger.on_came_up(target);
-        ledger.on_rolled_back(Some(Spared { released, target }));
+        ledger.on_rolled_back(Rollback { scope: Scope::Whole, spared: Some(released) });
 
         let failed = [2, 4].map(|image| build(image, Some(Flaw::Hangs)));
         let is_allowed = [released, target, failed[0], failed[1]]
             .map(|build| ledger.on_loaded(&node, build, ledger.rollback).is_ok());
         assert_eq!(is_allowed, [true, true, false, false]);
+    }
+
+    #[test]
+    fn after_the_rollback_of_a_system_only_that_part_must_have_worked() {
+        let node = NodeName::new("n1").expect("a name");
+        let mut ledger = Ledger::default();
+        ledger.on_came_up(build(1, None));
+        ledger.on_rolled_back(Rollback { scope: Scope::System, spared: None });
+
+        let overlay = Part { number: 5, flaw: None };
+        let is_allowed = [1, 2]
+            .map(|image| ledger.on_loaded(&node, Build { overlay, ..build(image, None) }, ledger.rollback).is_ok());
+        assert_eq!(is_allowed, [true, false]);
     }
 
     #[test]

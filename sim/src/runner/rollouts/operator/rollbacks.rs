@@ -1,8 +1,9 @@
 //! The operator's rollbacks, and the invariant that nothing else brings an older overlay back.
 //!
-//! I34: no node returns to an older overlay, unless the operator has rolled back that overlay or its image. The
-//! rollback of a staged version, and a deployment of the released one or of another profile, take back only staged
-//! overlays.
+//! I32: the rollback of an image never changes the accounts.
+//!
+//! I34: no node returns to an older overlay, unless the operator has named that overlay in a rollback. The rollback of a
+//! staged overlay, and a deployment of the released one or of another profile, take back only staged overlays.
 //!
 //! It is checked on the revisions that a node would get at its next boot or sync. A member that lags behind serves its
 //! own copy, so what a machine has loaded proves nothing.
@@ -11,10 +12,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::answers::{NodeRevisions, ProfileVersions, Revision, VersionState};
-use collective_api::{Request, Response};
+use collective_api::revision::VersionStatus;
+use collective_api::{ErrorCode, Request, Response};
 
 use super::Operator;
-use super::ledger::{Build, Spared};
+use super::ledger::{Build, Rollback, Scope};
 use crate::check::Rule;
 use crate::machine::Machine;
 use crate::runner::Platform;
@@ -30,47 +32,105 @@ pub(super) enum Overlay {
 pub(super) type RunningOverlays = BTreeMap<(String, Overlay), u64>;
 
 impl<P: Platform> Operator<P> {
-    /// Rolls a bad version back, and reboots all machines.
+    /// Rolls a bad version back, or now and then a good system, and reboots all machines.
     pub(super) async fn roll_back(&mut self) -> Option<()> {
-        if self.newest.is_sound() {
-            return Some(());
-        }
-        let spared = loop {
-            let released = self.released_build().await?;
-            let is_staged = released != self.newest;
-            self.roll_back_once(released).await?;
-            // A bad release beneath a staged version needs a second rollback.
-            if !is_staged || released.is_sound() {
-                break is_staged.then_some(Spared { released, target: self.newest });
-            }
-        };
+        let rollback =
+            if self.newest.is_sound() { self.name_other_system().await? } else { self.leave_flaws().await? };
+        let Some(rollback) = rollback else { return Some(()) };
 
         self.await_members().await?;
-        self.ledger(|ledger| ledger.on_rolled_back(spared));
+        self.ledger(|ledger| ledger.on_rolled_back(rollback));
         self.runner.lock().count("operator rollback");
         self.fleet(|fleet| fleet.machines.values_mut().for_each(Machine::crash));
         self.runner.sleep(Duration::from_secs(3)).await;
         Some(())
     }
 
-    async fn roll_back_once(&mut self, released: Build) -> Option<()> {
+    /// Rolls back until the newest version is sound. Returns the last rollback.
+    async fn leave_flaws(&mut self) -> Option<Option<Rollback>> {
+        loop {
+            let before = self.newest;
+            let released = self.released_build().await?;
+            let mut scope = Scope::Whole;
+            let response = self.send_rollback(None, None, released).await?;
+            // The former version has another overlay, so the operator must choose.
+            if matches!(response, Response::Error(refused) if refused.error.code == ErrorCode::NeedsForce) {
+                scope = self.choose_scope();
+                self.send_rollback(None, Some(scope), released).await?;
+            }
+
+            let is_staged = scope.of(before) != scope.of(released);
+            let needs_another = match scope {
+                // A bad release beneath a staged version needs a second rollback.
+                Scope::Whole => is_staged && !released.is_sound(),
+                Scope::System | Scope::Overlay => !self.newest.is_sound(),
+            };
+            if !needs_another || self.newest == before {
+                return Some(Some(Rollback { scope, spared: is_staged.then_some(released) }));
+            }
+        }
+    }
+
+    /// Mostly names just the part that is bad.
+    fn choose_scope(&mut self) -> Scope {
+        match (self.newest.image.flaw, self.newest.overlay.flaw) {
+            _ if self.draw(4) == 0 => Scope::Whole,
+            (Some(_), _) => Scope::System,
+            (None, Some(_)) => Scope::Overlay,
+            (None, None) => Scope::Whole,
+        }
+    }
+
+    /// Sometimes names a version with another system that has worked, as if a user had found a fault in the present one.
+    async fn name_other_system(&mut self) -> Option<Option<Rollback>> {
+        if self.draw(3) > 0 {
+            return Some(None);
+        }
+        let mut versions = self.stored_versions().await?;
+        versions.retain(|it| {
+            let build = self.build_of(&it.version);
+            build.image != self.newest.image && self.ledger(|ledger| ledger.good.contains(&build))
+        });
+        let Some(target) = versions.pop() else { return Some(None) };
+
+        // The rule of the previous rollback ends here.
+        self.ledger(|ledger| ledger.rollback = None);
+        let released = self.released_build().await?;
+        let response = self.send_rollback(Some(target.version), None, released).await?;
+        Some(matches!(response, Response::Done(_)).then_some(Rollback { scope: Scope::System, spared: None }))
+    }
+
+    /// Sends a rollback that names the parts in `named`, and checks that no other overlay has returned.
+    async fn send_rollback(
+        &mut self,
+        version: Option<String>,
+        named: Option<Scope>,
+        released: Build,
+    ) -> Option<Response> {
         let name = self.image_name();
         let before = self.newest;
-        let accounts = self.accounts.clone();
-        let witnesses = self.witnesses_of_accounts().await?;
-        let response = self.order(&Request::RollBackProfile { profile: name.clone(), version: None }).await?;
-        self.tell(&format!("rolls back: {response:?}"));
-        self.check_accounts_after_rollback(&witnesses).await?;
-        let target = self.newest_version(&name).await?;
-        self.newest = self.build_of(&target);
+        let system = matches!(named, Some(Scope::System | Scope::Whole));
+        let overlay = matches!(named, Some(Scope::Overlay | Scope::Whole));
+        let request = Request::RollBackProfile { profile: name.clone(), version, system, overlay };
+        let response = self.order(&request).await?;
+        self.tell(&format!("orders {request:?}: {response:?}"));
+        let newest = self.newest_version(&name).await?;
+        self.newest = self.build_of(&newest);
 
-        // If the image stays, the rollback means the accounts that no healthy node runs.
-        let means_accounts = self.newest == before && self.accounts != accounts;
-        self.running_overlays.retain(|(_, overlay), number| match overlay {
-            Overlay::OfImage => released != before && *number <= released.overlay.number,
-            Overlay::Accounts => !means_accounts,
-        });
-        self.check_overlays().await
+        let accounts = self.newest_version(&self.accounts_name()).await?;
+        let what = format!("the rollback of an image has reverted the accounts {}", self.accounts);
+        self.require(accounts == self.accounts, Rule::RollbackSpares, &what)?;
+        let what = format!("a rollback that names no overlay has replaced {:?} by {:?}", before, self.newest);
+        self.require(overlay || self.newest.overlay == before.overlay, Rule::NoOlderOverlay, &what)?;
+
+        if let Some(scope @ (Scope::Overlay | Scope::Whole)) = named {
+            let is_staged = scope.of(before) != scope.of(released);
+            self.running_overlays.retain(|(_, overlay), number| {
+                *overlay == Overlay::Accounts || (is_staged && *number <= released.overlay.number)
+            });
+        }
+        self.check_overlays().await?;
+        Some(response)
     }
 
     /// Notes that a deployment of the released versions takes a staged overlay from a node.
@@ -83,11 +143,16 @@ impl<P: Platform> Operator<P> {
         Some(())
     }
 
-    async fn released_build(&mut self) -> Option<Build> {
-        let name = self.image_name();
+    async fn stored_versions(&mut self) -> Option<Vec<VersionStatus>> {
         let response = self.query(&Request::ProfileVersions { job: None }).await?;
-        let mut versions = ProfileVersions::try_from(response).ok()?.versions.into_iter();
-        Some(self.build_of(&versions.find(|it| it.name == name && it.state == VersionState::Released)?.version))
+        let mut versions = ProfileVersions::try_from(response).ok()?.versions;
+        versions.retain(|it| it.name == self.image_name());
+        Some(versions)
+    }
+
+    async fn released_build(&mut self) -> Option<Build> {
+        let released = self.stored_versions().await?.into_iter().find(|it| it.state == VersionState::Released)?;
+        Some(self.build_of(&released.version))
     }
 
     /// I34: checks that no node would get an older overlay than it runs.

@@ -2,7 +2,6 @@
 //!
 //! - I31: a released overlay reaches each running node at its next sync, or the sync says why not. Only a rollout that
 //!   began with untested accounts is a reason to withhold those.
-//! - I32: the rollback of an image spares accounts that are in service.
 //! - I33: a rollout can be resumed after an overlay has changed, and its release reaches absent and new nodes.
 
 use std::collections::BTreeSet;
@@ -152,16 +151,6 @@ impl<P: Platform> Operator<P> {
                 && self.running_boot(node) == Some(*boot)
         });
         Some(boots)
-    }
-
-    /// I32: checks the accounts after the rollback of the image. `witnesses` are from before it.
-    pub(super) async fn check_accounts_after_rollback(&mut self, witnesses: &BTreeSet<Boot>) -> Option<()> {
-        let were_untested = witnesses.is_disjoint(&self.witnesses_of_accounts().await?);
-        let accounts = self.newest_version(&self.accounts_name()).await?;
-        let what = format!("the rollback of an image has reverted the accounts {}", self.accounts);
-        self.require(were_untested || accounts == self.accounts, Rule::RollbackSpares, &what)?;
-        self.accounts = accounts;
-        Some(())
     }
 
     /// Returns the builds that are assigned to the nodes with the image, including absent and new ones.

@@ -64,8 +64,11 @@ pub(crate) struct RestoreArgs {
     /// Restore only these nodes, by their names in the backup [default: all nodes, groups and settings]
     noderange: Option<String>,
     /// Restore only this image, overlay or other profile from a complete backup; no node is changed
-    #[arg(long, value_name = "NAME", aliases = ["image", "overlay"], conflicts_with = "noderange")]
+    #[arg(long, value_name = "NAME", alias = "image", conflicts_with = "noderange")]
     profile: Option<String>,
+    /// With --profile, also restore the overlay of the image; default: keep the present one
+    #[arg(long, requires = "profile", conflicts_with = "noderange")]
+    overlay: bool,
     /// Show what would change without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -90,7 +93,8 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     }
     let source = Source::open(cx, &args.file)?;
     if let Some(profile) = &args.profile {
-        return restore_profile::restore(cx, &source, profile, args.dry_run);
+        let options = restore_profile::Options { name: profile, with_overlay: args.overlay, dry_run: args.dry_run };
+        return restore_profile::restore(cx, &source, options);
     }
 
     let backup = &source.backup;

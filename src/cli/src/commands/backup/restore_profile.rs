@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 
-use collective_api::revision::is_same_overlay;
+use collective_api::revision::{VersionState, is_same_overlay};
 use collective_api::{
     Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Response, VersionRole, call, older_overlay_warning,
 };
@@ -24,12 +24,33 @@ use crate::context::{Context, Failure, refuse};
 use crate::timeouts::MANY_TIMEOUT;
 use crate::versions::Versions;
 
-pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry_run: bool) -> Result<u8, Failure> {
+/// What to restore, and how.
+#[derive(Clone, Copy)]
+pub(super) struct Options<'a> {
+    pub(super) name: &'a str,
+    /// Whether an image that still exists gets the overlay of the backup, too.
+    pub(super) with_overlay: bool,
+    pub(super) dry_run: bool,
+}
+
+pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Options<'_>) -> Result<u8, Failure> {
+    let Options { name, with_overlay, dry_run } = options;
     let Source { backup, complete: Some(complete) } = source else {
         let message = "a backup file lacks the files of profiles";
         return Err(refuse(ErrorCode::Usage, message, "name the directory of a complete backup"));
     };
-    let profile = backup.profile(name)?;
+    let mut profile = backup.profile(name)?;
+    let stored = cx.call(call::Profiles, MANY_TIMEOUT)?;
+    let present = stored.profiles.iter().find(|it| it.name == name);
+    let has_other_overlay = present.is_some_and(|it| {
+        it.is_image() && profile.is_image() && it.files.get(OVERLAY_FILE) != profile.files.get(OVERLAY_FILE)
+    });
+
+    // The overlay of the backup may have keys that were replaced since, so it returns only if the user names it.
+    let keeps_overlay = has_other_overlay && !with_overlay;
+    if keeps_overlay {
+        profile.files.remove(OVERLAY_FILE);
+    }
     let paths = complete.verified_paths(&profile)?;
     let service = if paths.is_empty() { None } else { Some(own_service(cx)?) };
     let private_overlay = complete.private_overlay(&profile)?;
@@ -38,15 +59,19 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry
         Some(overlay) => prepare_key(cx, backup, overlay, dry_run)?,
         None => None,
     };
+    if keeps_overlay && let Some(present) = present {
+        profile = profile.with_overlay_of(present);
+        cx.note(&format!("{name} keeps its present overlay; to restore that of the backup, add --overlay"))?;
+    }
 
-    let stored = cx.call(call::Profiles, MANY_TIMEOUT)?;
-    let current = stored.profiles.iter().find(|it| it.name == name).map(OsProfile::version);
     let version = profile.version();
-    let is_stored = stored
-        .versions
-        .iter()
-        .any(|it| it.role != VersionRole::Staged && it.profile.name == name && it.version == version);
+    let current = stored.versions.iter().find(|it| it.role == VersionRole::Current && it.profile.name == name);
+    let current = current.map(|it| it.version.clone());
+    let state = Versions::load(cx).find(name, &version).map(|it| it.state);
+    // A former version counts as restored, unless the user has asked for its overlay in place of the present one.
+    let is_stored = state.is_some_and(|state| state == VersionState::Released || !has_other_overlay || keeps_overlay);
     match &current {
+        Some(_) if keeps_overlay => {}
         Some(newest) if foreign_overlay.is_some() || !is_stored => warn_about_other_overlay(cx, &profile, newest)?,
         // The rollback that brings this version back has its own warning.
         Some(_) => {}
@@ -65,8 +90,9 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, name: &str, dry
         let settings = to_map(backup.profile_settings().filter(|(key, _)| profile_of(key) == Some(name)));
         add(&mut done, cx.call(call::RestoreRevisions { settings, records: BTreeMap::new(), dry_run }, MANY_TIMEOUT)?);
     } else if current.as_ref() != Some(&version) {
-        done.notes
-            .push(format!("that version is still stored; to release it: collective os rollback {name} {version}"));
+        let options = if has_other_overlay && with_overlay { " --system --overlay" } else { "" };
+        let command = format!("collective os rollback {name} {version}{options}");
+        done.notes.push(format!("that version is still stored; to release it: {command}"));
     }
     let mut failures = Vec::new();
     if let Some(service) = service
@@ -84,16 +110,8 @@ fn warn_about_other_overlay(cx: &mut Context<'_, '_>, restored: &OsProfile, newe
     let version = restored.version();
     let versions = Versions::load(cx);
     let differs_in_use = versions.current(name).iter().any(|it| !is_same_overlay(&it.version, &version));
-    if is_same_overlay(newest, &version) && !differs_in_use {
-        return Ok(());
-    }
-
-    cx.warn(&older_overlay_warning(restored))?;
-    if restored.is_image() {
-        cx.note(&format!(
-            "deployments and later imports of {name} use the restored overlay; to replace it: collective os overlay \
-             {name} DIR"
-        ))?;
+    if !is_same_overlay(newest, &version) || differs_in_use {
+        cx.warn(&older_overlay_warning(restored))?;
     }
     Ok(())
 }

@@ -12,8 +12,8 @@ use collective_boot::profile::Source;
 use collective_image::{Architecture, Error, Options};
 use collective_provision::preflight::check_image;
 
-use super::overlay;
 use super::publish::{Publisher, temporary_dir};
+use super::{exposure, overlay};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::progress::ProgressLine;
 use crate::timeouts::MANY_TIMEOUT;
@@ -33,6 +33,9 @@ pub(crate) struct ImportArgs {
     /// Use this directory as its overlay; default: keep the present one
     #[arg(long, value_name = "DIR")]
     overlay: Option<PathBuf>,
+    /// Let the boot network read a harmless key or password hash in this file or directory; repeatable
+    #[arg(long, value_name = "PATH")]
+    public: Vec<PathBuf>,
     /// Take this architecture of the source, x86_64 or aarch64; default: the only one, or that of this machine
     #[arg(long, value_name = "ARCH")]
     arch: Option<Architecture>,
@@ -94,7 +97,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         ));
     }
     let overlay = match (&args.overlay, &old) {
-        (Some(dir), _) => overlay::read(dir)?,
+        (Some(dir), _) => overlay::read_to_store(dir, &args.public)?,
         // The new version needs the file of the overlay, which a restore does not bring back.
         (None, Some(old)) => overlay::load(cx, old)?,
         (None, None) => Overlay::default(),
@@ -109,13 +112,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         architecture: args.arch,
         kernel: args.kernel.as_deref(),
         drivers: &args.driver,
+        public: &args.public,
         temporary_dir: &temporary_dir(cx),
         deadline: cx.timeout.map(|timeout| Instant::now() + timeout),
         progress: &|step, percent| line.show(percent, 100, step),
     });
     drop(line);
     let image = image.map_err(|error| {
-        let code = match error {
+        let code = match &error {
+            Error::Secrets(secrets) => return exposure::refuse_image(secrets),
             Error::BadImage(_) => ErrorCode::BadData,
             Error::Missing(_) => ErrorCode::Configuration,
             Error::TimedOut => ErrorCode::TimedOut,
@@ -123,7 +128,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         };
         refuse(code, error.to_string(), "nothing was changed")
     })?;
-    check_image(cx, &args.name, &image.full_record, &overlay)?;
+    check_image(cx, &args.name, &image.record, &overlay)?;
 
     let built = [
         ("linux", &image.kernel),

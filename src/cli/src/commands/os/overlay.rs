@@ -22,6 +22,7 @@ use ring::rand::{SystemRandom, generate};
 use tempfile::{NamedTempFile, TempPath};
 
 use super::authority::create_common_secret;
+use super::exposure;
 use super::fit::{Findings, load_record};
 use super::preview::{check_overlay, nodes_of_image, nodes_of_overlay, stored_profile};
 use super::publish::Publisher;
@@ -30,6 +31,7 @@ use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
 use crate::render::shortened;
+use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -61,8 +63,11 @@ pub(crate) struct OverlayArgs {
     /// Give the overlay to all nodes, even if an image is staged or a rollout holds them on an earlier version
     #[arg(long, conflicts_with = "stage")]
     all: bool,
+    /// Let the boot network read a harmless key or password hash in this file or directory; repeatable
+    #[arg(long, value_name = "PATH")]
+    public: Vec<PathBuf>,
     /// Write the stored overlay to this new or empty directory instead; private files need the right `secrets`
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "create", "no_wait", "stage", "all"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "create", "no_wait", "stage", "all", "public"])]
     export: Option<PathBuf>,
     /// Export the overlay of this version in `collective os show`; default: the newest
     #[arg(long, value_name = "VERSION", requires = "export", conflicts_with = "dir")]
@@ -82,10 +87,6 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
     let mut publisher = Publisher::prepare(cx, name, true)?;
     publisher.only_for_deployments = args.stage;
     publisher.for_all_versions = args.all;
-    if args.stage {
-        // A member of release 0.6 would serve the overlay at once. It does not know this request.
-        cx.call(call::Revisions { nodes: None }, crate::timeouts::MANY_TIMEOUT)?;
-    }
     let image = match stored_profile(cx, name, None) {
         Err(refusal) if refusal.code == ErrorCode::NotFound && args.create => None,
         Err(refusal) if refusal.code == ErrorCode::NotFound => {
@@ -100,7 +101,7 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
     if image.as_ref().is_some_and(|profile| !profile.is_image()) {
         return Err(not_an_image(name));
     }
-    let overlay = read(dir)?;
+    let overlay = read_to_store(dir, &args.public)?;
     let findings = match &image {
         Some(image) => Findings::of(&overlay, load_record(cx, image)?.as_ref()),
         None if overlay.entries.is_empty() => {
@@ -119,6 +120,9 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
         profile.files.insert(OVERLAY_FILE.to_owned(), file);
         paths.insert(OVERLAY_FILE.to_owned(), path.to_path_buf());
     }
+    if profile.is_image() && !args.stage && !args.all {
+        require_audience(cx, &profile)?;
+    }
     let code = publisher.publish(cx, &profile, &paths, !args.no_wait)?;
     let nodes = if profile.is_overlay() {
         fold_for_people(nodes_of_overlay(cx, name)?.values().flatten().map(String::as_str))
@@ -129,6 +133,16 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
         cx.note(&format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
     }
     Ok(code)
+}
+
+/// Fails before the upload if the member would demand `--all` or `--stage` after it.
+fn require_audience(cx: &mut Context<'_, '_>, image: &OsProfile) -> Result<(), Failure> {
+    let question = Box::new(call::AddProfile { profile: image.clone() }.into());
+    match cx.call(call::Preview { question }, MANY_TIMEOUT) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce => Err(refusal.into()),
+        // The other checks need the file that is not uploaded yet.
+        _ => Ok(()),
+    }
 }
 
 fn not_an_image(name: &str) -> Failure {
@@ -143,6 +157,14 @@ fn named_overlay(name: &str, overlay: &Overlay) -> OsProfile {
         templates.insert(PRIVATE_MARK.to_owned(), String::new());
     }
     OsProfile { name: name.to_owned(), kind: ProfileKind::Diskless, files: BTreeMap::new(), templates }
+}
+
+/// Like [`read`], and refuses the secrets that others could read, except in the `public` paths.
+pub(super) fn read_to_store(dir: &Path, public: &[PathBuf]) -> Result<Overlay, Failure> {
+    let mut overlay = read(dir)?;
+    overlay.declare_public(public);
+    exposure::check_overlay(&overlay)?;
+    Ok(overlay)
 }
 
 /// Reads an overlay from a directory, and checks what does not depend on its image.
@@ -186,13 +208,7 @@ pub(super) fn pack(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Re
     file.write_all(&stored)?;
     if !groups.is_empty() {
         let sha256 = HEXLOWER.encode(digest(&SHA256, &stored).as_ref());
-        let record = call::RecordOverlayGroups { profile: name.to_owned(), sha256, groups };
-        match cx.call(record, crate::timeouts::MANY_TIMEOUT) {
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => {
-                cx.note("! tenants can join the groups of its templates until you store it again after the upgrade")?;
-            }
-            recorded => drop(recorded?),
-        }
+        cx.call(call::RecordOverlayGroups { profile: name.to_owned(), sha256, groups }, MANY_TIMEOUT)?;
     }
     Ok(Some(file.into_temp_path()))
 }

@@ -123,7 +123,8 @@ impl Access {
             preview.load_hosts(cx)?;
             preview.load_other_nodes(cx)?;
         }
-        let mut delivery = Delivery { prunes: part == Part::Prune, ..Delivery::default() };
+        let mut delivery =
+            Delivery { prunes: part == Part::Prune, is_for_boot: part == Part::Boot, ..Delivery::default() };
         if part != Part::Boot {
             let target = preview.target(&self.node, |_| None);
             delivery.public = Some(preview.overlay.public_files_noting(&target, render_here, omitted).map_err(wrong)?);

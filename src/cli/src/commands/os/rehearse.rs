@@ -19,7 +19,7 @@ use collective_api::{BOOT_SCRIPT, BootSettings, ErrorCode, IMAGE_FILE, NodeSetti
 use collective_boot::overlay::{Content, Entry, Files, Overlay, appends_to, is_reserved};
 use collective_boot::rehearsal::{Machine, Server};
 use collective_boot::templates::{TemplateInput, render_all};
-use collective_image::{Architecture, FullRecord, WorkDir};
+use collective_image::{Architecture, Record, WorkDir};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -78,7 +78,7 @@ struct Rehearsal {
     preview: Preview,
     node: NodeSettings,
     /// None for an image of release 0.5.
-    record: Option<FullRecord>,
+    record: Option<Record>,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &TestArgs) -> Result<u8, Failure> {

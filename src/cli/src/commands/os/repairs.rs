@@ -47,22 +47,14 @@ struct Switch<'a> {
 }
 
 impl Switch<'_> {
-    /// Returns whether it concerns a profile or overlay. Overlays may have returned with their image.
-    fn concerns(&self, name: &str) -> bool {
-        name == self.name
-            || self.before.newest(name).map(|it| &it.version) != self.after.newest(name).map(|it| &it.version)
-    }
-
     fn repair_for(&self, deployment: &Deployment, revisions: &NodeRevisions) -> Option<Repair> {
         let assigned = revisions.assigned.as_ref()?;
         let running = revisions.running.as_ref()?;
-        if !assigned.parts().any(|(name, _)| self.concerns(name)) {
-            return None;
-        }
+        assigned.version_of(self.name)?;
         let has_failed = deployment.phase() == Phase::Failed
             || revisions.failed.is_some()
             || (deployment.phase() == Phase::Booting && running != assigned);
-        let has_other_system = self.concerns(&assigned.profile) && !is_same_system(&running.version, &assigned.version);
+        let has_other_system = assigned.profile == self.name && !is_same_system(&running.version, &assigned.version);
         // A prepared node gets its system when its owner reboots it.
         let needs_system = has_other_system && deployment.phase() != Phase::Waiting;
         if deployment.diskless && (has_failed || needs_system) {
@@ -77,10 +69,9 @@ impl Switch<'_> {
             return Some(Repair::Reinstall(self.deployment_of(assigned).unwrap_or(released)));
         }
         let sent = revisions.to_sync.as_ref().unwrap_or(assigned);
-        let mut changed = sent.parts().filter(|(name, _)| self.concerns(name));
-        changed
-            .any(|(name, version)| !running.version_of(name).is_some_and(|old| is_same_overlay(old, version)))
-            .then_some(Repair::Sync)
+        let version = sent.version_of(self.name)?;
+        let has_overlay = running.version_of(self.name).is_some_and(|old| is_same_overlay(old, version));
+        (!has_overlay).then_some(Repair::Sync)
     }
 
     /// Returns the arguments with which `deploy` assigns exactly this revision, if there are any.

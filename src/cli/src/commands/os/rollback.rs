@@ -1,22 +1,29 @@
 //! `collective os rollback` and `collective os release`: choose the version of a profile that nodes get.
 
 use clap::Args;
-use collective_api::{Done, ErrorCode, Request, Response, VersionRole, call, is_same_system};
+use collective_api::{Done, Request, Response, call};
 
-use super::availability::require_server;
-use super::preview::stored_profile;
 use super::repairs::suggest_repairs;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
 use crate::versions::Versions;
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+An overlay returns only if you name it, because it may have keys that were replaced since. Of a
+VERSION of an image, only the system is taken by default. A named overlay has its own rollback.")]
 pub(crate) struct RollbackArgs {
-    /// The profile
+    /// The profile or named overlay
     profile: String,
     /// One of the versions in `collective os show`; default: the last one that has worked
     #[arg(id = "to", value_name = "VERSION")]
     version: Option<String>,
+    /// Roll back the system of an image; without --overlay, the image keeps its overlay
+    #[arg(long)]
+    system: bool,
+    /// Roll back the overlay of an image; without --system, the image keeps its system
+    #[arg(long)]
+    overlay: bool,
     /// Only show which versions and nodes would change
     #[arg(long)]
     dry_run: bool,
@@ -32,30 +39,24 @@ pub(crate) struct ReleaseArgs {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &RollbackArgs) -> Result<u8, Failure> {
-    let request = call::RollBackProfile { profile: args.profile.clone(), version: args.version.clone() };
-    if args.dry_run {
-        return preview(cx, request.into());
-    }
-    let before = Versions::load(cx);
-    let done = match cx.call(request, MANY_TIMEOUT) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => {
-            on_older_member(cx, &args.profile, args.version.clone())?
-        }
-        done => done?,
+    let request = Request::RollBackProfile {
+        profile: args.profile.clone(),
+        version: args.version.clone(),
+        system: args.system,
+        overlay: args.overlay,
     };
-    cx.print_change(&Response::Done(done))?;
-    suggest_repairs(cx, &args.profile, &before)?;
-    Ok(0)
+    if args.dry_run { preview(cx, request) } else { switch(cx, &request, &args.profile) }
 }
 
 pub(super) fn release(cx: &mut Context<'_, '_>, args: &ReleaseArgs) -> Result<u8, Failure> {
     let request = Request::ReleaseProfile { profile: args.profile.clone() };
-    if args.dry_run {
-        return preview(cx, request);
-    }
+    if args.dry_run { preview(cx, request) } else { switch(cx, &request, &args.profile) }
+}
+
+fn switch(cx: &mut Context<'_, '_>, request: &Request, name: &str) -> Result<u8, Failure> {
     let before = Versions::load(cx);
-    cx.change(&request, MANY_TIMEOUT)?;
-    suggest_repairs(cx, &args.profile, &before)?;
+    cx.change(request, MANY_TIMEOUT)?;
+    suggest_repairs(cx, name, &before)?;
     Ok(0)
 }
 
@@ -63,24 +64,4 @@ fn preview(cx: &mut Context<'_, '_>, request: Request) -> Result<u8, Failure> {
     let done = cx.call(call::Preview { question: Box::new(request) }, MANY_TIMEOUT)?;
     let message = format!("dry run; the result would be: {}", done.message);
     cx.print_change(&Response::Done(Done { message, ..done }))
-}
-
-/// Rolls back through a member of release 0.6, which does not know which versions have worked.
-fn on_older_member(cx: &mut Context<'_, '_>, name: &str, version: Option<String>) -> Result<Done, Failure> {
-    let current = stored_profile(cx, name, None)?;
-    let found = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let is_former = |role| matches!(role, VersionRole::Previous | VersionRole::Older);
-    let former: Vec<_> = found.versions.iter().filter(|it| it.profile.name == name && is_former(it.role)).collect();
-    let other_system = former.iter().find(|it| current.is_image() && !is_same_system(&it.version, &current.version()));
-    let Some(version) = version.or_else(|| Some(other_system.or(former.first())?.version.clone())) else {
-        let message = format!("profile {name} has no previous version");
-        return Err(refuse(ErrorCode::NotFound, message, format!("collective os show {name}")));
-    };
-    let profile = stored_profile(cx, name, Some(version.clone()))?;
-    if !profile.files.is_empty() {
-        require_server(cx, &profile, "nothing was changed")?;
-    }
-    let overlay = if profile.is_image() { ", with the overlay that it had" } else { "" };
-    let done = cx.call(call::AddProfile { profile }, MANY_TIMEOUT)?;
-    Ok(Done { message: format!("profile {name} is back at version {version}{overlay}"), ..done })
 }

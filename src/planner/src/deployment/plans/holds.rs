@@ -13,7 +13,7 @@ use collective_db::internal_keys::ASSIGNED_REVISION;
 use collective_types::name::NodeName;
 
 use crate::deployment::profiles::{StoredVersion, Verdict};
-use crate::deployment::releases::{Releases, combine};
+use crate::deployment::releases::Releases;
 use crate::deployment::revisions::{Assignment, Cause, Revisions};
 use crate::deployment::{BootData, BootRecord, PROFILE, put_json, value_of};
 use crate::jobs::record::StoredJob;
@@ -115,7 +115,7 @@ impl Holder<'_> {
             let Some(releases) = self.revisions.releases(name) else { continue };
             let is_tested = self.job.versions().is_some_and(|own| own.parts.contains_key(name));
             // After a rollback, the node must not be held on the revision that was rolled back.
-            let follows_rollback = releases.log.last > 0 && releases.log.rolled_back == releases.log.last;
+            let follows_rollback = releases.log.follows_rollback();
             if !is_tested || releases.is_staged() || *version != releases.newest || follows_rollback {
                 continue;
             }
@@ -163,7 +163,7 @@ impl Holder<'_> {
         }
 
         let profile =
-            combine(releases.find(system).expect("it is stored"), releases.find(overlay).expect("it is stored"));
+            releases.find(system).expect("it is stored").with_overlay_of(releases.find(overlay).expect("it is stored"));
         let version = profile.version();
         let stored_ms = Some(self.revisions.data.now.0);
         let stored = StoredVersion { verdict: Verdict::Abandoned, stored_ms, ..StoredVersion::new(0, profile) };

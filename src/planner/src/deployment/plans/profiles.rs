@@ -50,8 +50,10 @@ impl Deployer<'_> {
         }
         let revisions = self.data.revisions();
         let old = revisions.releases(name);
-        if audience == Audience::Default {
-            plan.notes.extend(old.as_ref().and_then(|old| note_on_staged_image(old, profile)));
+        if let Some(old) = &old
+            && audience == Audience::Default
+        {
+            refuse_beside_staged_system(old, profile)?;
         }
         match old {
             Some(old) if old.profile != *profile || audience == Audience::All => {
@@ -155,17 +157,21 @@ fn require_overlay_change(old: &Releases, profile: &OsProfile) -> Result<(), Ref
     Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective os show {name}")))
 }
 
-/// Returns a warning if a new overlay misses the released system of its image.
-fn note_on_staged_image(old: &Releases, profile: &OsProfile) -> Option<String> {
+/// Refuses an overlay that would reach only the staged system of its image, so that nodes would keep a replaced key.
+fn refuse_beside_staged_system(old: &Releases, profile: &OsProfile) -> Result<(), Refusal> {
     let version = profile.version();
-    let is_missed = !is_same_system(&version, &old.default) && !is_same_overlay(&version, &old.default);
-    (old.is_own_overlay(profile) && is_missed).then(|| {
-        format!(
-            "{WARNING_PREFIX}only the staged image has this overlay; to give it to all nodes: \
-             collective os overlay {} DIR --all",
-            profile.name
-        )
-    })
+    let is_system_staged = old.is_own_overlay(profile) && !is_same_system(&version, &old.default);
+    // A repeated import or overlay that all versions have already changes nothing.
+    let is_unchanged = version == old.newest && is_same_overlay(&version, &old.default);
+    if !is_system_staged || is_unchanged {
+        return Ok(());
+    }
+    let name = &profile.name;
+    let message = format!("nothing was changed: {name} has a staged image, and only that would get this overlay");
+    let hint = format!(
+        "add --stage if you want that; to give the overlay to all nodes: collective os overlay {name} DIR --all"
+    );
+    Err(Refusal::new(ErrorCode::NeedsForce, message, hint))
 }
 
 /// Returns a warning about an installer that seems never to report its end.

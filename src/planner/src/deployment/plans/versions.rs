@@ -11,6 +11,7 @@ use collective_types::name::NodeName;
 use collective_types::safeguards::RELEASE_TO_ALL;
 
 use crate::deployment::BootData;
+use crate::deployment::plans::rollbacks::command_to_release;
 use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::releases::Releases;
 use crate::deployment::revisions::{Cause, Revisions};
@@ -137,7 +138,7 @@ impl Deployer<'_> {
         let releases = revisions.releases(name).expect("the profile exists");
         let survey = revisions.survey();
         let newest = &releases.newest;
-        let hint = format!("to release it anyway: collective os rollback {name} {newest}");
+        let hint = format!("to release it anyway: {}", command_to_release(&releases, newest));
         refuse_blocked(&survey, &releases, newest, &[], &hint)?;
         let mut plan = plan(Vec::new(), format!("version {newest} of {name} is released"));
         plan.changes.push(format!("{name}@{newest}"));

@@ -7,9 +7,9 @@ use collective_api::revision::is_same_overlay;
 use collective_api::{OsProfile, is_same_system};
 use collective_types::safeguards::ROLLBACK_TO_GOOD;
 
-use super::Survey;
+use super::{Part, Survey};
 use crate::deployment::profiles::{StoredVersion, Verdict};
-use crate::deployment::releases::{Releases, Substitution, combine};
+use crate::deployment::releases::{Releases, Substitution};
 
 /// How many substitutions of one profile are stored.
 const SUBSTITUTIONS_MAX: usize = 400;
@@ -49,9 +49,8 @@ impl<'a> Change<'a> {
                 Verdict::Abandoned => self.survey.boots_well(name, version),
                 Verdict::Rejected => false,
             };
-            if works && let Some(tally) = self.survey.tally(name, version) {
+            if works {
                 stored.verdict = Verdict::Good;
-                stored.overlays.clone_from(&tally.overlays);
             }
         }
     }
@@ -103,7 +102,7 @@ impl<'a> Change<'a> {
                 }
             }
             Audience::Default => self.releases.release(),
-            Audience::All if is_own_overlay => self.spread_overlay(),
+            Audience::All if is_own_overlay => self.replace_part(&self.versions_on_offer(), Part::Overlay, profile),
             Audience::All => {
                 self.substitute(true, |_| true);
                 self.releases.release();
@@ -111,21 +110,26 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Gives the overlay of the newest version to the default, and to each staged or assigned version.
-    fn spread_overlay(&mut self) {
-        for from in self.versions_on_offer() {
-            let releases = &mut self.releases;
+    /// Moves the nodes of former versions to ones that have a part of `source` instead, and stores those. Each is
+    /// staged, released or held as the version that it replaces.
+    fn replace_part(&mut self, versions: &[String], part: Part, source: &OsProfile) {
+        let releases = &mut self.releases;
+        // The oldest comes first, so that the staged versions stay ahead of the default.
+        for from in versions.iter().rev().cloned() {
             let place = releases.former.iter().position(|(version, _)| *version == from).expect("a former version");
             let StoredVersion { profile, was_staged, .. } = &releases.former[place].1;
             let was_staged = *was_staged;
-            let profile = combine(profile, &releases.profile);
+            let profile = part.replace(profile, source);
             let to = profile.version();
             if to == from {
                 continue;
             }
+
             // It ranks just ahead of the version that it replaces, and so stays behind newer systems.
             match releases.former.iter().position(|(version, _)| *version == to) {
-                Some(known) if known > place => releases.former[place..=known].rotate_right(1),
+                Some(known) if known > place && to != releases.default => {
+                    releases.former[place..=known].rotate_right(1)
+                }
                 None if to != releases.newest => {
                     let stored = StoredVersion { was_staged, ..StoredVersion::new(0, profile) };
                     releases.former.insert(place, (to.clone(), stored));
@@ -137,18 +141,30 @@ impl<'a> Change<'a> {
             }
             releases.log.substitutions.push(Substitution { change: releases.log.last, from, to, moves_holds: true });
         }
-        self.releases.renumber();
+        releases.renumber();
     }
 
-    /// Returns the former versions that nodes are assigned, or may be after a rollout, a rollback or a partition.
-    fn versions_on_offer(&self) -> Vec<String> {
-        let Releases { profile, former, newest, default, log } = &self.releases;
+    /// Returns the newest version, the default, and those that nodes are assigned or are about to get.
+    fn assigned_versions(&self) -> BTreeSet<&String> {
+        let Releases { profile, newest, default, .. } = &self.releases;
         let mut assigned = BTreeSet::from([newest, default]);
         for (version, tally) in self.survey.in_use(&profile.name) {
             if tally.assigned + tally.reserved > 0 {
                 assigned.insert(version);
             }
         }
+        assigned
+    }
+
+    /// Returns whether the newest, the released and all assigned versions have a part of this version.
+    pub(crate) fn has_everywhere(&self, part: Part, version: &str) -> bool {
+        self.assigned_versions().iter().all(|other| part.is_same(other, version))
+    }
+
+    /// Returns the former versions that nodes are assigned, or may be after a rollout, a rollback or a partition.
+    fn versions_on_offer(&self) -> Vec<String> {
+        let Releases { former, log, .. } = &self.releases;
+        let mut assigned = self.assigned_versions();
         for (version, stored) in former.iter().take_while(|(version, _)| self.releases.is_ahead(version)) {
             if stored.verdict != Verdict::Rejected && !self.is_superseded(version) {
                 assigned.insert(version);
@@ -173,43 +189,30 @@ impl<'a> Change<'a> {
         log.substitutions.iter().any(|it| it.moves_holds && it.change > log.staged && it.from == version)
     }
 
-    /// Returns the version that a rollback returns to by default.
-    pub(crate) fn rollback_target(&self) -> Option<String> {
-        let Releases { former, default, log, .. } = &self.releases;
-        let found = if self.releases.is_staged() {
+    /// Returns whether a part of the newest version is not released; with none, whether any is not.
+    fn is_staged(&self, part: Option<Part>) -> bool {
+        let Releases { newest, default, .. } = &self.releases;
+        part.map_or(newest != default, |part| !part.is_same(newest, default))
+    }
+
+    /// Returns the version that a rollback returns to by default. For one part, that is a version in which it differs.
+    pub(crate) fn rollback_target(&self, part: Option<Part>) -> Option<String> {
+        let Releases { former, newest, default, log, .. } = &self.releases;
+        let found = if self.is_staged(part) {
             let mut staged = former.iter().take_while(|(version, _)| version != default);
-            let good = staged.find(|(version, it)| it.verdict == Verdict::Good && !self.is_superseded(version));
+            let good = staged.find(|(version, it)| {
+                it.verdict == Verdict::Good
+                    && !self.is_superseded(version)
+                    && part.is_none_or(|part| !part.is_same(version, newest))
+            });
             Some(good.map_or(default, |(version, _)| version))
         } else {
             // A repeated rollback must not leave a good version for one that nobody has tried.
             let is_allowed =
                 |version: &&String| !log.was_newest_good || self.releases.has_verdict(version, Verdict::Good);
-            self.releases.before_default().filter(is_allowed)
+            self.releases.before_default(part).filter(is_allowed)
         };
         ROLLBACK_TO_GOOD.prefers(found, || former.first().map(|(version, _)| version)).cloned()
-    }
-
-    /// Returns whether the newest version of a named overlay is rolled back by the rollback of the image of its nodes.
-    ///
-    /// | The overlay is | It is rolled back |
-    /// |---|---|
-    /// | staged, and has not worked | always |
-    /// | staged, and has worked | if the image is established, and a node has failed with the overlay |
-    /// | released | if the image is established, and the overlay has failed and runs on no healthy node |
-    ///
-    /// An established image explains no failure, so the user can only mean the overlay. A sync restarts no service, so
-    /// an overlay may work on all running nodes and still break their next boot.
-    pub(crate) fn is_suspect(&self, is_image_established: bool) -> bool {
-        let Releases { profile: OsProfile { name, .. }, newest, .. } = &self.releases;
-        if self.releases.is_staged() {
-            return !self.has_newest_worked() || (is_image_established && self.survey.failures(name, newest) > 0);
-        }
-        is_image_established && self.survey.has_failed(name, newest) && !self.survey.is_healthy_somewhere(name, newest)
-    }
-
-    fn has_newest_worked(&self) -> bool {
-        let Releases { profile, newest, log, .. } = &self.releases;
-        log.was_newest_good || self.survey.has_worked(&profile.name, newest)
     }
 
     /// Returns whether a staged system has worked, but fails with the overlay that was given to all versions since.
@@ -224,11 +227,6 @@ impl<'a> Change<'a> {
             && self.survey.has_failed(&profile.name, newest)
     }
 
-    /// Returns whether an image keeps its version if suspect overlays explain the rollback.
-    pub(crate) fn is_established(&self) -> bool {
-        !self.releases.is_staged() && self.has_newest_worked()
-    }
-
     /// Returns to a stored version. A version that the user has named becomes the default for all nodes.
     pub(crate) fn roll_back(&mut self, target: OsProfile, is_named: bool) {
         let Releases { newest, profile, .. } = &self.releases;
@@ -240,6 +238,73 @@ impl<'a> Change<'a> {
             self.releases.is_staged() || (could_be_good && !self.survey.boots_well(&profile.name, newest));
         self.replace_newest(target, if is_rejected { Verdict::Rejected } else { Verdict::Untested });
         self.assign_newest_to_all();
+    }
+
+    /// Returns one part of an image to that of a stored version. Each node keeps the other part that it is assigned, so
+    /// that part stays staged, released or held. Returns the versions that nodes and deployments get instead.
+    pub(crate) fn roll_back_part(&mut self, part: Part, target: &OsProfile, is_named: bool) -> Vec<String> {
+        let newest = part.replace(&self.releases.profile, target);
+        let stays_released = !is_named && self.is_staged(Some(part));
+        // If all nodes have the same other part, all of them get one version.
+        if !stays_released && self.has_everywhere(part.other(), &self.releases.newest) {
+            let version = newest.version();
+            self.roll_back(newest, true);
+            return vec![version];
+        }
+
+        let left = self.versions_to_leave(part, &target.version(), stays_released);
+        let mut replacements = vec![newest.version()];
+        for version in self.assigned_versions().into_iter().filter(|version| left.contains(version)) {
+            let replacement = part.replace(self.releases.find(version).expect("it is on offer"), target).version();
+            if !replacements.contains(&replacement) {
+                replacements.push(replacement);
+            }
+        }
+
+        // No later rollback may return to a part that was given up while it was staged, or that has not come up.
+        let has_failed = !self.has_newest_worked(part);
+        let is_rejected = |version: &&String| {
+            let is_staged = self.releases.is_ahead(version) && !part.is_same(version, &self.releases.default);
+            is_staged || (has_failed && part.is_same(version, &self.releases.newest))
+        };
+        let rejected: Vec<_> = left.iter().filter(is_rejected).cloned().collect();
+        self.replace_newest(newest, Verdict::Untested);
+        for (_, stored) in self.releases.former.iter_mut().filter(|(version, _)| rejected.contains(version)) {
+            stored.verdict = Verdict::Rejected;
+        }
+        self.replace_part(&left, part, target);
+        if !stays_released {
+            self.releases.log.part_rolled_back = self.releases.log.last;
+        }
+        replacements
+    }
+
+    /// Returns whether nodes come up with any stored version that has a part of the newest one.
+    fn has_newest_worked(&self, part: Part) -> bool {
+        let Releases { profile, newest, .. } = &self.releases;
+        self.releases.versions().any(|it| part.is_same(it, newest) && self.survey.boots_well(&profile.name, it))
+    }
+
+    /// Returns the versions whose nodes get a part of `target`, the newest first.
+    fn versions_to_leave(&self, part: Part, target: &str, stays_released: bool) -> Vec<String> {
+        let Releases { newest, default, former, .. } = &self.releases;
+        let mut left = vec![newest.clone()];
+        left.extend(self.versions_on_offer());
+        left.retain(|version| !part.is_same(version, target));
+        if !stays_released {
+            return left;
+        }
+
+        // I28: a node stays on the released part, or on an earlier staged one that has worked.
+        let mut kept = vec![default];
+        let earlier = former.iter().skip_while(|(version, _)| version != target);
+        for (version, stored) in earlier.take_while(|(version, _)| version != default) {
+            if stored.verdict == Verdict::Good && !part.is_same(version, newest) {
+                kept.push(version);
+            }
+        }
+        left.retain(|version| self.releases.is_ahead(version) && !kept.iter().any(|it| part.is_same(it, version)));
+        left
     }
 
     /// Rejects the staged versions that are newer than the target. The released version stays the same.
@@ -303,10 +368,10 @@ impl<'a> Change<'a> {
     pub(crate) fn finish(mut self) -> Releases {
         let in_use = self.survey.in_use(&self.releases.profile.name);
         let mut kept: BTreeSet<_> = in_use.map(|(version, _)| version.clone()).collect();
-        kept.extend(self.rollback_target());
+        kept.extend(self.rollback_target(None));
         // A bad release beneath a staged version needs a second rollback.
         if self.releases.is_staged() && !self.releases.has_verdict(&self.releases.default, Verdict::Good) {
-            kept.extend(self.releases.before_default().cloned());
+            kept.extend(self.releases.before_default(None).cloned());
         }
         if self.releases.profile.is_image() {
             self.releases.log.production = self.production_systems();

@@ -74,8 +74,6 @@ pub(super) struct Tally {
     pub(super) bad: usize,
     /// The same for the nodes that have loaded it, and have not come up so far.
     booting: usize,
-    /// The versions of the named overlays on the nodes where it works.
-    pub(super) overlays: BTreeMap<String, String>,
 }
 
 /// The usage and the results of all versions.
@@ -127,17 +125,11 @@ impl Survey {
         // from the start, and a rollback needs a target then, too.
         let weight = |name: &String| usize::from(!good.is_unproven || !proven_names.contains(name));
         for (name, version) in good.revision.parts() {
-            let tally = self.tally_mut(name, version);
-            tally.good += weight(name);
-            tally.overlays.extend(good.revision.overlays.clone());
+            self.tally_mut(name, version).good += weight(name);
         }
         let Some(boot) = node.boot.as_ref().filter(|boot| boot.is_healthy()) else { return };
         for (name, version) in boot.running().parts() {
-            let tally = self.tally_mut(name, version);
-            tally.healthy += weight(name);
-            if let Some(synced) = &boot.synced {
-                tally.overlays.extend(synced.overlays.clone());
-            }
+            self.tally_mut(name, version).healthy += weight(name);
         }
     }
 
@@ -175,7 +167,7 @@ impl Survey {
         if suspects.is_empty() { revision.parts().collect() } else { suspects }
     }
 
-    pub(super) fn tally(&self, name: &str, version: &str) -> Option<&Tally> {
+    fn tally(&self, name: &str, version: &str) -> Option<&Tally> {
         self.tallies.get(name)?.get(version)
     }
 
@@ -206,7 +198,7 @@ impl Survey {
         self.tally(name, version).map_or(0, |it| it.bad)
     }
 
-    pub(super) fn is_healthy_somewhere(&self, name: &str, version: &str) -> bool {
+    fn is_healthy_somewhere(&self, name: &str, version: &str) -> bool {
         self.tally(name, version).is_some_and(|it| it.healthy > 0)
     }
 
