@@ -18,6 +18,7 @@ pub use collective_types::identity::Actor;
 pub use collective_types::name::{AttributeName, GroupName, MemberName, NodeName, SiteName};
 pub use collective_types::roster::{Role, Timing};
 pub use collective_types::subnet::Subnet;
+pub use collective_types::url::UrlParts;
 
 pub mod answers;
 mod attributes;

@@ -14,8 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Refusal, Request, Response, TokenText, token_user};
-use collective_types::url::UrlParts;
+use collective_api::{ErrorCode, Refusal, Request, Response, TokenText, UrlParts, token_user};
 use hyper::header::HeaderValue;
 
 use crate::liveness::Probe;

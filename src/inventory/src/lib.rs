@@ -66,7 +66,7 @@ use collective_types::memory::Allowance;
 use collective_types::name::GroupName;
 
 pub use self::ansible_reimport::ansible_host;
-use self::builder::{InventoryBuilder, Severity};
+use self::builder::InventoryBuilder;
 pub use self::diagnostics::WarningKinds;
 pub use self::fields::destination;
 use self::memory::Memory;

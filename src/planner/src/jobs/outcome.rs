@@ -1,6 +1,6 @@
 //! Interprets the result of an action as the outcome of a job's step.
 
-use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_api::{ActionResult, ErrorCode};
 
 use crate::jobs::record::{Failure, one_line};
 
@@ -64,6 +64,7 @@ pub const NO_RECORD: &str = "the node's manager failed or changed; the action ma
 
 #[cfg(test)]
 mod tests {
+    use collective_api::Refusal;
     use collective_types::name::NodeName;
 
     use super::*;

@@ -63,8 +63,8 @@ impl Grid {
     }
 
     pub(crate) fn reverse_line_feed(&mut self) {
-        self.detect_wrap_before_moving_up();
-        if self.cursor.row == self.region().top {
+        let is_lost = self.prepare_moving_up();
+        if self.cursor.row == self.region().top && !is_lost {
             self.scroll_down(1);
         } else {
             self.move_up(1);

@@ -137,10 +137,16 @@ impl Grid {
         }
     }
 
-    pub(crate) fn move_up(&mut self, count: usize) {
+    /// Draws the conclusions from a move up, and returns whether the cursor is lost.
+    pub(super) fn prepare_moving_up(&mut self) -> bool {
         self.detect_wrap_after_return();
         // The line has several rows, however wide an earlier one was.
         self.lose_cursor_beyond(USUAL_WIDTH);
+        self.wrapping.lost.is_some()
+    }
+
+    pub(crate) fn move_up(&mut self, count: usize) {
+        self.prepare_moving_up();
         match &mut self.wrapping.lost {
             Some(lost) => lost.rows_up = (lost.rows_up + count).min(ROWS_MAX),
             None => self.move_to_row(self.cursor.row.saturating_sub(count)),
