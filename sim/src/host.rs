@@ -260,7 +260,7 @@ impl Host {
 
     /// R11: recovers the collective with the members in `keep`, on the disk of a process that does not run.
     pub(crate) fn recover(&mut self, keep: &str, time: u64) -> anyhow::Result<Result<(), ErrorCode>> {
-        let recovery = match recover::plan(&self.disk.load()?, keep, self.clock.now(time).wall) {
+        let recovery = match recover::plan(&mut self.disk.load()?, keep, self.clock.now(time).wall) {
             Ok(recovery) => recovery,
             Err(refusal) => return Ok(Err(refusal.code)),
         };

@@ -141,9 +141,7 @@ fn a_site_is_not_given_a_group_with_a_wrong_number() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&words("group define rack1,gpu1,fra"));
     member.ok(&words("node define gpu01 groups=rack1"));
-    for (nodes, is_mistyped) in
-        [("rack2", true), ("rack[1-3]", true), ("rack1", false), ("gpu02", false), ("fra[1-3]", false)]
-    {
+    for (nodes, is_mistyped) in [("rack2", true), ("rack[1-3]", true), ("gpu02", false), ("fra[1-3]", false)] {
         let output = member.run(&["site", "add", "north", "--members", "mgt1", "--dry-run", "--nodes", nodes]);
         assert_eq!(output.stderr.contains("did you mean the group"), is_mistyped, "{nodes}: {}", output.stderr);
     }

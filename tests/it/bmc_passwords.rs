@@ -32,7 +32,7 @@ fn shared_bmc() -> TestMember {
     );
     script(&member.home().join("bin/bmc"), &body);
     for line in [
-        "group define sled bmc=192.0.2.1 bmcuser=admin bmcpass=hush-old",
+        "group define sled bmc=192.0.2.1 hardwaremanagement.deviceid={n1} bmcuser=admin bmcpass=hush-old",
         "node define n[1-5] groups=sled",
         "attrib n2 bmc=192.0.2.1:443",
         "attrib n3 bmcuser=operator bmcpass=hush-other",

@@ -1,6 +1,6 @@
 //! Tests of duplicate addresses: the warnings and questions, the health check, and virtual IPs that two nodes have.
 
-use crate::actions::script;
+use crate::actions::{action, script};
 use crate::power::{at_terminal, lines_of, managed};
 use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
@@ -40,6 +40,47 @@ fn a_script_is_warned_and_the_health_check_lists_the_duplicate_until_it_is_corre
     member.ok(&words("node define m[1-300] bmc=10.0.{n1/100}.{n1%100}"));
     member.ok(&words("attrib m300 bmc=ipmi://10.0.0.1"));
     wait_until("the duplicate is listed", PATIENCE, || alerts(&member) == ["duplicate BMC address 10.0.0.1: m[1,300]"]);
+}
+
+#[test]
+fn a_change_through_a_shared_bmc_is_refused_for_both_nodes() {
+    let member = rack();
+    std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+    script(&member.home().join("bin/bmc"), "echo done");
+    action(std::slice::from_ref(&member), "flash", "true", r#", "{bmc}""#);
+    action(std::slice::from_ref(&member), "login", "true", r#", "{node}""#);
+    member.ok(&words("attrib --group rack1 bmcuser=admin bmcpass=hush-bmc"));
+    member.ok(&words("wait --managed"));
+    let is_refused = |line: &str| {
+        let output = member.run(&words(line));
+        let is_refused = output.stderr.contains("have the same BMC address");
+        assert_eq!(output.code != 0, is_refused, "{line}: {output:?}");
+        is_refused
+    };
+    assert!(!is_refused("power n2 off"));
+
+    member.ok(&words("attrib n2 bmc=ipmi://192.0.2.1:623"));
+    for line in ["power n1 off", "power n2 off --anyway", "power n2 cycle", "setboot n1 network", "run n2 flash"] {
+        assert!(is_refused(line), "{line}");
+    }
+    for line in ["power n[1-2] status", "run n[1-2] login -y", "power n3 off"] {
+        assert!(!is_refused(line), "{line}");
+    }
+
+    // The index follows each kind of change.
+    for (change, is_shared) in [
+        ("attrib n2 hardwaremanagement.deviceid=2", true),
+        ("attrib n1 hardwaremanagement.deviceid=1", false),
+        ("attrib n1 hardwaremanagement.deviceid=2", true),
+        ("attrib n2 hardwaremanagement.port=6230", false),
+        ("attrib --group rack1 hardwaremanagement.port=6230", true),
+        ("node remove n2", false),
+        ("node rename n7 gpu1", true),
+        ("attrib gpu1 bmc=192.0.2.7", false),
+    ] {
+        member.ok(&words(change));
+        assert_eq!(is_refused("power n1 off"), is_shared, "{change}");
+    }
 }
 
 #[test]

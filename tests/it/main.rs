@@ -65,6 +65,7 @@ mod secret_leaks;
 mod secrets;
 mod service;
 mod setup;
+mod site_losses;
 mod site_owners;
 mod site_partitions;
 mod slips;

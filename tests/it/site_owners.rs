@@ -106,7 +106,6 @@ fn a_site_gains_nodes_and_loses_a_dead_member_in_place() {
     ok(office, "site add north --members mgt[3-4] --nodes fra[1-9]");
     assert!(office.refuses(&words("site add north --members mgt[3-4] --nodes fra[1-99]"), 108).contains("site change"));
     assert!(ok(office, "site change north --nodes fra[1-99]").contains("north owns fra[1-99] (2 defined)"));
-    assert!(office.refuses(&words("invite mgt4"), 107).contains("site change north --members 'mgt3'"));
 
     dying.kill();
     ok(office, "delete mgt4 --force --timeout 2m");

@@ -185,6 +185,8 @@ fn a_lost_site_is_taken_back_only_after_a_confirmation() {
     wait_until("the site is down", PATIENCE, || office.member("mgt3")["state"] == "down");
     assert!(refuses(office, "site end north --is-gone", 107).contains("will be lost"));
     ok(office, "site end north --is-gone --yes");
+    assert!(ok(office, "managers fra1 --why").contains("it waits for site north"));
+    ok(office, "attrib fra1 collective.managercandidates=mgt[1-2]");
     wait_until("the office manages the node", PATIENCE, || manager(office, "fra1").is_some_and(|it| it != "mgt3"));
     assert_eq!(office.member("mgt3"), serde_json::Value::Null);
 

@@ -79,7 +79,8 @@ impl Run {
             Work::Run { action, .. } if is_probe(action) => {}
             Work::Classify { action, .. } if is_probe(action) => {
                 let changes = action == CHANGING_PROBE;
-                result = ActionClass { changes, is_urgent: true, is_light: true, is_shutdown: false }.encode(result);
+                result = ActionClass { changes, is_urgent: true, is_light: true, is_shutdown: false, uses_bmc: true }
+                    .encode(result);
             }
             _ => return None,
         }

@@ -174,6 +174,8 @@ checks! {
     SiteNoQuorum        => "site-no-quorum",       Critical, Other,     Unaffected;
     /// A site became unreachable while it was being added or ended.
     SiteBlocked         => "site-blocked",         Critical, Other,     Unaffected;
+    /// A site is lost, and has not been added again.
+    SiteLost            => "site-lost",            Critical, Other,     Unaffected;
     /// A site is being added or ended.
     SiteChanging        => "site-changing",        Info,     Other,     Unaffected;
     /// An unfit member still manages nodes.

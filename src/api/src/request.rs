@@ -124,7 +124,7 @@ pub enum Request {
         site: SiteName,
         /// Its members, as a noderange over member names.
         members: String,
-        /// Its nodes, as a noderange. The names need not be defined; a group is expanded once.
+        /// Its nodes, as names and ranges. They need not be defined. Groups and patterns are refused.
         nodes: String,
         /// Whether to only report what would change.
         #[serde(default)]
@@ -148,8 +148,8 @@ pub enum Request {
     EndSite {
         /// The name of the site.
         site: SiteName,
-        /// Whether the site is permanently powered off. Its members are then deleted, and its unmerged changes are
-        /// lost.
+        /// Whether the site is permanently powered off. Its members are then deleted, its unmerged changes are lost,
+        /// and its nodes have no manager until it is added again.
         #[serde(default)]
         is_gone: bool,
         /// Whether to only report what would change.

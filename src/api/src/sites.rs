@@ -1,9 +1,12 @@
 //! The state of sites, as one member sees it.
 
+use collective_nodes::noderange;
 use collective_types::name::{MemberName, SiteName};
 pub use collective_types::roster::SitePhase;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::text::shell_word;
 
 /// A site: a few members that keep managing their nodes during a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -66,6 +69,42 @@ impl SiteStatus {
             changes => format!(", {changes} changes waiting"),
         };
         format!("{state}{since}{phase}{waiting}")
+    }
+}
+
+/// A site that has ended by force or with its last member, or that was restored from a backup. Its nodes have no
+/// manager until it is added again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LostSite {
+    /// The name.
+    pub name: SiteName,
+    /// The names of its members in natural order. They need not have joined again.
+    pub members: Vec<MemberName>,
+    /// The names of its nodes as a noderange, including those that are not defined.
+    pub nodes: String,
+}
+
+impl LostSite {
+    /// The prefix of the settings with which `restore-settings` restores sites. Each value is a site as JSON.
+    pub const SETTING_PREFIX: &str = "!site/";
+    /// The prefix of the candidates of a waiting node. Members have no such group, so they select none.
+    const CANDIDATES_PREFIX: &str = "@site.";
+
+    /// Returns the value of `collective.managercandidates` with which a node waits for a site.
+    pub fn candidates_for(site: &SiteName) -> String {
+        format!("{}{site}", Self::CANDIDATES_PREFIX)
+    }
+
+    /// Returns the site for which a node with these candidates waits.
+    pub fn awaited_by(candidates: &str) -> Option<SiteName> {
+        candidates.strip_prefix(Self::CANDIDATES_PREFIX)?.parse().ok()
+    }
+
+    /// Returns the command that adds the site again.
+    pub fn add_command(&self) -> String {
+        let members = noderange::with_dashes(&noderange::fold(self.members.iter().map(MemberName::as_str)));
+        let members = if members.is_empty() { "MEMBERS".to_owned() } else { shell_word(&members) };
+        format!("collective site add {} --members {members} --nodes {}", self.name, shell_word(&self.nodes))
     }
 }
 

@@ -260,7 +260,7 @@ table! {
     ChangeSite { .. }
         => "change-site",                Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
     EndSite { .. }
-        => "end-site",                   Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+        => "end-site",                   Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
     RenameMember { .. }
         => "rename-member",              Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Never,  Brief;
     SetAddresses { .. }

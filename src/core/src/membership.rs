@@ -112,7 +112,7 @@ impl Membership {
     }
 
     /// Does the housekeeping: the leader gives and takes votes and completes a change of the timing, and each member
-    /// finishes its own key rotation and the joint phase of its site.
+    /// finishes its own key rotation, its return to its site and the joint phase of that.
     pub(crate) fn housekeep(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, data: &mut Data) {
         if leases.standing != Standing::Seated || self.is_changing() || cx.stopping.is_some() {
             return;
@@ -129,8 +129,12 @@ impl Membership {
             restore_proof::publish(cx, data);
         }
 
+        sites::end_return(cx, data);
+        // A return is derived from the site's members, which a roster that is being stored may change.
+        let own_return = if self.is_adopting(cx) { None } else { sites::own_return(cx, peers, leases, data) };
+
         // Each epoch has one change, so at most one of the following is begun.
-        if let Some(change) = sites::completion(cx, leases) {
+        if let Some(change) = sites::completion(cx, leases).or(own_return) {
             self.want_change(cx, change, Origin::Housekeeping);
             return self.update_changes(cx, peers, leases, data);
         }

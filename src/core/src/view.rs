@@ -211,7 +211,7 @@ impl<'a> CoreView<'a> {
 
     /// Returns which members may manage which nodes under the present roster.
     pub fn placement(&self) -> RosterPlacement {
-        RosterPlacement::new(&self.cx.roster)
+        RosterPlacement::new(&self.cx.roster, self.data.documents.values())
     }
 
     /// Returns whether an event may share a batch with other such events. It must only write, receive or acknowledge

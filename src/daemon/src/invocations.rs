@@ -226,6 +226,7 @@ impl Invoker for Commands {
                     is_urgent: action.is_urgent_with(arguments),
                     is_light: action.is_light_with(arguments),
                     is_shutdown: action.is_shutdown_with(arguments),
+                    uses_bmc: action.uses_bmc(),
                 });
                 return done(class.unwrap_or_default().encode(result_of(invocation, member)));
             }

@@ -9,7 +9,10 @@ use std::io::ErrorKind;
 
 use collective_api::{Done, ErrorCode, Refusal};
 use collective_config::Config;
+use collective_db::{Actor, Documents};
 use collective_planner::lookups::members_of;
+use collective_planner::refusals::refuse_write;
+use collective_planner::sites::waiting::puts_for_loss;
 use collective_protocols::record::Record;
 use collective_store::{DirError, OnDamage, StateDir, StoreError};
 use collective_types::identity::MemberId;
@@ -74,7 +77,7 @@ pub fn recover_on(machine: &dyn Machine, config: &Config, keep: &str, is_agreed:
 fn recover_in(mut home: Box<dyn Storage>, now: WallTime, keep: &str, is_agreed: bool) -> Result<Done, Refusal> {
     let mut store = home.open_store(OnDamage::Refuse).map_err(unusable)?.store;
     let loaded = store.load().map_err(|error| unusable(error.into()))?;
-    let recovery = plan(&persist::decode(loaded).map_err(unusable)?, keep, now)?;
+    let recovery = plan(&mut persist::decode(loaded).map_err(unusable)?, keep, now)?;
     if !is_agreed {
         return Err(recovery.asks_for_consent());
     }
@@ -82,11 +85,11 @@ fn recover_in(mut home: Box<dyn Storage>, now: WallTime, keep: &str, is_agreed: 
     Ok(recovery.done())
 }
 
-/// Plans a recovery from a member's stored records.
+/// Plans a recovery from a member's stored records. It changes their documents only in memory.
 ///
 /// # Errors
 /// A refusal when the recovery is impossible or unnecessary.
-pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refusal> {
+pub fn plan(kept: &mut Restored, keep: &str, now: WallTime) -> Result<Recovery, Refusal> {
     let missing = || {
         Refusal::new(
             ErrorCode::NotFound,
@@ -105,6 +108,7 @@ pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refu
     let recovered =
         roster.recovered(me, kept.has_lost_data(), &keep, now).map_err(|error| refuse(&error, roster, &keep))?;
     let mut records = vec![Record::Roster(Box::new(recovered.clone())), Record::Sequence(kept.sequence + 1)];
+    records.extend(let_lost_sites_wait(&mut kept.documents, me, roster, &recovered, now)?);
     // The administrator accepts the loss, so this member's data counts as complete.
     if kept.has_lost_data() {
         records.push(Record::Refilled);
@@ -117,6 +121,22 @@ pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refu
         kept: names(kept),
         lost: names(lost),
     })
+}
+
+/// Returns the changes that make the nodes of the sites wait which lose all their members in a recovery.
+fn let_lost_sites_wait(
+    documents: &mut Documents,
+    me: MemberId,
+    before: &Roster,
+    after: &Roster,
+    now: WallTime,
+) -> Result<Vec<Record>, Refusal> {
+    let lost = before.sites().iter().filter(|site| after.sites().get(&site.name).is_none());
+    let puts: Vec<_> = lost.flat_map(|site| puts_for_loss(documents.values(), before, site)).collect();
+    // Each recovery has a generation of its own, so no other run of this member has this actor.
+    let actor = Actor::new(me, after.version.generation.to_be_bytes());
+    let written = documents.write(&puts, actor, now).map_err(|error| refuse_write(&error))?;
+    Ok(written.changes.into_iter().map(|change| Record::Change { id: change.id, bytes: change.bytes }).collect())
 }
 
 impl Recovery {

@@ -37,6 +37,9 @@
 //! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
 //! | [`TOKEN_OWNER_PREFIX`] | settings | JSON |
 //! | [`SITE_MERGED_PREFIX`] | settings | when the site whose name follows last merged its changes |
+//! | [`LOST_SITE_PREFIX`], [`LOST_SITE_MEMBER_PREFIX`] | settings | a part of a noderange; the name of a site |
+//! | [`SITE_RETURN_PREFIX`] | settings | the name of a site, and an epoch; see `sites/lost.rs` in the planner |
+//! | [`PLACEMENT_BEFORE_WAITING`] | node | JSON; see `sites/waiting.rs` in the planner |
 //! | [`REVOCATIONS`], [`SITE_REVOCATION_PREFIX`] | settings | recent revocations; the last one that a site has |
 //! | `!retention/...` | settings | a decimal number; see `retention.rs` |
 //! | `!audit-restored` | settings | the ID of the member that last restored audit records, and a logical time |
@@ -172,3 +175,11 @@ pub const SITE_MERGED_PREFIX: &str = "!site-merged/";
 pub const REVOCATIONS: &str = "!revocations";
 /// The prefix of the number of the last revocation that a site has. Its name follows.
 pub const SITE_REVOCATION_PREFIX: &str = "!site-revocation/";
+/// The prefix of the node names of a lost site. Its name, a slash and the number of the part follow.
+pub const LOST_SITE_PREFIX: &str = "!lost-site/";
+/// The prefix of the lost site to which a member belongs. The name of the member follows.
+pub const LOST_SITE_MEMBER_PREFIX: &str = "!lost-site-member/";
+/// The prefix of the site to which a replaced member returns. The name of the member follows.
+pub const SITE_RETURN_PREFIX: &str = "!site-return/";
+/// The own candidates and manager that a node had before it began to wait for its site.
+pub const PLACEMENT_BEFORE_WAITING: &str = "!before-waiting";

@@ -139,6 +139,11 @@ impl Usage<'_> {
         self.port
     }
 
+    /// Returns the system behind a BMC, if it has several.
+    pub fn system(&self) -> Option<&str> {
+        self.system.as_deref()
+    }
+
     /// Returns whether it names neither a port nor a system, by which several nodes may share an address.
     pub const fn is_whole_host(&self) -> bool {
         self.port.is_none() && self.system.is_none()
@@ -216,6 +221,12 @@ impl<'a, S: Source> AddressReader<'a, S> {
             self.addresses_in(node, |name| name.starts_with(SERVICE) || [MANAGER, CANDIDATES].contains(&name));
         usages.retain(|usage| usage.role == Role::VirtualIp);
         usages
+    }
+
+    /// Returns the address of a node's BMC.
+    pub fn bmc_of(&self, node: &'a NodeName) -> Option<Usage<'a>> {
+        let is_wanted = |name: &str| matches!(name, CONTROLLER | BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES);
+        self.addresses_in(node, is_wanted).into_iter().find(|usage| usage.role == Role::Bmc)
     }
 
     fn addresses_in(&self, node: &'a NodeName, is_wanted: fn(&str) -> bool) -> Vec<Usage<'a>> {
@@ -318,9 +329,22 @@ impl<'a> AddressIndex<'a> {
         is_wanted: impl Fn(&Address) -> bool,
     ) -> Self {
         let all = nodes.flat_map(|node| reader.addresses_of(node));
-        let mut usages: Vec<_> = all.filter(|usage| is_wanted(&usage.address)).collect();
+        Self::sorted(all.filter(|usage| is_wanted(&usage.address)).collect())
+    }
+
+    /// Indexes only the addresses of BMCs.
+    pub fn of_bmcs(reader: &AddressReader<'a, impl Source>) -> Self {
+        Self::sorted(reader.source.nodes().filter_map(|node| reader.bmc_of(node)).collect())
+    }
+
+    fn sorted(mut usages: Vec<Usage<'a>>) -> Self {
         usages.sort_by(|a, b| a.key().cmp(&b.key()));
         Self { usages }
+    }
+
+    /// Returns all uses, ordered by address, port, system and node.
+    pub fn usages(&self) -> &[Usage<'a>] {
+        &self.usages
     }
 
     /// Returns all uses of an address.

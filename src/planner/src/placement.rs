@@ -3,6 +3,7 @@
 pub mod assignment_records;
 pub mod assignments;
 pub mod balance;
+pub mod bmc_index;
 pub mod candidate_lists;
 pub mod candidates;
 pub mod coverage;

@@ -108,6 +108,8 @@ impl Planner {
             Subject::JobClearance { name, definition, ids } => {
                 Ok(Plan::Reply(self.clear_job_nodes(&name, &definition, ids)))
             }
+            Subject::SiteLoss { site, request } => self.plan_site_loss(site, request),
+            Subject::SiteReturn { site, done } => self.plan_site_return(&site, *done),
             Subject::MemberRename { from, to } => {
                 let plan = self.plan_member_name(&from, &to);
                 let owners = self.owners_written_by(&plan)?;
@@ -137,7 +139,10 @@ impl Planner {
         }
         // Data in document format 1 may have unfinished renames, which a change of nodes must not meet.
         if request.lock() == Some(Lock::Nodes) && !self.values.is_migrated() {
-            return self.write_first(self.values.migration_step(), request);
+            return self.write_first(self.values.migration_step(), Subject::Request(request));
+        }
+        if let Request::EndSite { site, is_gone, dry_run } = &request {
+            return self.plan_site_end(site, *is_gone, *dry_run);
         }
         if matches!(request, Request::AddSite { .. } | Request::ChangeSite { .. }) {
             let (site, done) = self.plan_site(&request)?;
@@ -210,7 +215,7 @@ impl Planner {
             // A majority must know of a removal before any value is deleted.
             let announcements = self.values.announce_removals(plan.stored(), &self.label());
             if !announcements.is_empty() {
-                return self.write_first(announcements, request);
+                return self.write_first(announcements, Subject::Request(request));
             }
         }
         // Values that are set already are written again only to outrank an unconfirmed write that is not here, or
@@ -291,10 +296,10 @@ impl Planner {
         !plan.is_precaution && (plan.stored_as.is_some() || plan.puts.iter().any(differs))
     }
 
-    /// Returns the step that writes puts, and then plans a request again.
-    fn write_first(&self, puts: Vec<Put>, request: Request) -> Result<Plan, Refusal> {
+    /// Returns the step that writes puts, and then plans a command again.
+    pub(crate) fn write_first(&self, puts: Vec<Put>, subject: Subject) -> Result<Plan, Refusal> {
         let batches = self.values.cut(puts, WriteOptions { time: self.time, ..WriteOptions::default() });
-        Ok(Plan::Prepare(batches.map_err(|error| refuse_write(&error))?, Subject::Request(request)))
+        Ok(Plan::Prepare(batches.map_err(|error| refuse_write(&error))?, subject))
     }
 
     /// Plans a plain write, which needs no review.
@@ -341,7 +346,7 @@ impl Planner {
     }
 
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
-    fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
+    pub(crate) fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
         let changed = Some(self.would_change(&plan));
         let works_at_site = plan.puts.iter().all(|put| needs_collective(put).is_none());
         let claims = Claims::of(&plan);

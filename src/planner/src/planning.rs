@@ -122,6 +122,16 @@ pub enum Subject {
         from: MemberName,
         to: MemberName,
     },
+    /// The write that makes the nodes of a site wait, before this request removes its last member.
+    SiteLoss {
+        site: SiteName,
+        request: Request,
+    },
+    /// The write that ends the wait of the nodes of a site that was added or changed, and the response afterwards.
+    SiteReturn {
+        site: SiteName,
+        done: Box<Done>,
+    },
     /// The check whether a job may start steps on the nodes with these IDs.
     JobClearance {
         name: JobName,
@@ -193,7 +203,7 @@ pub enum Resolved {
     Members(Vec<MemberName>),
     /// Present and former nodes and groups, and the refusal to use if the audit log has none of them.
     Names(BTreeSet<String>, Option<Refusal>),
-    /// A site to add or change, and the response once it is.
+    /// A site to add, change or end, and the response once it is.
     Site(Box<Site>, Box<Done>),
 }
 

@@ -121,7 +121,8 @@ impl Planner {
         Ok([notes_on_letter_case(&self.values, &assignments), exclusions].concat())
     }
 
-    /// Adjusts the values that Collective maintains itself: the numbers of nodes and the states of deployments.
+    /// Adjusts the values that Collective maintains itself: the states of deployments, the placement of waiting nodes,
+    /// and the numbers of nodes.
     pub(crate) fn complete(&self, plan: &mut PlannedWrite, source: ValueSource) -> Result<(), Refusal> {
         plan.is_from_past = source == ValueSource::Past;
         // A rename moves all values as they are.
@@ -137,6 +138,7 @@ impl Planner {
                 ));
             }
         }
+        self.keep_nodes_waiting(plan, source)?;
         self.number_nodes(plan, source)
     }
 

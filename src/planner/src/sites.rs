@@ -1,8 +1,11 @@
 //! Sites: which writes a partitioned site may make, and how current its data is (R20).
 
 pub mod access;
+mod ending;
+pub mod lost;
 pub mod plans;
 pub mod reads;
+pub mod waiting;
 
 use std::time::Duration;
 

@@ -137,6 +137,8 @@ pub struct Candidates {
     members: BTreeMap<MemberName, Candidate>,
     ids: BTreeMap<MemberId, MemberName>,
     impairments: Arc<Impairments>,
+    /// The members that belong to a site, but are not in it at the moment.
+    reserved: Arc<BTreeSet<MemberName>>,
     names: Arc<BTreeSet<MemberName>>,
 }
 
@@ -145,7 +147,7 @@ impl FromIterator<(MemberName, Candidate)> for Candidates {
         let candidates: BTreeMap<_, _> = candidates.into_iter().collect();
         let names = Arc::new(candidates.keys().cloned().collect());
         let ids: BTreeMap<_, _> = candidates.iter().map(|(name, candidate)| (candidate.id, name.clone())).collect();
-        Self { members: candidates, ids, names, impairments: Arc::default() }
+        Self { members: candidates, ids, names, impairments: Arc::default(), reserved: Arc::default() }
     }
 }
 
@@ -183,6 +185,17 @@ impl Candidates {
         self.candidate(name).map(|candidate| self.impairments.fitness(candidate.id)).unwrap_or_default()
     }
 
+    /// Sets the members that belong to a site, but are not in it at the moment. They manage only nodes that name them.
+    #[must_use]
+    pub fn with_reserved(self, reserved: BTreeSet<MemberName>) -> Self {
+        Self { reserved: Arc::new(reserved), ..self }
+    }
+
+    /// Returns whether any member is [reserved](Self::with_reserved).
+    pub fn has_reserved(&self) -> bool {
+        !self.reserved.is_empty()
+    }
+
     /// Returns the members that can manage nodes now.
     pub fn available(&self) -> impl Iterator<Item = &MemberName> {
         self.members.keys().filter(|name| self.exclusion(name).is_none())
@@ -210,9 +223,10 @@ impl Candidates {
 pub struct Expressions {
     names: Arc<BTreeSet<MemberName>>,
     expanded: BTreeMap<String, Arc<ExpandedCandidates>>,
-    /// The results of [`Self::for_owner`] by site and text, and the roster for which they hold.
+    /// The results of [`Self::for_owner`] by site and text, and the roster and the reserved members for which they
+    /// hold.
     narrowed: BTreeMap<(Option<SiteName>, String), Option<String>>,
-    narrowed_under: Option<RosterHash>,
+    narrowed_under: Option<(RosterHash, Arc<BTreeSet<MemberName>>)>,
     /// The size of the entries that were added since both maps were last cleared.
     bytes: usize,
 }
@@ -254,7 +268,9 @@ impl Expressions {
         roster: &Roster,
         owner: Option<&Site>,
     ) -> Option<String> {
-        if self.narrowed_under.replace(roster.hash()) != Some(roster.hash()) {
+        let under = Some((roster.hash(), Arc::clone(&electorate.reserved)));
+        if self.narrowed_under != under {
+            self.narrowed_under = under;
             self.narrowed.clear();
         }
         let key = (owner.map(|site| site.name.clone()), text.to_owned());
@@ -262,7 +278,7 @@ impl Expressions {
             return known.clone();
         }
         let selected = self.candidates(text, electorate);
-        let members = narrow(roster, owner, text, selected.members.clone());
+        let members = narrow(roster, &electorate.reserved, owner, text, selected.members.clone());
         // The original text also shows unknown names and errors.
         let narrowed =
             if owner.is_none() && members == selected.members { Some(text.to_owned()) } else { list_of(&members) };
@@ -408,6 +424,9 @@ pub enum Reason {
     /// `collective.manager` does not name a member, and there are no candidates.
     #[display("collective.manager={_0}: not a member; no failover candidates are set")]
     PinnedUnknown(String),
+    /// The node belongs to a site that is lost.
+    #[display("it waits for site {_0}")]
+    AwaitsSite(SiteName),
     /// No candidate is available.
     #[display("no candidate is available")]
     NoneAvailable,
@@ -438,7 +457,7 @@ impl ElectionResult {
             None => false,
         };
         match self.reason {
-            Reason::Unmanaged | Reason::PinnedUnknown(_) => false,
+            Reason::Unmanaged | Reason::PinnedUnknown(_) | Reason::AwaitsSite(_) => false,
             Reason::Holds | Reason::Pinned | Reason::HoldsAfterFailover(_) => {
                 self.desired != self.holder || !is_at_home
             }

@@ -12,6 +12,7 @@ const NEXT: &str = "secret.hardwaremanagementnextpassword";
 fn define(member: &TestMember, simulator: &Simulator, nodes: &str) {
     let port = format!("hardwaremanagement.port={}", simulator.port);
     member.ok(&["group", "define", "sled", "bmc=127.0.0.1", &port, "bmcuser=admin", &format!("bmcpass={PASSWORD}")]);
+    member.ok(&["attrib", "--group", "sled", "hardwaremanagement.deviceid={n1}"]);
     member.ok(&["node", "define", nodes, "groups=sled"]);
     member.ok(&["wait", "--managed"]);
 }

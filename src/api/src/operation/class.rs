@@ -16,6 +16,8 @@ pub struct ActionClass {
     pub is_light: bool,
     /// Whether it is a graceful shutdown, behind which no forced operation may wait.
     pub is_shutdown: bool,
+    /// Whether it gets the address of the node's BMC.
+    pub uses_bmc: bool,
 }
 
 impl ActionClass {
@@ -25,15 +27,23 @@ impl ActionClass {
     pub const LIGHT: &str = "light";
     /// The line for [`Self::is_shutdown`].
     pub const SHUTDOWN: &str = "shutdown";
+    /// The line for [`Self::uses_bmc`].
+    const BMC: &str = "bmc";
 
     /// Writes it into the result of a classification.
     pub fn encode(self, result: ActionResult) -> ActionResult {
-        let lines = [(Self::URGENT, self.is_urgent), (Self::LIGHT, self.is_light), (Self::SHUTDOWN, self.is_shutdown)];
+        let lines = [
+            (Self::URGENT, self.is_urgent),
+            (Self::LIGHT, self.is_light),
+            (Self::SHUTDOWN, self.is_shutdown),
+            (Self::BMC, self.uses_bmc),
+        ];
         let output = lines.into_iter().filter(|(_, applies)| *applies).map(|(line, _)| line.to_owned()).collect();
         ActionResult { status: Some(i32::from(self.changes)), output, ..result }
     }
 
-    /// Reads the result of a classification. If that has failed, the call counts as a change, so that it is audited.
+    /// Reads the result of a classification. If that has failed, the call counts as a change through the BMC,
+    /// so that it is audited and checked.
     pub fn decode(result: &ActionResult) -> Self {
         let has = |word| result.output.iter().any(|line| line == word);
         Self {
@@ -41,6 +51,7 @@ impl ActionClass {
             is_urgent: has(Self::URGENT),
             is_light: has(Self::LIGHT),
             is_shutdown: has(Self::SHUTDOWN),
+            uses_bmc: has(Self::BMC) || result.status.is_none(),
         }
     }
 }
@@ -54,9 +65,9 @@ mod tests {
     #[test]
     fn every_class_survives_its_encoding_and_a_failure_counts_as_a_change() {
         let blank = ActionResult::new(NodeName::new("n1").expect("a name"), None);
-        for bits in 0..16 {
-            let [changes, is_urgent, is_light, is_shutdown] = [1, 2, 4, 8].map(|bit| bits & bit != 0);
-            let class = ActionClass { changes, is_urgent, is_light, is_shutdown };
+        for bits in 0..32 {
+            let [changes, is_urgent, is_light, is_shutdown, uses_bmc] = [1, 2, 4, 8, 16].map(|bit| bits & bit != 0);
+            let class = ActionClass { changes, is_urgent, is_light, is_shutdown, uses_bmc };
             assert_eq!(ActionClass::decode(&class.encode(blank.clone())), class);
         }
         assert!(ActionClass::decode(&blank).changes);

@@ -86,6 +86,9 @@ pub struct Status {
     /// The sites in natural order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sites: Vec<SiteStatus>,
+    /// The sites that are lost, and have not been added again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_sites: Vec<crate::LostSite>,
     /// Conditions that need attention.
     pub health: Vec<Health>,
     /// The states and reservations of machines. `collective status` adds them from [`Request::Machines`].

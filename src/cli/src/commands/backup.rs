@@ -3,7 +3,7 @@
 //! | entry | content |
 //! |---|---|
 //! | `README.txt` | a description for users |
-//! | `backup.json` | the collective, the time, the members, and the IDs of renamed nodes and groups |
+//! | `backup.json` | the collective, the time, the members, the sites, and the IDs of renamed nodes and groups |
 //! | `documents/NN.automerge` | each document, in the format of Automerge 3 |
 //! | `secrets.json` | the encryption keys for secrets; only if requested |
 //!
@@ -19,6 +19,7 @@ mod restore_profile;
 mod rollback;
 mod secrets;
 mod set_aside;
+mod sites;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,8 @@ use std::time::Duration;
 use clap::Args;
 use collective_api::call::{self, Call as _};
 use collective_api::{
-    ErrorCode, OVERLAY_KEY, Renames, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status, TokenText,
+    ErrorCode, LostSite, OVERLAY_KEY, Renames, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status,
+    TokenText,
 };
 use collective_db::{Entity, SHARDS, ShardId, Values};
 use collective_nodes::attributes::EVERYTHING;
@@ -43,6 +45,7 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::{RestoreArgs, restore};
+pub use self::sites::restore_sites;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::output_file::{
     PRIVATE, missing_folder, protect_stdout, refuse_exposure, refuse_replacement, write_file, write_keys,
@@ -114,6 +117,11 @@ struct About {
     member: String,
     time: String,
     members: Vec<String>,
+    /// The sites that worked, and those that were lost. Backups of releases before 0.11 have none.
+    #[serde(default)]
+    sites: Vec<LostSite>,
+    #[serde(default)]
+    lost_sites: Vec<LostSite>,
     /// Whether the member had no quorum, so that other members may have had newer data.
     #[serde(default)]
     stale: bool,
@@ -253,6 +261,8 @@ fn about(status: &Status, saved: &SavedDocuments, documents: &[SavedDocument]) -
         member: status.me.as_ref().map(ToString::to_string).unwrap_or_default(),
         time: saved.time.clone(),
         members: status.members.iter().map(|member| member.name.to_string()).collect(),
+        sites: sites::of_status(status),
+        lost_sites: status.lost_sites.clone(),
         stale: saved.stale,
         heads: documents.iter().map(|one| one.heads.clone()).collect(),
         renames: saved.renames.clone(),

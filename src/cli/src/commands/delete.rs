@@ -36,7 +36,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
                         "site {site} continues without {name}; to add a member: collective site change {site} --members"
                     )
                 } else {
-                    format!("! site {site} has ended; to add it again: collective site add")
+                    format!("! site {site} has ended, and its nodes wait for it; to add it again: collective status")
                 })?;
             }
             await_roster(cx, name, |_| true)?;

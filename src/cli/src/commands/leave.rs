@@ -5,7 +5,7 @@ use collective_api::{Request, call};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::membership::even_votes;
 use crate::stranded::note_stranded;
-use crate::timeouts::EPOCH_TIMEOUT;
+use crate::timeouts::{EPOCH_TIMEOUT, SITE_TIMEOUT};
 
 /// Leaves the collective.
 pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
@@ -19,7 +19,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         // Afterwards this member knows nothing of the others.
         warning = even_votes(cx, Some(me.to_string()));
     }
-    let code = cx.change(&Request::Leave, EPOCH_TIMEOUT)?;
+    let site = status.sites.iter().find(|site| status.me.as_ref().is_some_and(|me| site.members.contains(me)));
+    let code = cx.change(&Request::Leave, if site.is_some() { SITE_TIMEOUT } else { EPOCH_TIMEOUT })?;
+    if let Some(site) = site.filter(|site| site.members.len() == 1) {
+        cx.note(&format!("! site {} has ended, and its nodes have no manager until it is added again", site.name))?;
+    }
     // A note would name this member's socket in the commands.
     if let Some(warning) = warning
         && !cx.quiet

@@ -1,14 +1,17 @@
 //! `collective site`: adds, lists, changes and ends sites, which keep managing their nodes during a partition.
 
+use std::collections::BTreeSet;
+
 use clap::Subcommand;
-use collective_api::{Done, ErrorCode, Request, SiteStatus, call};
-use collective_types::name::SiteName;
+use collective_api::{Done, ErrorCode, LostSite, Request, SiteStatus, Status, call};
+use collective_nodes::noderange;
+use collective_types::name::{NodeName, SiteName};
 use serde::Serialize;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{fold_for_people, table};
 use crate::prompts::Question;
-use crate::timeouts::{SITE_TIMEOUT, WRITE_TIMEOUT};
+use crate::timeouts::{MANY_TIMEOUT, SITE_TIMEOUT, WRITE_TIMEOUT};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteAction {
@@ -19,7 +22,7 @@ pub(crate) enum SiteAction {
         /// Its members, in noderange syntax
         #[arg(long, value_name = "MEMBERS")]
         members: String,
-        /// Its nodes; names need not be defined yet, and a group is expanded once
+        /// Its nodes, as names and ranges; they need not be defined yet
         #[arg(long, value_name = "NODERANGE")]
         nodes: String,
         /// Do not ask for confirmation
@@ -37,7 +40,7 @@ pub(crate) enum SiteAction {
         /// All members that it is to have, in noderange syntax
         #[arg(long, value_name = "MEMBERS", group = "what")]
         members: Option<String>,
-        /// All nodes that it is to have; names need not be defined yet, and a group is expanded once
+        /// All nodes that it is to have, as names and ranges; they need not be defined yet
         #[arg(long, value_name = "NODERANGE", group = "what")]
         nodes: Option<String>,
         /// Do not ask for confirmation
@@ -53,7 +56,7 @@ pub(crate) enum SiteAction {
     End {
         /// Name of the site
         name: SiteName,
-        /// The site is permanently powered off: take its nodes by force and delete its members
+        /// The site is permanently powered off: delete its members, and let its nodes wait for it
         #[arg(long)]
         is_gone: bool,
         /// Do not ask for confirmation
@@ -70,6 +73,8 @@ pub(crate) enum SiteAction {
 struct Listed<'a> {
     schema: &'static str,
     sites: &'a [SiteStatus],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    lost_sites: &'a [LostSite],
 }
 
 /// Adds, lists, changes or ends a site.
@@ -111,9 +116,31 @@ fn confirm(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
     Err(refuse(ErrorCode::NeedsForce, message, "confirm with --yes"))
 }
 
+/// Returns the defined nodes of a site, which may be a lost one, as a noderange.
+pub(super) fn defined_nodes(cx: &mut Context<'_, '_>, name: &SiteName) -> Result<String, Failure> {
+    let Status { sites, lost_sites, .. } = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let working = sites.into_iter().find(|site| site.name == *name).map(|site| site.nodes);
+    let Some(range) = working.or_else(|| Some(lost_sites.into_iter().find(|site| site.name == *name)?.nodes)) else {
+        return Err(refuse(
+            ErrorCode::NotFound,
+            format!("site {name} not found"),
+            "list the sites: collective site list",
+        ));
+    };
+    let names = noderange::parse(&range).and_then(|parsed| noderange::expand_names(&parsed));
+    let names = BTreeSet::from_iter(names.map_err(|_| call::unexpected_response())?);
+
+    let all = cx.call(call::ListNodes { nodes: None, stale: true }, MANY_TIMEOUT)?.nodes;
+    let defined: Vec<_> = all.iter().map(NodeName::as_str).filter(|node| names.contains(*node)).collect();
+    if defined.is_empty() {
+        return Err(refuse(ErrorCode::NotFound, format!("site {name} has no nodes"), "collective site list"));
+    }
+    Ok(noderange::fold(defined))
+}
+
 fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    let sites = cx.call(call::Status, ANSWER_TIMEOUT)?.sites;
-    if sites.is_empty() {
+    let Status { sites, lost_sites, .. } = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    if sites.is_empty() && lost_sites.is_empty() {
         cx.note("there are no sites; to add one: collective site add NAME --members MEMBERS --nodes NODERANGE")?;
     }
     let row = |site: &SiteStatus| {
@@ -122,11 +149,14 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     };
     let header = ["SITE", "MEMBERS", "NODES", "DEFINED", "STATE"];
     let text = table((!sites.is_empty()).then_some(&header[..]), sites.iter().map(row).collect());
-    cx.print_document(&Listed { schema: "collective.sites/1", sites: &sites }, &text)?;
+    cx.print_document(&Listed { schema: "collective.sites/1", sites: &sites, lost_sites: &lost_sites }, &text)?;
     for site in &sites {
         for revocation in &site.pending_revocations {
             cx.note(&format!("! not yet in effect at {}: {revocation}", site.name))?;
         }
+    }
+    for site in &lost_sites {
+        cx.note(&format!("! site {} is lost; to add it again: {}", site.name, site.add_command()))?;
     }
     Ok(0)
 }

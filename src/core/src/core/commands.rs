@@ -113,7 +113,6 @@ impl Core {
                 Err(self.cx.fitness.disk_refusal("it cannot store invitations"))
             }
             Request::Invite { name, role, ttl_ms, uses } => {
-                self.view().refuse_site_member(&name)?;
                 let until = self.cx.now.boot + within;
                 self.membership.invite(
                     &mut self.cx,
@@ -155,7 +154,11 @@ impl Core {
                 self.ask_change_site(id, *site, *done, within);
                 Ok(None)
             }
-            Request::EndSite { site, is_gone, dry_run } => self.ask_end_site(id, site, (is_gone, dry_run), within),
+            Request::EndSite { site, is_gone, .. } => {
+                let Resolved::Site(_, done) = resolved else { return Err(unserved()) };
+                self.ask_end_site(id, site, is_gone, *done, within);
+                Ok(None)
+            }
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
                 let id = self.view().member_named(&member);
@@ -292,7 +295,7 @@ impl Core {
             }
             changes.extend(site.map(|site| match self.view().site_without(member) {
                 Some(_) => format!("site {site} would continue without it"),
-                None => format!("site {site} would end first, and hand its nodes back"),
+                None => format!("site {site} would end, and its nodes would have no manager until it is added again"),
             }));
             let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));

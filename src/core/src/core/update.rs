@@ -103,6 +103,7 @@ impl Core {
 
         // Requested changes come first. Housekeeping adds those that the leader makes by itself.
         self.update_site_changes();
+        self.membership.update_site_replacements(&mut self.cx, &self.peers, &self.leases);
         self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
         self.membership.housekeep(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
     }

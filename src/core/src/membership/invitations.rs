@@ -59,6 +59,9 @@ impl Membership {
         // The name of a reusable invitation is only a label.
         let replaced = if terms.uses == 1 { cx.roster.by_name(&terms.name) } else { None };
         if let Some(member) = replaced {
+            if let Err(refusal) = replacement::site_without(cx, peers, leases, member.id) {
+                return cx.reply(request, refusal);
+            }
             terms.role = replacement::role(data.documents.values(), member, terms.role);
         }
         let replaces = replaced.map(|member| member.name.clone());

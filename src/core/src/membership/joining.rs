@@ -5,7 +5,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{Standing, Wait};
+use collective_api::{Refusal, Standing, Wait};
+use collective_planner::sites::lost::SiteReturn;
 use collective_protocols::invite::{
     self, ADDRESSES_MAX, Invite, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript,
 };
@@ -13,7 +14,7 @@ use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_types::identity::{Fingerprint, InviteId, MemberId};
 use collective_types::name::MemberName;
 use collective_types::release;
-use collective_types::roster::{Change, Role, Roster, RosterError};
+use collective_types::roster::{Change, Role, Roster, RosterError, SitePhase};
 use collective_types::time::Instant;
 
 use crate::context::Context;
@@ -47,6 +48,10 @@ pub(crate) struct Joining {
     proven: Option<Proven>,
     /// The roster changes that admit it, until they are queued.
     changes: Vec<(Change, Origin)>,
+    /// The member that it replaces, while that has to be taken out of its site.
+    lost_in_site: Option<MemberId>,
+    /// Whether a majority has stored what it inherits.
+    has_inherited: bool,
     until: Instant,
 }
 
@@ -97,6 +102,8 @@ impl Membership {
                     role,
                     proven: None,
                     changes: Vec::new(),
+                    lost_in_site: None,
+                    has_inherited: false,
                     until,
                 },
             );
@@ -195,29 +202,39 @@ impl Membership {
                 self.refuse_join_with(cx, id, JoinRefusal::Busy, message);
                 return;
             }
+            if let Err(refusal) = replacement::site_without(cx, peers, leases, present) {
+                return self.refuse_for_site(cx, id, &refusal);
+            }
         }
 
-        // A replacement inherits the role and the settings of its predecessor.
+        // A replacement inherits the role, the settings and the site of its predecessor.
         let values = data.documents.values();
         // The role may have changed since the invitation, and one from release 0.6 never has it.
         if let Some(replaced) = cx.roster.by_name(&name) {
             invite.role = replacement::role(values, replaced, invite.role);
         }
-        let change = invite.change(&cx.roster, name, key, present);
-        let inherited = match present.or_else(|| replacement::recorded(values, invite.id)) {
+        let change = invite.change(&cx.roster, name.clone(), key, present);
+        let mut inherited = match present.or_else(|| replacement::recorded(values, invite.id)) {
             Some(replaced) => replacement::inherited_settings(values, replaced, change.subject()),
             None => Vec::new(),
         };
+        let site = present.and_then(|lost| cx.roster.sites().of_member(lost)).map(|site| site.name.clone());
+        let site_return = site.map(|site| SiteReturn { site, epoch: cx.roster.version.epoch });
+        if site_return.is_some() {
+            inherited.push(SiteReturn::put(&name, site_return.as_ref()));
+        }
         peers.learn_addresses(cx, change.subject(), &addresses);
 
         let Some(joining) = self.joins.get_mut(&id) else { return };
+        joining.lost_in_site = site_return.and(present);
         // R2: a lost voter is removed by an epoch of its own, before the joiner is added.
         if let Some(lost) = present.filter(|lost| cx.roster.voters().contains(lost)) {
             joining.changes.push((Change::Remove { id: lost }, Origin::ReplaceVoter));
         }
         joining.changes.push((change, Origin::Join(id)));
 
-        // The settings are stored first, so that the replacement of a drained member never takes a node.
+        // The settings are stored first, so that the replacement of a drained member never takes a node, and that of a
+        // site's member none outside the site.
         if inherited.is_empty() {
             self.on_inherited(cx, id, true);
         } else if data.write(cx, inherited, Wait::Majority, INHERIT_WITHIN, OnConfirmed::Admit(id)).is_err() {
@@ -232,9 +249,55 @@ impl Membership {
             let message = "cannot store the settings that the new member inherits".to_owned();
             return self.refuse_join_with(cx, id, JoinRefusal::Busy, message);
         }
+        joining.has_inherited = true;
+        if joining.lost_in_site.is_none() {
+            self.queue_admission(cx, id);
+        }
+    }
+
+    fn queue_admission(&mut self, cx: &Context, id: JoinId) {
+        let Some(joining) = self.joins.get_mut(&id) else { return };
+        joining.lost_in_site = None;
         for (change, origin) in std::mem::take(&mut joining.changes) {
             self.want_change(cx, change, origin);
         }
+    }
+
+    /// Takes the members that joiners replace out of their sites, and then admits the joiners. Each of those returns to
+    /// the site by itself (`sites.rs`).
+    pub(crate) fn update_site_replacements(&mut self, cx: &mut Context, peers: &Peers, leases: &Leases) {
+        let ready = self.joins.iter().filter(|(_, joining)| joining.has_inherited);
+        let waiting: Vec<_> = ready.filter_map(|(id, joining)| Some((*id, joining.lost_in_site?))).collect();
+        for (id, lost) in waiting {
+            let Some(site) = cx.roster.sites().of_member(lost) else {
+                self.queue_admission(cx, id);
+                continue;
+            };
+            // The site's other members complete the joint phase.
+            if site.phase == SitePhase::Ending || self.is_changing() || self.is_adopting(cx) {
+                continue;
+            }
+
+            if !replacement::is_replaceable(cx, peers, leases, lost) {
+                let message = self.name_in_use_message(&cx.name_of(lost));
+                self.refuse_join_with(cx, id, JoinRefusal::Exists, message);
+                continue;
+            }
+            match replacement::site_without(cx, peers, leases, lost) {
+                Ok(rest) => {
+                    // Only one site at a time is changed, so this one may have to wait.
+                    let change = rest.map(|site| Change::ChangeSite { site });
+                    if let Some(change) = change.filter(|change| cx.roster.next(change, cx.now.wall).is_ok()) {
+                        self.want_change(cx, change, Origin::Housekeeping);
+                    }
+                }
+                Err(refusal) => self.refuse_for_site(cx, id, &refusal),
+            }
+        }
+    }
+
+    fn refuse_for_site(&mut self, cx: &mut Context, id: JoinId, refusal: &Refusal) {
+        self.refuse_join_with(cx, id, JoinRefusal::Exists, format!("{}; {}", refusal.message, refusal.hint));
     }
 
     /// Returns whether a member was admitted a moment ago. It may not have started yet.

@@ -1,10 +1,12 @@
-//! Decides which members a new server may replace, and what it inherits: the role, and settings such as a drain.
+//! Decides which members a new server may replace, and what it inherits: the role, the site, and settings such as a
+//! drain.
 
+use collective_api::{ErrorCode, Refusal};
 use collective_db::internal_keys::{DRAIN_PREFIX, ORDERED_VOTER_PREFIX, REPLACES_PREFIX};
 use collective_db::{Entity, Put, Values};
 use collective_planner::placement::voters::VoterSettings;
 use collective_types::identity::{InviteId, MemberId};
-use collective_types::roster::{Member, Role};
+use collective_types::roster::{Member, Role, Site};
 
 use crate::context::Context;
 use crate::leases::Leases;
@@ -20,6 +22,33 @@ pub(super) fn is_replaceable(cx: &Context, peers: &Peers, leases: &Leases, id: M
     let patience = cx.roster.longest_timing().lease() * WITHOUT_QUORUM_LEASES;
     let is_stranded = peers.isolated_for(cx, id).is_some_and(|time| time >= patience);
     id != cx.me && (is_stranded || !leases.keeps_its_place(cx, peers, id))
+}
+
+/// Returns what the site of a replaceable member is until the replacement has joined; none if it is in no site.
+///
+/// # Errors
+/// A refusal if the site has no quorum without it. The members of a site change only through a joint phase (R20).
+pub(super) fn site_without(
+    cx: &Context,
+    peers: &Peers,
+    leases: &Leases,
+    lost: MemberId,
+) -> Result<Option<Site>, Refusal> {
+    let Some(site) = cx.roster.sites().of_member(lost) else { return Ok(None) };
+    let mut rest = site.clone();
+    rest.members.remove(&lost);
+    let unreachable = leases.unreachable(cx, peers, site).or_else(|| leases.unreachable(cx, peers, &rest));
+    let (member, name) = (cx.name_of(lost), &site.name);
+    match unreachable {
+        None if !rest.members.is_empty() => Ok(Some(rest)),
+        // Another member may have the link that this one lacks.
+        Some(unreachable) if unreachable.is_alive && !rest.members.is_empty() => Err(unreachable.refusal(None)),
+        _ => Err(Refusal::new(
+            ErrorCode::NeedsForce,
+            format!("{member} cannot be replaced while its site {name} has no quorum"),
+            format!("if the site's members are permanently lost and powered off: collective site end {name} --is-gone"),
+        )),
+    }
 }
 
 /// Returns the role of a replacement member. `Voter` is the default of an invitation, so it does not count as an

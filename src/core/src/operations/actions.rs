@@ -31,6 +31,7 @@ use collective_api::{
 use collective_planner::action_results::ActionResults;
 use collective_planner::deployment::status::PowerOn;
 use collective_planner::jobs::holds::Hold;
+use collective_planner::placement::bmc_index::BmcIndex;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
@@ -87,6 +88,8 @@ pub(crate) struct Actions {
     are_steps_held: bool,
     /// The nodes that jobs have in progress, by their IDs. It is current while [`Self::needs_job_holds`].
     job_holds: BTreeMap<NodeName, Hold>,
+    /// The nodes by their BMCs. It is brought up to date only before a change through a BMC starts.
+    bmcs: BmcIndex,
     /// The user who has powered off one of those nodes, by its ID. Its job must not power it on again.
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.
@@ -125,6 +128,8 @@ struct Batch {
     audit_stage: AuditStage,
     lane: Lane,
     weight: Weight,
+    /// Whether its action gets the address of the BMC. That is known once it is classified.
+    uses_bmc: bool,
     /// Nodes whose action waits to run here, the next one last.
     queue: Vec<NodeName>,
     /// Nodes that need another audit record than the queue, because they came later or had no fencing token yet.
@@ -308,6 +313,7 @@ impl Actions {
             audit_stage: AuditStage::default(),
             lane: if is_console { Lane::Consoles } else { Lane::Usual },
             weight: Weight::Full,
+            uses_bmc: false,
             queue: Vec::new(),
             unlisted: Vec::new(),
             permission: Permission::Unneeded,

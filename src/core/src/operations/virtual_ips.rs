@@ -97,7 +97,7 @@ fn vips_of(values: &Values, roster: &Roster, node: &NodeName) -> Vec<Vip> {
     if family(values, node, SERVICE).is_empty() || !values.node_exists(node) {
         return Vec::new();
     }
-    let placement = RosterPlacement::new(roster);
+    let placement = RosterPlacement::new(roster, values);
     let usages = AddressReader::new(values, &placement).virtual_ips_of(node);
     let vips = usages.into_iter().map(|usage| Vip {
         service: usage.attribute.trim_start_matches(SERVICE).to_owned(),

@@ -8,6 +8,7 @@ use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Documents, Entity};
 use collective_planner::placement::candidates::{DRAIN_NOW, ElectionSnapshot, verdict};
 use collective_planner::placement::manager_records::lease_id;
+use collective_planner::sites::lost::reserved_members;
 use collective_protocols::election::{self, Candidate, Candidates, ElectionResult, Expressions};
 use collective_protocols::fitness::Fitness;
 use collective_protocols::liveness::Liveness;
@@ -118,6 +119,7 @@ impl Ownership {
             })
             .collect::<Candidates>()
             .with_impairments(Arc::clone(&self.impairments))
+            .with_reserved(reserved_members(data.documents.values(), &cx.roster))
     }
 
     /// Elects the manager of one node.

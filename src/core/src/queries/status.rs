@@ -26,6 +26,7 @@ use collective_api::{
     Silent, SitePhase, SiteState, SiteStatus, Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
 };
 use collective_planner::rights::tokens::lifetimes;
+use collective_planner::sites::lost::lost_sites;
 use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
 use collective_types::count::count;
@@ -113,8 +114,10 @@ impl CoreView<'_> {
         let (unmanaged, of_nodes) = self.unmanaged(managed + unknown_managers, &sites);
         let lifetimes = lifetimes(self.data.documents.values());
         let of_tokens = tokens::findings(&lifetimes, self.cx.now.wall);
-        let others =
-            of_nodes.into_iter().chain(self.health_of_sites(&sites)).chain(of_tokens).chain(self.health_of_jobs());
+        let lost_sites = lost_sites(self.data.documents.values(), &self.cx.roster);
+        let of_sites =
+            self.health_of_sites(&sites).into_iter().chain(lost_sites.iter().map(|site| self.lost_site(site)));
+        let others = of_nodes.into_iter().chain(of_sites).chain(of_tokens).chain(self.health_of_jobs());
         let mut health = self.health(&members, others.collect());
         health.extend(self.not_joined());
         health.extend(self.nodes_without_standby());
@@ -149,6 +152,7 @@ impl CoreView<'_> {
             health: self.with_missing_address(health),
             members,
             sites,
+            lost_sites,
             machines: Default::default(),
             token_expires_ms: tokens::next_expiry(&lifetimes, self.cx.now.wall),
         }

@@ -258,6 +258,12 @@ impl Action {
         self.queue_with(arguments).is_some()
     }
 
+    /// Returns whether the action gets the address of the node's BMC, whichever program it starts.
+    pub fn uses_bmc(&self) -> bool {
+        let mut attributes = self.command.iter().chain(self.env.values()).flat_map(Template::attributes);
+        attributes.any(|name| schema::resolve(name.as_str()) == schema::CONTROLLER)
+    }
+
     /// Returns whether the action can be a monitor: it needs no arguments, and is read-only without them.
     pub fn may_monitor(&self) -> bool {
         // `identify` is harmless and counts as read-only, but it changes the LED.

@@ -45,8 +45,9 @@ pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result
     let mut recovery = None;
     let mut records = Vec::new();
     if kept.has_lost_data() {
-        let planned = plan(&kept, keep, now)?;
         records = quietly(|| salvage(home.path(), &roster, &mut kept.documents)).map_err(failed)?;
+        // The plan follows the salvage, which may bring back nodes of a lost site.
+        let planned = plan(&mut kept, keep, now)?;
         records.extend(planned.records.iter().cloned());
         recovery = Some(planned);
     }

@@ -23,10 +23,16 @@ pub struct AddressCache(Arc<Mutex<Entries>>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    seen: SeenVersions,
+    tracker: ChangeTracker,
     /// The hash of each address, with each node that has or had it.
     holders: BTreeSet<(u64, Option<NodeName>)>,
     rebuild_at: usize,
+}
+
+/// Finds out whose addresses may have changed between two snapshots.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeTracker {
+    seen: SeenVersions,
     /// The hash of each group's attributes, from which its nodes may inherit addresses.
     groups: BTreeMap<GroupName, u64>,
 }
@@ -47,8 +53,8 @@ impl AddressCache {
 
 impl Entries {
     fn update(&mut self, values: &Values) {
-        let needs_rebuild = self.update_groups(values) || self.holders.len() > self.rebuild_at;
-        let mut nodes = values.unseen_nodes(&mut self.seen);
+        let needs_rebuild = self.tracker.have_groups_changed(values) || self.holders.len() > self.rebuild_at;
+        let mut nodes = self.tracker.changed_nodes(values);
         if needs_rebuild {
             self.holders.clear();
             nodes = values.nodes().collect();
@@ -63,9 +69,16 @@ impl Entries {
             self.rebuild_at = self.holders.len() * 2 + SLACK;
         }
     }
+}
 
-    /// Returns whether any group was removed, or has other attributes than before.
-    fn update_groups(&mut self, values: &Values) -> bool {
+impl ChangeTracker {
+    /// Returns the nodes that were defined, renamed or changed since the last call.
+    pub(crate) fn changed_nodes<'a>(&mut self, values: &'a Values) -> Vec<&'a NodeName> {
+        values.unseen_nodes(&mut self.seen)
+    }
+
+    /// Returns whether any group was removed, or has other attributes than at the last call.
+    pub(crate) fn have_groups_changed(&mut self, values: &Values) -> bool {
         let mut has_changed = false;
         for group in values.unseen_groups(&mut self.seen) {
             let attributes = values.group_attributes(group).filter(|(name, _)| !schema::is_internal(name));

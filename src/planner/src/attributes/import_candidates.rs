@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::LostSite;
 use collective_db::Put;
 use collective_import::{Inventory, READ_AS_CONFLUENT, Replace};
 use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, NODERANGE, Owner, PRESENT, Source, effective};
@@ -82,7 +83,10 @@ impl ForeignCandidates {
 
 /// An empty value says that a node should not be managed, and one that cannot be parsed has a note of its own.
 fn selects_no_member(value: &str, members: &BTreeSet<MemberName>) -> bool {
-    !value.is_empty() && noderange::select_members(value, members).is_ok_and(|selected| selected.members.is_empty())
+    // A node that waits for its site is meant to have no manager.
+    !value.is_empty()
+        && LostSite::awaited_by(value).is_none()
+        && noderange::select_members(value, members).is_ok_and(|selected| selected.members.is_empty())
 }
 
 /// Returns the candidates that a node has in an inventory: its own, or those of its first group that has any.

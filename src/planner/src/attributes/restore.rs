@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Refusal, WARNING_PREFIX};
+use collective_api::{ErrorCode, LostSite, Refusal, WARNING_PREFIX};
 use collective_db::internal_keys::AUDIT_RESTORED;
 use collective_db::restore::kind_of;
 use collective_db::{Entity, Put};
@@ -10,6 +10,7 @@ use collective_types::count::count;
 
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::sites::lost;
 
 /// Returns the display name of a setting: `action fans`.
 pub(crate) fn called(name: &str) -> Option<String> {
@@ -33,6 +34,12 @@ impl Planner {
         let (mut counts, mut replaced) = (BTreeMap::<_, usize>::new(), Vec::new());
         let stored = &self.values;
         for (name, value) in settings {
+            if name.starts_with(LostSite::SETTING_PREFIX) {
+                if self.add_lost_site(&mut plan, value)? {
+                    *counts.entry("site").or_default() += 1;
+                }
+                continue;
+            }
             let Some((kind, rest)) = kind_of(name) else {
                 let message = format!("{name:?} is not a restorable setting");
                 return Err(Refusal::new(ErrorCode::BadData, message, "no settings were changed"));
@@ -61,5 +68,23 @@ impl Planner {
             counts => format!("{} {would_be}restored", counts.join(" and ")),
         };
         Ok(plan)
+    }
+
+    /// Adds the site that a setting describes to a plan, as a lost one. Returns false if this collective knows it.
+    fn add_lost_site(&self, plan: &mut PlannedWrite, json: &str) -> Result<bool, Refusal> {
+        let site = serde_json::from_str::<LostSite>(json).ok().filter(|site| !lost::node_names(site).is_empty());
+        let Some(site) = site else {
+            let message = "a site in the backup is unreadable";
+            return Err(Refusal::new(ErrorCode::BadData, message, "no settings were changed"));
+        };
+        let puts = self.restore_site(&site);
+        if puts.is_empty() {
+            return Ok(false);
+        }
+        plan.puts.extend(puts);
+        let command = site.add_command();
+        plan.notes
+            .push(format!("! the nodes of site {} wait for it; once its members have joined: {command}", site.name));
+        Ok(true)
     }
 }

@@ -26,7 +26,7 @@ impl Planner {
         replace: bool,
         dry_run: bool,
     ) -> Result<PlannedWrite, Refusal> {
-        let placement = RosterPlacement::new(&self.roster);
+        let placement = RosterPlacement::new(&self.roster, &self.values);
         let mut known = KnownMachines::new(&self.values, &placement, machines.iter().map(|machine| &machine.sighting));
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();

@@ -161,6 +161,8 @@ impl Planner {
             if !waits_for_other_jobs(spec) && !spec.anyway {
                 self.refuse_held(&nodes)?;
             }
+            // The reset would be refused, but only after the nodes were armed.
+            self.refuse_shared_bmcs(&nodes)?;
             notes = self.check_arming(&nodes, &deployment.profile, channel, spec.anyway)?;
             self.check_versions(&nodes, &deployment.profile, channel, spec.canary.is_some())?;
         }

@@ -34,6 +34,7 @@ use crate::placement::reach::RemainingVotes;
 use crate::refusals::{refuse_attribute, unknown_member};
 use crate::rights;
 use crate::sites::access::SiteAccess;
+use crate::sites::waiting::ways_to_end_the_wait;
 use crate::undo::history::{EntityHistory, Entry, label_of};
 use crate::undo::newest::{is_former_node, is_noderange};
 use crate::undo::{Undo, renames};
@@ -547,6 +548,7 @@ impl ReadSnapshot {
                          collective.managercandidates=MEMBERS"
                     )
                 }
+                Reason::AwaitsSite(_) => format!("{reason}; {}", ways_to_end_the_wait(node.as_str())),
                 Reason::PinnedUnknown(_) | Reason::Unreadable(_) => {
                     format!("{reason}; check the attributes: collective attrib {node} manager managercandidates")
                 }

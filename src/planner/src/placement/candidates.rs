@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
+use collective_api::LostSite;
 use collective_db::Values;
 use collective_nodes::attributes::Lineage;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_protocols::election::eligibility::{may_be_pinned, members_of};
 use collective_protocols::election::impairments::fittest;
 use collective_protocols::election::{
-    self, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, list_of,
+    self, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, Reason, list_of,
 };
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
@@ -58,7 +59,13 @@ pub fn verdict(
 
     // R20: only the members of a site manage its nodes, whatever the attributes say.
     let site = roster.sites().of_id(lease_id(values, node));
-    if ONLY_SITE_MANAGES.forbids(!roster.sites().is_empty()) {
+    // The nodes of a lost site have no manager: any other member would reach other machines at their addresses.
+    let awaited_site = if site.is_none() { candidates.as_deref().and_then(LostSite::awaited_by) } else { None };
+    if awaited_site.is_some() {
+        pinned = None;
+        candidates = None;
+    }
+    if ONLY_SITE_MANAGES.forbids(!roster.sites().is_empty() || electorate.has_reserved()) {
         let is_set_to_blank = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
         if site.is_some() {
             pinned = pinned.filter(|name| MemberName::new(name).is_ok_and(|name| may_be_pinned(roster, site, &name)));
@@ -89,6 +96,10 @@ pub fn verdict(
         holder: HOLDER_KEEPS_NODE.prefers(holder, || None),
         despite: record.as_ref().and_then(|record| record.despite.as_ref()).map(MemberName::as_str),
     };
+
+    if let Some(site) = awaited_site {
+        return ElectionResult { reason: Reason::AwaitsSite(site), ..elect(&input, electorate, expressions) };
+    }
 
     // If some members are unfit, a trial election shows whether this node has fitter candidates.
     let narrowed;

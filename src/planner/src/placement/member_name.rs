@@ -12,6 +12,7 @@ use collective_types::name::{MemberName, NodeName};
 use crate::placement::candidate_lists::MemberRename;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::sites::lost;
 
 /// Maximum number of groups and nodes that a note lists.
 const LISTED_MAX: usize = 5;
@@ -31,8 +32,8 @@ impl Planner {
         let nodes = self.values.nodes().filter(is_reached).map(|node| (Entity::Node(node.clone()), node.to_string()));
         let groups = self.values.groups().map(|group| (Entity::Group(group.clone()), format!("group {group}")));
 
-        // The name may occur in a pin, in a list of candidates, and in a manager record.
-        let mut puts = Vec::new();
+        // The name may occur in the record of a site, in a pin, in a list of candidates, and in a manager record.
+        let mut puts = lost::rename_member(&self.values, from, to);
         let mut notes = Vec::new();
         for (entity, called) in nodes.chain(groups) {
             let mut put = |attribute: &'static str, value: String| {

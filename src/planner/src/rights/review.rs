@@ -110,7 +110,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
     if nodes.is_empty() && effect.groups().next().is_none() {
         return check_names().map(|()| Review { puts: records, ..Review::default() });
     }
-    let placement = RosterPlacement::new(context.roster);
+    let placement = RosterPlacement::new(context.roster, before);
     let mut compares_identities = false;
     if let Some(held) = &held {
         held.check_programs(&effect, &nodes, context.is_undo)?;

@@ -52,6 +52,7 @@ impl Planner {
             Subject::Request(request) => {
                 self.owner_of_job_request(request).unwrap_or_else(|| self.owners_named_by(request))
             }
+            Subject::SiteLoss { site, .. } | Subject::SiteReturn { site, .. } => Ok(self.owners_with(site)),
             Subject::MemberRename { .. } | Subject::JobClearance { .. } => Ok(Owners::default()),
         };
         match owners {

@@ -1,7 +1,8 @@
-//! Checks the requests that add, change and end a site, and describes their effect (R20).
+//! Checks the requests that add and change a site, and describes their effect (R20).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::text::shell_word;
 use collective_api::{Done, ErrorCode, Refusal, Request};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
@@ -14,6 +15,10 @@ use crate::lookups::{members_of, nodes_of, some_of, unserved};
 use crate::planner::Planner;
 use crate::refusals::{refuse_change, refuse_range};
 use crate::sites::UnreachableSite;
+
+/// The word that selects all nodes, like the group `everything`.
+const ALL: &str = "all";
+const NAME_THE_NODES: &str = "name the nodes, such as 'fra[001-200]'; they need not be defined yet";
 
 impl Planner {
     /// Returns the site that a request adds or changes, and the response.
@@ -66,6 +71,7 @@ impl Planner {
         let existing = self.roster.sites().get(name).filter(|existing| existing.is_like(site));
         if existing.is_none() {
             self.roster.next(change, self.now).map_err(|error| refuse_change(change, &error))?;
+            self.refuse_new_duplicates(name, change)?;
         }
         if !self.roster.is_quorum_of(site, |id| !self.down.contains(&id)) {
             let message = format!("site {name} would have no quorum, because too many of its members are down");
@@ -86,48 +92,59 @@ impl Planner {
         let released: Vec<_> = present.filter(|node| self.values.node_exists(node)).cloned().collect();
         let mut notes = Vec::new();
         if !released.is_empty() {
-            notes.push(format!(
-                "! handed back to the collective and its network: {}; for duplicate addresses: collective check",
-                some_of(&released)
-            ));
+            notes.push(format!("! handed back to the collective and its network: {}", some_of(&released)));
         }
         Ok(Done { message, notes, dry_run, changed, ..Done::default() })
     }
 
-    /// Returns the names in a noderange. Those that are spelt out need not exist, and groups are expanded now.
+    /// Returns the names in a noderange, which need not exist.
     fn site_nodes(&self, text: &str) -> Result<BTreeSet<NodeName>, Refusal> {
         let parsed = noderange::parse(text).map_err(|error| refuse_range(&error))?;
-        let mut nodes = BTreeSet::new();
-        match noderange::expand_names(&parsed) {
-            Ok(names) => {
-                self.refuse_missing_group(&names)?;
-                for name in names {
-                    let node = NodeName::new(&name)
-                        .map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), ""))?;
-                    let is_group =
-                        GroupName::new(&name).is_ok_and(|group| attributes::group_exists(&self.values, &group));
-                    if is_group && !self.values.node_exists(&node) {
-                        nodes.extend(nodes_of(&self.values, &format!("@{name}"))?);
-                    } else {
-                        if !self.values.node_exists(&node) && text.split(',').any(|word| word.trim() == name) {
-                            self.refuse_mistyped_group(&name)?;
-                        }
-                        nodes.insert(node);
-                    }
-                }
-                // Exclusions and intersections may name groups too.
-                if let Ok(selected) = nodes_of(&self.values, text) {
-                    nodes.retain(|node| !self.values.node_exists(node));
-                    nodes.extend(selected);
-                }
-            }
-            Err(_) => nodes.extend(nodes_of(&self.values, text)?),
+        let Ok(names) = noderange::expand_names(&parsed) else { return Err(self.refuse_selection(text)) };
+        self.refuse_missing_group(&names)?;
+        // Exclusions and intersections may name groups too.
+        if names.iter().chain(&parsed.words()).any(|word| self.is_group(word)) {
+            return Err(self.refuse_selection(text));
         }
+
+        let mut nodes = BTreeSet::new();
+        for name in names {
+            let node = NodeName::new(&name).map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), ""))?;
+            if !self.values.node_exists(&node) && text.split(',').any(|word| word.trim() == name) {
+                self.refuse_mistyped_group(&name)?;
+            }
+            nodes.insert(node);
+        }
+        // The name of an existing node may look like a range.
+        nodes.extend(nodes_of(&self.values, text).unwrap_or_default());
+
         if nodes.is_empty() {
-            let hint = "name the nodes, such as 'fra[001-200]'; they need not be defined yet";
-            return Err(Refusal::new(ErrorCode::BadData, format!("{text} selects no nodes"), hint));
+            return Err(Refusal::new(ErrorCode::BadData, format!("{text} selects no nodes"), NAME_THE_NODES));
         }
         Ok(nodes)
+    }
+
+    /// Returns whether a word in a noderange stands for a group or for all nodes.
+    fn is_group(&self, word: &str) -> bool {
+        let is_group = GroupName::new(word).is_ok_and(|group| attributes::group_exists(&self.values, &group));
+        (is_group || word == ALL) && !NodeName::new(word).is_ok_and(|node| self.values.node_exists(&node))
+    }
+
+    /// Returns the refusal of a noderange that depends on stored values. A site cannot follow those (R20).
+    fn refuse_selection(&self, text: &str) -> Refusal {
+        let expand = |parsed| noderange::expand_lenient(&parsed, &attributes::Nodes::new(&self.values));
+        let found = match noderange::parse(text).and_then(expand) {
+            Ok(found) => found,
+            Err(error) => return refuse_range(&error),
+        };
+        let message =
+            format!("a site takes only names and ranges: nodes that {text} selects later would stay outside the site");
+        if found.names.is_empty() {
+            return Refusal::new(ErrorCode::BadData, message, NAME_THE_NODES);
+        }
+        let names = noderange::with_dashes(&noderange::fold(found.names.iter().map(String::as_str)));
+        let hint = format!("name its present nodes, or a range with room for more: --nodes {}", shell_word(&names));
+        Refusal::new(ErrorCode::BadData, message, hint)
     }
 
     /// Refuses an undefined name that resembles a group, because the site would silently own none of that group's
@@ -192,7 +209,8 @@ fn series_of(name: &str) -> Option<&str> {
 }
 
 fn unknown_name(name: &str, similar_group: &str) -> Refusal {
-    let hint = format!("did you mean the group {similar_group}? If {name} is a node, define it first");
+    let hint =
+        format!("did you mean the group {similar_group}? Then name its nodes. If {name} is a node, define it first");
     Refusal::new(ErrorCode::BadData, format!("{name} is neither a node nor a group"), hint)
 }
 

@@ -1,16 +1,30 @@
 //! Decides which members may manage a node, given its owner: a site, or else the collective (R20).
 
+use std::collections::BTreeSet;
+
 use collective_nodes::noderange;
 use collective_types::name::MemberName;
 use collective_types::roster::{Roster, Site};
 
 /// Narrows the selected candidates to those that may manage a node of this owner: a site, or else the collective.
-pub fn narrow(roster: &Roster, owner: Option<&Site>, candidates: &str, selected: Vec<MemberName>) -> Vec<MemberName> {
+///
+/// The `reserved` members belong to a site, but are not in it at the moment.
+pub fn narrow(
+    roster: &Roster,
+    reserved: &BTreeSet<MemberName>,
+    owner: Option<&Site>,
+    candidates: &str,
+    mut selected: Vec<MemberName>,
+) -> Vec<MemberName> {
     if owner.is_some() {
         return selected.into_iter().filter(|name| belongs_to(roster, owner, name)).collect();
     }
-    // A site's member manages another node only if the list spells out its name, or offers nobody else.
+
     let named = noderange::spelled_members(candidates, &selected.iter().cloned().collect());
+    // After a restore, a reserved member may be the only one. Even then it must not reach for other nodes.
+    selected.retain(|name| !reserved.contains(name) || named.contains(name));
+
+    // A site's member manages another node only if the list spells out its name, or offers nobody else.
     let is_meant = |name: &&MemberName| belongs_to(roster, None, name) || named.contains(name);
     let meant: Vec<_> = selected.iter().filter(is_meant).cloned().collect();
     let has_manager = meant.iter().any(|name| roster.by_name(name).is_some_and(|member| member.role.manages()));

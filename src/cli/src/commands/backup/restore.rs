@@ -24,7 +24,7 @@ use collective_types::name::NodeName;
 use collective_types::time::{WallTime, millis};
 
 use super::source::Source;
-use super::{Backup, renamed, restore_profile};
+use super::{Backup, renamed, restore_profile, sites};
 use crate::commands::export::confluent;
 use crate::commands::export::formats::{Fleet, Group, Node, NodeValue};
 use crate::commands::node::import::note_undo;
@@ -228,7 +228,17 @@ fn send(
             settings.splice(..0, restrictions);
             renamed::warn_of_duplicates(cx, &fleet)?
         };
+        // The same collective knows best which sites it has.
+        let is_elsewhere = here.collective != backup.about.collective;
+        let lost_sites = if is_elsewhere { backup.sites_for(&fleet, noderange) } else { Vec::new() };
+        let preview =
+            |cx: &mut Context<'_, '_>| cx.request(&import_of(&fleet, noderange, true), RESTORE_TIMEOUT).map(drop);
+        let of_sites = sites::restore(cx, &lost_sites, preview, dry_run)?;
+
         let mut done = Done::try_from(cx.request(&import_of(&fleet, noderange, dry_run), RESTORE_TIMEOUT)?)?;
+        if let Some(of_sites) = of_sites {
+            add(&mut done, of_sites);
+        }
         done.notes.extend(notes);
         done
     };

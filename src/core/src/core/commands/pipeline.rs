@@ -91,7 +91,9 @@ impl Core {
     pub(in crate::core) fn enqueue(&mut self, id: RequestId, subject: Subject, until: Instant, entropy: Box<[u8; 40]>) {
         let (needs, works_at_site, lock) = match &subject {
             Subject::Request(request) => (request.needs(), request.works_at_site(), request.lock()),
-            Subject::MemberRename { .. } => (Needs::Seat, false, Some(Lock::Nodes)),
+            Subject::MemberRename { .. } | Subject::SiteLoss { .. } | Subject::SiteReturn { .. } => {
+                (Needs::Seat, false, Some(Lock::Nodes))
+            }
             Subject::JobClearance { .. } => (Needs::Seat, true, None),
         };
         let arrived = self.cx.clock.tick(self.cx.now.boot);

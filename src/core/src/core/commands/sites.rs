@@ -6,7 +6,10 @@
 use std::time::Duration;
 
 use collective_api::{Done, ErrorCode, Refusal, Request, Response, Standing};
+use collective_planner::planning::Subject;
 use collective_planner::refusals::refuse_change;
+use collective_planner::sites::plans::cannot_hand_back;
+use collective_planner::sites::waiting::{puts_for_loss, puts_for_return};
 use collective_types::identity::MemberId;
 use collective_types::name::SiteName;
 use collective_types::roster::{Change, Role, Roster, Site, SitePhase};
@@ -110,24 +113,10 @@ impl Core {
         self.begin_site_change(id, Goal::Change(site), Then::Reply(done), within);
     }
 
-    pub(super) fn ask_end_site(
-        &mut self,
-        id: RequestId,
-        name: SiteName,
-        (is_gone, dry_run): (bool, bool),
-        within: Duration,
-    ) -> Result<Option<Response>, Refusal> {
-        let done = self.view().plan_site_end(&name, is_gone, dry_run)?;
-        if dry_run {
-            return Ok(Some(Response::Done(done)));
-        }
-        self.begin_site_change(
-            id,
-            if is_gone { Goal::Abandon(name) } else { Goal::End(name) },
-            Then::Reply(done),
-            within,
-        );
-        Ok(None)
+    /// Begins to end a site as the planner has checked it. If it is gone, its nodes are waiting already.
+    pub(crate) fn ask_end_site(&mut self, id: RequestId, name: SiteName, is_gone: bool, done: Done, within: Duration) {
+        let goal = if is_gone { Goal::Abandon(name) } else { Goal::End(name) };
+        self.begin_site_change(id, goal, Then::Reply(done), within);
     }
 
     /// Takes a member that is to be removed out of its site, and then serves the request again. Returns false if it has
@@ -139,13 +128,34 @@ impl Core {
         request: Request,
         within: Duration,
     ) -> Result<bool, Refusal> {
-        let Some(name) = self.cx.roster.sites().of_member(member).map(|site| site.name.clone()) else {
-            return Ok(false);
-        };
-        self.view().plan_site_end(&name, false, false)?;
-        let goal = self.view().site_without(member).map_or(Goal::End(name), Goal::Change);
-        self.begin_site_change(id, goal, Then::Serve(Box::new(request)), within);
+        let Some(site) = self.cx.roster.sites().of_member(member) else { return Ok(false) };
+        // Until the site has taken its nodes over, the collective has all their data.
+        if let Some(unreachable) = self.leases.unreachable(&self.cx, &self.peers, site)
+            && site.phase != SitePhase::Adding
+        {
+            return Err(cannot_hand_back(&unreachable));
+        }
+
+        let name = site.name.clone();
+        if let Some(rest) = self.view().site_without(member) {
+            self.begin_site_change(id, Goal::Change(rest), Then::Serve(Box::new(request)), within);
+        } else if puts_for_loss(self.data.documents.values(), &self.cx.roster, site).is_empty() {
+            self.begin_site_change(id, Goal::End(name), Then::Serve(Box::new(request)), within);
+        } else {
+            // The site ends with this member, so its nodes must wait first. The request then returns here.
+            self.enqueue(id, Subject::SiteLoss { site: name, request }, self.cx.now.boot + within, Box::new([0; 40]));
+        }
         Ok(true)
+    }
+
+    /// Answers a request whose site has changed. If the site replaces a lost one, its nodes stop waiting first.
+    fn finish_site_change(&mut self, id: RequestId, name: SiteName, done: Done, until: Instant) {
+        let (values, roster) = (self.data.documents.values(), &self.cx.roster);
+        if roster.sites().get(&name).is_some_and(|site| !puts_for_return(values, roster, site).is_empty()) {
+            self.enqueue(id, Subject::SiteReturn { site: name, done: Box::new(done) }, until, Box::new([0; 40]));
+        } else {
+            self.cx.reply(id, Response::Done(done));
+        }
     }
 
     fn begin_site_change(&mut self, id: RequestId, goal: Goal, then: Then, within: Duration) {
@@ -164,7 +174,7 @@ impl Core {
             }
             match pending.step(&self.cx.roster) {
                 Step::Finish => match pending.then {
-                    Then::Reply(done) => self.cx.reply(pending.id, Response::Done(done)),
+                    Then::Reply(done) => self.finish_site_change(pending.id, name, done, pending.until),
                     Then::Serve(request) => {
                         self.on_request(pending.id, *request, pending.until.since(now), Box::new([0; 40]));
                     }

@@ -194,6 +194,7 @@ impl Actions {
                     if class.is_urgent && batch.lane == Lane::Usual {
                         batch.lane = if class.is_shutdown { Lane::Shutdowns } else { Lane::Urgent };
                     }
+                    batch.uses_bmc = class.uses_bmc;
                     if class.is_light {
                         batch.weight = Weight::Light;
                     }

@@ -1,5 +1,5 @@
-//! Blocks an action that would change a node while another such action runs on it, a job has it in progress, or it is
-//! reserved.
+//! Blocks an action that would change a node while another such action runs on it, a job has it in progress, it is
+//! reserved, it waits for its site, or another node has the same BMC.
 //!
 //! Only the manager knows the running actions. That is sufficient, because no action outlives the claim on its node
 //! (R5).
@@ -12,6 +12,7 @@ use collective_db::ReservationRecord;
 use collective_nodes::noderange;
 use collective_planner::attributes::state_records::reservation_of;
 use collective_planner::jobs::holds::Hold;
+use collective_planner::sites::waiting::{awaited_site, refuse_waiting};
 use collective_types::name::NodeName;
 use collective_types::safeguards::ONE_CHANGE;
 
@@ -25,6 +26,11 @@ impl Batch {
     pub(super) fn operation(&self) -> Option<Operation> {
         let Task::Run { action, arguments } = &self.task else { return None };
         Some(Operation::from_call(action, arguments))
+    }
+
+    /// Returns whether its action may change a machine through the BMC, and is ready to start.
+    pub(super) const fn changes_through_bmc(&self) -> bool {
+        self.uses_bmc && matches!(self.audit_stage, AuditStage::Kept(_))
     }
 
     /// Returns whether reservations apply to it. Consoles stay open during power control.
@@ -96,6 +102,16 @@ impl Actions {
     /// Returns why the action of a batch must not begin on a node, if there is a reason.
     pub(super) fn blocker(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
         let batch = self.batches.get(&key).filter(|batch| matches!(batch.audit_stage, AuditStage::Kept(_)))?;
+        // This member may have claimed the node before it knew that the node waits. The read barrier has told it.
+        if let Some(site) = awaited_site(data.documents.values(), &cx.roster, node) {
+            return Some(refuse_waiting(node, &site));
+        }
+        // Nothing overrides this, not even fencing: it is unknown which of the two machines would be changed.
+        if batch.changes_through_bmc()
+            && let Some(refusal) = self.bmcs.refuse_shared(data.documents.values(), &cx.roster, node)
+        {
+            return Some(refusal);
+        }
         if batch.by.attempt.is_some()
             && let Some(user) = self.powered_off.get(data.documents.values().node_id(node))
         {

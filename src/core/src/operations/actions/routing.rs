@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_planner::placement::manager_records::record_of;
+use collective_planner::sites::waiting::{awaited_site, refuse_waiting};
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -67,6 +68,10 @@ impl ActionInputs<'_> {
 
     /// Returns the refusal for a node whose manager is not known here.
     fn refuse_unmanaged(self, cx: &Context, node: &NodeName) -> Refusal {
+        if let Some(site) = awaited_site(self.data.documents.values(), &cx.roster, node) {
+            return refuse_waiting(node, &site);
+        }
+
         let last = record_of(self.data.documents.values(), node).and_then(|record| cx.roster.by_name(&record.value));
         let is_silent = |id| self.peers.silent_for(cx, id).is_some_and(|silent| silent >= cx.roster.timing.lease());
         match last.filter(|last| last.id != cx.me && self.leases.is_live(cx, self.peers, last.id) && is_silent(last.id))

@@ -398,7 +398,7 @@ impl CoreView<'_> {
                 Some(site) if self.leases.unreachable(self.cx, self.peers, site).is_some() => {
                     format!("collective site end {} --is-gone", site.name)
                 }
-                Some(site) => format!("collective site end {}", site.name),
+                Some(_) => format!("collective invite {name}"),
                 None => format!("collective delete {name}"),
             };
             format!("Start collectived on it{firewall}; if it is permanently lost: {removal}")

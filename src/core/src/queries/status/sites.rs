@@ -1,16 +1,19 @@
 //! Reports the sites and their health checks.
 
-use collective_api::{Check, Health, SiteState, SiteStatus, Standing};
+use collective_api::{Check, Health, LostSite, Severity, SiteState, SiteStatus, Standing};
 use collective_db::Entity;
 use collective_db::internal_keys::SITE_MERGED_PREFIX;
 use collective_nodes::attributes::Source;
 use collective_nodes::noderange;
+use collective_planner::lookups::some_of;
+use collective_planner::sites::waiting::waiting_nodes;
 use collective_protocols::liveness::Liveness;
 use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Site, SitePhase};
 use collective_types::time::millis;
 
 use crate::data::revocations::pending_revocations;
+use crate::queries::status::tolerance::folded;
 use crate::view::CoreView;
 
 impl CoreView<'_> {
@@ -99,6 +102,24 @@ impl CoreView<'_> {
             });
         }
         health
+    }
+
+    /// Returns the alert for a lost site. Its hint adds the site again.
+    pub(super) fn lost_site(&self, site: &LostSite) -> Health {
+        let name = &site.name;
+        let mut absent = site.members.clone();
+        absent.retain(|member| self.cx.roster.by_name(member).is_none());
+        let first =
+            if absent.is_empty() { "Add it".to_owned() } else { format!("Invite {}, then add it", folded(&absent)) };
+        let hint = format!("{first} again: {}", site.add_command());
+
+        let waiting = waiting_nodes(self.data.documents.values(), &self.cx.roster, site);
+        if waiting.is_empty() {
+            let message = format!("site {name} is lost, but no node waits for it; `site end {name}` forgets it");
+            return Check::SiteLost.finding(message, hint).with_severity(Severity::Info);
+        }
+        let message = format!("site {name} is lost; its nodes wait without a manager: {}", some_of(&waiting));
+        Check::SiteLost.finding(message, hint)
     }
 
     /// Returns whether so many members of a site were stopped that it cannot have a quorum.

@@ -20,7 +20,11 @@ fn roster() -> Roster {
 
 #[track_caller]
 fn assert_managers(node: &str, manager: &str, candidates: &str, expected: &[u8]) {
-    let found = RosterPlacement::new(&roster()).managers(&node.parse().expect("a name"), manager, candidates);
+    let found = RosterPlacement::new(&roster(), &Values::default()).managers(
+        &node.parse().expect("a name"),
+        manager,
+        candidates,
+    );
     assert_eq!(found, addresses::Managers::of(&Vec::from_iter(expected.iter().copied().map(name))));
 }
 

@@ -134,7 +134,8 @@ fn a_site_is_declared_gone_only_from_outside_and_only_if_nobody_reaches_it() {
         (indirect, Some(ErrorCode::NeedsForce), Some(ErrorCode::NoQuorum)),
     ] {
         for (is_gone, expected) in [(false, when_ended), (true, when_gone)] {
-            let refusal = core.view().plan_site_end(&leeds(), is_gone, false).err();
+            let planner = core.view().planner(RequestId(1), LogicalTime(1), [0; 40], None);
+            let refusal = planner.plan_site_end(&leeds(), is_gone, false).err();
             assert_eq!(refusal.map(|refusal| refusal.code), expected, "{:?}", core.cx.roster.sites());
         }
     }
@@ -149,8 +150,6 @@ fn a_site_continues_without_a_member_only_with_a_quorum_and_a_manager() {
         assert_eq!(core.view().site_without(id(member)).is_some(), is_dispensable);
         assert_eq!(core.view().refuse_last_site_manager(id(member)).is_ok(), is_dispensable);
     }
-    assert!(core.view().refuse_site_member(&core.cx.name_of(id(4))).is_err());
-    assert!(core.view().refuse_site_member(&core.cx.name_of(id(5))).is_ok());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of the commands that add, change and end a site, and of writes on both sides of its partition (R20).
 
 mod disks;
+mod lost;
 mod turns;
 
 use collective_db::LOCK_PREFIX;

@@ -12,7 +12,9 @@ fn request(core: &mut Core, request: Request, within: Duration) {
 
 fn ending(roster: Roster, within: Duration) -> Core {
     let mut core = linked(roster);
-    request(&mut core, Request::EndSite { site: leeds(), is_gone: false, dry_run: false }, within);
+    core.granted_by(&[1, 2]);
+    core.leases.standing = Standing::Seated;
+    core.ask_end_site(RequestId(1), leeds(), false, Default::default(), within);
     core
 }
 
