@@ -95,6 +95,8 @@ pub(crate) enum Rule {
     MergesAgree,
     /// I38: an acknowledged write that was on a damaged disk is kept, or the members report that data is lost.
     NoSilentLoss,
+    /// I39: no member acts for a node that waits for its lost site.
+    NodesWait,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -150,6 +152,7 @@ impl Rule {
             Self::OneBmc => ("I36 one BMC", 2),
             Self::MergesAgree => ("I37 merges agree", 2),
             Self::NoSilentLoss => ("I38 no silent loss", 2),
+            Self::NodesWait => ("I39 nodes wait", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),
@@ -305,6 +308,13 @@ impl Checker {
         let lease = timing.quiet().as_nanos() as u64;
         if self.removed.get(&id).is_some_and(|since| at > since + lease) {
             self.violate(at, Rule::Once, format!("{} was removed, and acts a lease later", name(member)));
+        }
+    }
+
+    /// I39: checks a node that a member acts for now.
+    pub(crate) fn acts_for(&mut self, at: u64, member: usize, node: &NodeName, is_waiting: bool) {
+        if is_waiting {
+            self.violate(at, Rule::NodesWait, format!("{} acts for {node}, which waits for its site", name(member)));
         }
     }
 

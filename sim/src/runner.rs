@@ -41,6 +41,7 @@ pub(crate) mod steps;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;
+mod waiting;
 mod watch;
 #[cfg(test)]
 mod what_if;

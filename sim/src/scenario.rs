@@ -482,6 +482,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands" "relayed-response-lost" "site-pair" "site-gone"
     "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
+    "site-member-replaced" "site-only-member-replaced" "site-restored"
     "bmc-network-lost" "sick-managers" "random-life-cycle" "disks-damaged-in-turn" "last-copies-damaged"
     "site-damaged" "random-damage"
 };

@@ -51,11 +51,16 @@ fn in_a_row(checker: &mut Checker, assignments: &[&str], shown: Fact) {
     }
 }
 
-const TRIALS: [Trial; 12] = [
+const TRIALS: [Trial; 13] = [
     Trial {
         rule: Rule::OneManager,
         about: "two members act for one node",
         feed: |checker, feed| checker.acting(1, "n1", either(feed, &[1], &[1, 2])),
+    },
+    Trial {
+        rule: Rule::NodesWait,
+        about: "a member acts for a node of a lost site",
+        feed: |checker, feed| checker.acts_for(1, 0, &NodeName::new("n1").expect("a name"), feed == Feed::Broken),
     },
     Trial {
         rule: Rule::OneRoster,

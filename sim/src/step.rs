@@ -324,6 +324,9 @@ pub(crate) enum What {
     /// Restores nodes from the backup, or all nodes if none are named.
     Restore {
         nodes: Option<String>,
+        /// Whether the sites are restored too, as they are into a new collective.
+        #[serde(default)]
+        sites: bool,
     },
 }
 
@@ -420,7 +423,7 @@ impl What {
             | Self::Reserve { nodes, .. }
             | Self::Release { nodes }
             | Self::Remove { nodes } => Some(nodes),
-            Self::Restore { nodes } => nodes.as_deref(),
+            Self::Restore { nodes, .. } => nodes.as_deref(),
             _ => None,
         }
     }
@@ -429,6 +432,8 @@ impl What {
     pub(crate) fn changes_placement(&self) -> bool {
         match self {
             Self::Define { .. } | Self::Rename { .. } | Self::Remove { .. } | Self::Restore { .. } => true,
+            // The nodes of a lost site get other candidates.
+            Self::EndSite { is_gone, .. } => *is_gone,
             Self::Set { assignment, .. } => [CANDIDATES, MANAGER].contains(&assigned_name(assignment)),
             Self::Clear { attribute, .. } => attribute.starts_with("collective"),
             _ => false,

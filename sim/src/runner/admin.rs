@@ -159,7 +159,7 @@ fn host_for(state: &impl View, member: usize) -> Option<usize> {
     if state.is_on_roster(member)? || !state.may_join(member) || held[member].downs > 0 || held[member].host.is_some() {
         return None;
     }
-    // Its invitation would be refused. Only the scenario may decide to change or end a site, which can lose writes.
+    // Its replacement would change the site. Only the scenario may decide to change or end a site, which can lose writes.
     if is_in_site(state, member) {
         return None;
     }

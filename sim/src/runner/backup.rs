@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
 use collective_cli::Failure;
-use collective_cli::backup::{Backup, BackupOptions, save};
+use collective_cli::backup::{Backup, BackupOptions, restore_sites, save};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
@@ -84,7 +84,7 @@ impl Command {
         let nodes = match what {
             What::Backup { .. } => None,
             What::Remove { nodes } => Some(Some(nodes)),
-            What::Restore { nodes } => Some(nodes.as_ref()),
+            What::Restore { nodes, .. } => Some(nodes.as_ref()),
             _ => return None,
         };
         let entry = run.rewrites.rewritten.len();
@@ -96,6 +96,12 @@ impl Command {
             run.rewrites.rewritten.push(Rewritten { nodes, until: None, backup: None });
         }
         let backup = if matches!(what, What::Restore { .. }) { run.rewrites.backup.clone() } else { None };
+        if let (What::Restore { sites: true, .. }, Some(backup), Some(roster)) = (what, &backup, &run.last_roster) {
+            let sites = backup.sites();
+            for site in sites.iter().filter(|site| roster.sites().get(&site.name).is_none()) {
+                run.waiting.on_restored(site, roster.version);
+            }
+        }
         Some(Self { what: what.clone(), backup, entry, answers: Vec::new() })
     }
 
@@ -123,10 +129,13 @@ impl Command {
                 ask(&Request::RemoveNodes { nodes: nodes.clone(), dry_run: false, yes: true }, Default::default())
                     .map(drop)
             }
-            What::Restore { nodes } => match &self.backup {
-                Some(backup) => backup
-                    .restore(nodes.as_deref(), false)
-                    .and_then(|request| ask(&request, Default::default()).map(drop)),
+            What::Restore { nodes, sites } => match &self.backup {
+                Some(backup) => backup.restore(nodes.as_deref(), false).and_then(|request| {
+                    if *sites {
+                        ask(&restore_sites(&backup.sites(), false), Default::default())?;
+                    }
+                    ask(&request, Default::default()).map(drop)
+                }),
                 None => Err(Failure::Refused(Refusal::new(ErrorCode::NotFound, "there is no backup", ""))),
             },
             _ => Ok(()),

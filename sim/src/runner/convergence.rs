@@ -72,7 +72,7 @@ impl<P: Platform> Runner<P> {
             // A step whose outcome was unknown may have taken effect by now.
             if let Some(first) = core.first()
                 && since.is_none()
-                && scenario.requests().any(What::changes_placement)
+                && self.may_have_other_placement(scenario)
             {
                 self.refresh_nodes(*first).await;
             }
@@ -112,7 +112,7 @@ impl<P: Platform> Runner<P> {
         let healthy = self.lock().healthy();
         let core = with_majority(&*self.lock(), &healthy);
         if let Some(first) = core.first()
-            && scenario.requests().any(What::changes_placement)
+            && self.may_have_other_placement(scenario)
         {
             self.refresh_nodes(*first).await;
         }
@@ -123,6 +123,14 @@ impl<P: Platform> Runner<P> {
         {
             self.fail_to_converge(scenario, &core, &why).await;
         }
+    }
+
+    /// Returns whether nodes may have other candidates than at the start. Those of a site that has ended with its last
+    /// member have none.
+    fn may_have_other_placement(&self, scenario: &Scenario) -> bool {
+        let state = self.lock();
+        let has_lost_member = state.newest_roster().is_some_and(|roster| roster.removed_ids().next().is_some());
+        scenario.requests().any(What::changes_placement) || (state.has_sites && has_lost_member)
     }
 
     async fn fail_to_converge(&self, scenario: &Scenario, core: &[usize], why: &str) {
@@ -216,7 +224,7 @@ fn with_majority(state: &impl View, healthy: &[usize]) -> Vec<usize> {
     let mut core = healthy;
     core.retain(|at| {
         let has_lost_disk = !intact.contains(at) && state.faults.iter().any(|fault| fault.kind.forgets().contains(at));
-        // Only an administrator brings such a member back, and none can invite a member of a site.
+        // Only an administrator brings such a member back, and the simulated one invites no member of a site.
         !has_lost_disk || (state.has_admin && !is_in_site(state, *at))
     });
     core.retain(|at| electorates.iter().any(|voters| reached(state, *at, voters, &intact) >= majority(voters.len())));

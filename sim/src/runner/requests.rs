@@ -78,6 +78,12 @@ impl<P: Platform> Runner<P> {
                 let time = state.time();
                 state.histories.forget_before(time);
             }
+            if let What::Set { nodes, .. } | What::Clear { nodes, .. } | What::Define { node: nodes, .. } = &what
+                && what.changes_placement()
+            {
+                let Run { waiting, known_nodes, .. } = &mut **state;
+                waiting.on_new_candidates(nodes, |node| known_nodes.contains(node));
+            }
             Command::begin(&what, &mut state)
         };
         if let Some(command) = command {

@@ -134,6 +134,8 @@ pub(crate) struct Run {
     /// The requests and responses of clients, for the consistency checker.
     pub(crate) histories: Histories,
     pub(crate) rewrites: Rewrites,
+    /// The nodes that wait for a lost site.
+    pub(super) waiting: super::waiting::WaitingNodes,
     /// The number of writes that are not yet answered.
     pub(crate) unanswered: usize,
     pub(crate) checker: Checker,

@@ -180,6 +180,10 @@ impl Run {
             self.count("act");
             self.checker.acts_as(time, at, view.id(), roster.timing);
         }
+        // I39: none of its nodes waits for a lost site.
+        for (node, _) in self.watched[at].acting.iter().filter(|(_, until)| *until > mine) {
+            self.checker.acts_for(time, at, node, self.waiting.contains(node, &roster));
+        }
         // If another member has begun to act for one of the same nodes, this was seen at that member.
         if !std::mem::replace(&mut self.watched[at].acts_alone, true) {
             self.check_managers(time, at, now);
@@ -223,6 +227,9 @@ impl Run {
         if self.cluster == Some(roster.cluster) {
             self.checker.roster(time, at, roster.version, roster.hash());
             self.checker.members(time, roster.version, roster.ids().collect());
+            if let Some(last) = self.last_roster.as_ref().filter(|last| last.version < roster.version) {
+                self.waiting.on_roster(last, roster);
+            }
         }
         let known = self.watched.iter().filter_map(|watched| watched.roster.as_ref()).find(is_it).cloned();
         self.reset_quiescence();

@@ -1,0 +1,49 @@
+//! I39: no member acts for a node that waits for its lost site.
+//!
+//! The simulator decides by itself which nodes wait, from the rosters and the steps. It reads no stored value, so it
+//! also notices a site whose nodes were never made to wait.
+
+use std::collections::BTreeMap;
+
+use collective_api::LostSite;
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+use collective_types::roster::{Roster, Version};
+
+/// The nodes that wait, each with the first roster under which it does.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingNodes(BTreeMap<NodeName, Version>);
+
+impl WaitingNodes {
+    /// Notes the roster that follows another one. A site that vanishes together with its members is lost.
+    pub(super) fn on_roster(&mut self, before: &Roster, after: &Roster) {
+        self.0.retain(|node, _| after.sites().of_name(node).is_none());
+        for site in before.sites().iter() {
+            if site.members.iter().all(|id| after.member(*id).is_none()) {
+                self.0.extend(site.nodes.iter().map(|node| (node.clone(), after.version)));
+            }
+        }
+    }
+
+    /// Notes that a site of a backup is being restored.
+    pub(super) fn on_restored(&mut self, site: &LostSite, roster: Version) {
+        self.0.extend(names_in(&site.nodes).into_iter().map(|node| (node, roster)));
+    }
+
+    /// Notes that a step sets the candidates of nodes anew. A group or a pattern may select any node.
+    pub(super) fn on_new_candidates(&mut self, nodes: &str, is_known: impl Fn(&NodeName) -> bool) {
+        let names = names_in(nodes);
+        let is_spelled_out = !names.is_empty() && names.iter().all(is_known);
+        self.0.retain(|node, _| is_spelled_out && !names.contains(node));
+    }
+
+    /// Returns whether a node waits for a member with this roster. With an older one, it may still be in the site.
+    pub(super) fn contains(&self, node: &NodeName, roster: &Roster) -> bool {
+        self.0.get(node).is_some_and(|since| roster.version >= *since)
+    }
+}
+
+fn names_in(nodes: &str) -> Vec<NodeName> {
+    let names = noderange::parse(nodes).and_then(|parsed| noderange::expand_names(&parsed));
+    names.iter().flatten().filter_map(|name| name.parse().ok()).collect()
+}
