@@ -11,7 +11,7 @@ use clap::Args;
 use collective_api::{Check, ErrorCode, Log, LogFilter, LogLine, Outcome, Response, call};
 use collective_nodes::schema;
 use collective_types::count::count;
-use collective_types::name::MemberName;
+use collective_types::name::{MemberName, SiteName};
 
 use self::table::Table;
 use crate::context::clock::{Clock, ms_of};
@@ -48,6 +48,9 @@ pub(crate) struct LogArgs {
     /// Only show requests by this user; USER@MEMBER selects one member
     #[arg(long, value_name = "USER")]
     user: Option<String>,
+    /// Only show records about the present nodes of this site
+    #[arg(long, value_name = "SITE", conflicts_with = "noderange")]
+    site: Option<SiteName>,
     /// Only show commands and arguments that contain this text, ignoring case; if repeated, all must match
     #[arg(long, value_name = "TEXT")]
     grep: Vec<String>,
@@ -91,11 +94,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     // Most entries have two lines, and managers have one.
     let last = Some(args.limit.saturating_mul(3).max(if since.is_some() { LINES_MIN.1 } else { LINES_MIN.0 }));
     let since_ms = since.unwrap_or_default();
-    let request = call::Log { nodes: args.noderange.clone(), since_ms, last, filter: filter.clone() };
+    let noderange = match &args.site {
+        Some(site) => Some(super::site::defined_nodes(cx, site)?),
+        None => args.noderange.clone(),
+    };
+    let request = call::Log { nodes: noderange.clone(), since_ms, last, filter: filter.clone() };
     let mut log = cx.call(request, LOG_TIMEOUT)?;
     log.cut.entries = keep_latest(&mut log.entries, args.limit);
     let lines = log.lines.get_or_insert_default();
-    if let Some(nodes) = &args.noderange
+    if let Some(nodes) = &noderange
         && args.grep.is_empty()
         && !args.failed
     {
@@ -122,7 +129,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         );
     }
     if args.summary {
-        summary::print(cx, table, (&log, since_ms), args.noderange.clone(), notes.len())?;
+        summary::print(cx, table, (&log, since_ms), noderange, notes.len())?;
     } else if is_text {
         cx.print_text(&table.text(log.lines.iter().flatten()))?;
         if log.lines.as_ref().is_some_and(Vec::is_empty) {
