@@ -3,6 +3,7 @@
 
 mod backups;
 mod deliveries;
+mod dns;
 mod effects;
 mod families;
 mod firmware;

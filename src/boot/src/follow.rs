@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use collective_api::{Refusal, call};
 
+use crate::dns::feed::Feed;
 use crate::{Catalog, Pool, Service, lock, read, write};
 
 /// How often the daemon is asked whether anything has changed.
@@ -39,6 +40,7 @@ pub(crate) struct LastUpdate {
     version: String,
     began: Option<Instant>,
     error: Option<Refusal>,
+    dns: Feed,
 }
 
 /// Reads what had changed before this call. Callers that wait at the same time share one update.
@@ -49,6 +51,10 @@ pub(crate) fn update(service: &Service) -> Result<(), Refusal> {
         last.began = Some(Instant::now());
         let has_quorum = read_changes(service, &mut last.version);
         service.is_current.store(has_quorum == Ok(true), Ordering::Relaxed);
+        if let Ok(has_quorum) = has_quorum {
+            let LastUpdate { dns, version, .. } = &mut *last;
+            dns.update(service, version, has_quorum);
+        }
         last.error = has_quorum.err();
     }
     last.error.clone().map_or(Ok(()), Err)
@@ -81,22 +87,25 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
     Ok(!found.stale)
 }
 
-/// Publishes the networks and pools after a start, and the addresses of the HTTP server whenever they have changed.
+/// Publishes the networks and pools after a start, and the addresses for HTTP and DNS whenever they have changed.
 fn register(service: &Service, has_registered: &mut bool) -> Result<(), Refusal> {
     let addresses: Vec<_> = if service.listen.ip().is_unspecified() {
         read(&service.addresses).iter().map(|local| SocketAddr::from((local.address, service.listen.port()))).collect()
     } else {
         vec![service.listen]
     };
-    let is_published = match &*read(&service.catalog) {
-        Some(catalog) if service.is_current() => catalog.profiles.servers.get(&catalog.member) == Some(&addresses),
+    let dns = service.dns.as_ref().map(|server| server.description(service));
+    let (is_published, is_dns_published) = match &*read(&service.catalog) {
+        Some(Catalog { member, profiles }) if service.is_current() => {
+            (profiles.servers.get(member) == Some(&addresses), profiles.name_servers.get(member) == dns.as_ref())
+        }
         _ => return Ok(()),
     };
     // After joining another collective, the member must publish its networks and addresses again.
-    if !*has_registered || !is_published {
+    if !*has_registered || !is_published || !is_dns_published {
         let networks = service.options.networks.iter().map(ToString::to_string).collect();
         let pools = service.options.pools.iter().map(Pool::ends).collect();
-        service.daemon.call(call::RegisterBootNetworks { networks, pools, dns: None })?;
+        service.daemon.call(call::RegisterBootNetworks { networks, pools, dns })?;
         *has_registered = true;
         service.leases.set_published();
     }

@@ -1,12 +1,16 @@
 //! Entry points for the fuzz targets in `tests/fuzz`. Each parses one packet, request or node, and must not panic.
 
 use std::net::Ipv4Addr;
+use std::sync::LazyLock;
 
-use collective_api::{BootInterface, BootNode};
+use collective_api::{BootInterface, BootNode, Profiles};
 use collective_nodes::{identity, interfaces};
-use collective_types::name::NodeName;
+use collective_types::name::{MemberName, NodeName};
 
 use crate::dhcp::{self, Link};
+use crate::dns::records::Records;
+use crate::dns::{Client, Decision, Transport, decide};
+use crate::hosts::hosts;
 use crate::http::{nodes, reports, wire};
 use crate::overlay::network::{Dns, Plan};
 
@@ -22,6 +26,27 @@ pub fn dhcp(bytes: &[u8]) {
                 assert!(reply.bytes.len() <= 1_472, "a reply fits an Ethernet frame");
             }
         }
+    }
+}
+
+/// Answers a DNS packet.
+pub fn dns(bytes: &[u8]) {
+    static RECORDS: LazyLock<Records> = LazyLock::new(|| {
+        let mut node = example_node();
+        node.interfaces[0].names = vec!["n1".to_owned()];
+        let (me, profiles) = (MemberName::new("mgt1").expect("a name"), Profiles::default());
+        let zones = ["example.org", "10.in-addr.arpa"].map(str::to_owned);
+        Records::new(&hosts([&node].into_iter(), &profiles), &zones, &me, &profiles)
+    });
+    let stranger = Client { transport: Transport::Udp, is_in_boot_network: false };
+    match decide(bytes, stranger, Some(&RECORDS)) {
+        Decision::Respond(response, _) => {
+            assert!(response.len() <= 1_232, "a response is not fragmented");
+            assert_eq!(response[..2], bytes[..2], "a response has the ID of its query");
+            assert!(matches!(decide(&response, stranger, None), Decision::Ignore), "a response gets no response");
+        }
+        Decision::Forward(_) => panic!("a query from outside the boot networks is forwarded"),
+        Decision::Ignore => {}
     }
 }
 

@@ -1,4 +1,5 @@
-//! The network boot service: DHCP, TFTP and HTTP for the nodes of one member, and the replication of profile files.
+//! The network boot service: DHCP, DNS, TFTP and HTTP for the nodes of one member, and the replication of profile
+//! files.
 //!
 //! It runs as a process of its own and follows its member through the local API. It must never decide whether a node
 //! gets an installer: DHCP and TFTP only lead to `/boot`, which asks the daemon.
@@ -7,6 +8,7 @@ mod daemon;
 mod deadlines;
 mod deliveries;
 mod dhcp;
+mod dns;
 mod follow;
 pub mod fuzz;
 pub mod hosts;
@@ -68,6 +70,8 @@ pub struct Options {
     pub networks: Vec<Network>,
     /// Whether DHCP and TFTP are served, too.
     pub dhcp: bool,
+    /// The zones for which DNS is authoritative; none if DNS is not served.
+    pub dns_zones: Option<Vec<String>>,
     /// The addresses for unknown machines.
     pub pools: Vec<Pool>,
     /// The address of the HTTP server.
@@ -107,6 +111,7 @@ struct Service {
     leases: pool::Leases,
     recent: recent::Recent,
     deliveries: deliveries::Queue,
+    dns: Option<Arc<dns::server::Server>>,
 }
 
 /// The profiles and boot services that a member knows.
@@ -134,6 +139,7 @@ impl Service {
 pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     let listener = http::listen(options.listen).map_err(|error| about(&format!("TCP {}", options.listen), &error))?;
     let store = Store::open(&options.state_dir);
+    let dns = options.dns_zones.clone().map(dns::server::Server::start).transpose()?;
     let service = Arc::new(Service {
         listen: listener.local_addr()?,
         daemon: Daemon::new(options.socket.clone())?,
@@ -153,6 +159,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         recent: recent::Recent::default(),
         deliveries: deliveries::Queue::default(),
         addresses: RwLock::new(networks::local_addresses(&options.networks)?),
+        dns,
         options,
     });
     let mut dhcp = None;
@@ -163,6 +170,10 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         if !service.options.pools.is_empty() {
             service.spawn("pool", |service| pool::run(service))?;
         }
+    }
+    // The first registration must find the sockets open, or nodes would lose this resolver at each restart.
+    if let Some(dns) = &service.dns {
+        dns.follow_machine(&service);
     }
     service.spawn("follow", |service| follow::run(service))?;
     service.spawn("replicate", |service| replicate::run(service))?;
@@ -176,6 +187,9 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     loop {
         if let Some(listeners) = &mut dhcp {
             listeners.add_new_interfaces(&service);
+        }
+        if let Some(dns) = &service.dns {
+            dns.follow_machine(&service);
         }
         service.sightings.report(&service.daemon);
         thread::sleep(INTERFACES_EVERY);

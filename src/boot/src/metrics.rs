@@ -15,6 +15,8 @@ type Labels<const N: usize> = [(&'static str, &'static str); N];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Answered,
+    /// A DNS query was passed to the member's resolvers.
+    Forwarded,
     /// The request was for another server, another network or an unknown node.
     Ignored,
     /// The request was answered with an error, or dropped because of a limit.
@@ -32,6 +34,7 @@ impl Counters {
     pub(crate) fn count(&self, protocol: &'static str, outcome: Outcome) {
         let outcome = match outcome {
             Outcome::Answered => "answered",
+            Outcome::Forwarded => "forwarded",
             Outcome::Ignored => "ignored",
             Outcome::Rejected => "rejected",
             Outcome::Malformed => "malformed",
@@ -43,7 +46,7 @@ impl Counters {
 pub(crate) fn text(service: &Service) -> String {
     let mut registry = Registry::with_prefix("collective");
     let Counters { requests, installers } = &service.counters;
-    registry.register("boot_requests", "DHCP, TFTP and HTTP requests by outcome", requests.clone());
+    registry.register("boot_requests", "DHCP, DNS, TFTP and HTTP requests by outcome", requests.clone());
     registry.register("boot_installers", "Installer scripts that this member has served", installers.clone());
     let conflicts = read(&service.table).conflicts();
     let incomplete = read(&service.incomplete).len();

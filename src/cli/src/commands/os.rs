@@ -3,6 +3,7 @@
 mod add;
 mod authority;
 mod certificates;
+mod dns;
 mod exposure;
 mod firmware;
 mod import;
@@ -46,6 +47,8 @@ pub(crate) enum OsAction {
         #[arg(long, value_name = "RANGE")]
         pool: Vec<String>,
     },
+    /// Serve DNS for the inventory from this member, or stop that
+    Dns(dns::DnsArgs),
     /// Make a bootable profile from a container image or a root file system
     Import(import::ImportArgs),
     /// Replace the overlay of an image, or store a named overlay
@@ -99,6 +102,7 @@ pub(crate) enum OsAction {
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Failure> {
     match action {
         OsAction::Enable { networks, pool } => serve::enable(cx, &networks, &pool),
+        OsAction::Dns(args) => dns::run(cx, &args),
         OsAction::Add(args) => add::run(cx, args),
         OsAction::Import(args) => import::run(cx, &args),
         OsAction::Overlay(args) => overlay::run(cx, &args),

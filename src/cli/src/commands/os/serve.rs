@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Args;
-use collective_api::{ErrorCode, Response};
+use collective_api::{ErrorCode, Response, parse_zones};
 use collective_boot::Options;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{DaemonArgs, RUNTIME_DIR, tune_system_allocator};
@@ -42,9 +42,7 @@ pub(crate) struct ServeArgs {
 
 /// Sets `boot` in this machine's configuration, and restarts the service.
 pub(super) fn enable(cx: &mut Context<'_, '_>, networks: &[String], pools: &[String]) -> Result<u8, Failure> {
-    if cx.is_remote() {
-        return Err(refuse(ErrorCode::Usage, "this command configures the local machine", "run it on each member"));
-    }
+    require_local(cx)?;
     let networks = networks.join(", ");
     let invalid = |why| refuse(ErrorCode::BadData, why, "nothing was changed");
     let parsed = parse_networks(&networks).map_err(invalid)?;
@@ -54,23 +52,34 @@ pub(super) fn enable(cx: &mut Context<'_, '_>, networks: &[String], pools: &[Str
         parse_pools(&pools, &parsed).map_err(invalid)?;
         text += &format!("boot_pool = {pools:?}\n");
     }
+    reconfigure(BOOT_CONFIG, &text)?;
+    cx.print_change(&Response::done(format!("this member serves network boots in {networks}")))
+}
+
+pub(super) fn require_local(cx: &Context<'_, '_>) -> Result<(), Failure> {
+    if cx.is_remote() {
+        return Err(refuse(ErrorCode::Usage, "this command configures the local machine", "run it on each member"));
+    }
+    Ok(())
+}
+
+/// Writes a configuration file, and restarts the service.
+pub(super) fn reconfigure(path: &str, text: &str) -> Result<(), Failure> {
     // The service has a user of its own.
-    fs::write(BOOT_CONFIG, text)
-        .and_then(|()| fs::set_permissions(BOOT_CONFIG, Permissions::from_mode(0o644)))
-        .map_err(|error| {
-            refuse(ErrorCode::Permission, format!("cannot write {BOOT_CONFIG}: {error}"), hint_for(&error))
-        })?;
+    fs::write(path, text)
+        .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o644)))
+        .map_err(|error| refuse(ErrorCode::Permission, format!("cannot write {path}: {error}"), hint_for(&error)))?;
     if !Command::new("systemctl").args(["restart", UNIT]).status().is_ok_and(|status| status.success()) {
-        let message = format!("{BOOT_CONFIG} is written, but {UNIT} did not start");
+        let message = format!("{path} is written, but {UNIT} did not start");
         return Err(refuse(ErrorCode::Failure, message, format!("systemctl status {UNIT}")));
     }
-    cx.print_change(&Response::done(format!("this member serves network boots in {networks}")))
+    Ok(())
 }
 
 fn hint_for(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "use sudo",
-        io::ErrorKind::NotFound => "without the package, set `boot` in your configuration and run: collective os serve",
+        io::ErrorKind::NotFound => "without the package, edit your configuration and run: collective os serve",
         _ => "",
     }
 }
@@ -93,12 +102,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ServeArgs) -> Result<u8, Failu
     let networks = parse_networks(&networks).map_err(misconfigured)?;
     let pools = config.boot_pool.map(|text| parse_pools(&text, &networks)).transpose();
     let pools = pools.map_err(|why| refuse(ErrorCode::Configuration, why, "correct boot_pool"))?.unwrap_or_default();
+    let zones = parse_zones(&config.boot_dns_zones);
+    let zones = zones.map_err(|why| refuse(ErrorCode::Configuration, why, "correct boot_dns_zones"))?;
     let is_default_socket = cx.socket() == Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
     let options = Options {
         socket: if is_default_socket { config.runtime_dir.join(ADMIN_SOCKET) } else { cx.socket().to_owned() },
         networks,
         pools,
         dhcp: config.boot_dhcp,
+        dns_zones: config.boot_dns.then_some(zones),
         listen: args.listen,
         state_dir: args.state_dir,
         render: node_template::render_in_child,

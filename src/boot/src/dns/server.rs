@@ -1,0 +1,266 @@
+//! The DNS sockets, one for UDP and one for TCP on each address in a boot network, and the records that they serve.
+//!
+//! The thread that receives a query answers it from the records. Each forwarded query has a thread of its own, so that
+//! a dead resolver delays nothing else.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, RwLock};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use collective_api::{BootNode, NameServer};
+use hickory_proto::op::{Message, ResponseCode};
+use socket2::SockRef;
+
+use super::forward::{Forwarder, read_message, write_message};
+use super::records::Records;
+use super::slots::Slots;
+use super::{Client, Decision, PORT, Transport, decide, error_response};
+use crate::hosts::hosts;
+use crate::metrics::Outcome;
+use crate::networks::network_of;
+use crate::{Catalog, Service, about, lock, read, write};
+
+const QUERY_BYTES_MAX: usize = 4_096;
+const CONNECTIONS_MAX: usize = 256;
+const CONNECTIONS_PER_CLIENT_MAX: usize = 32;
+const FORWARDED_MAX: usize = 1_024;
+const FORWARDED_PER_CLIENT_MAX: usize = 128;
+/// How long a TCP client may take to send its next query, or to accept a response.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// Holds the queries of some thousand nodes that start a job at once. The kernel may grant less.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+/// The pause after a connection could not be accepted, mostly for lack of file descriptors.
+const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// One complete version of the inventory.
+type Inventory = (Vec<Arc<BootNode>>, Catalog);
+
+pub(crate) struct Server {
+    zones: Vec<String>,
+    /// None until the service has read the whole inventory.
+    records: RwLock<Option<Records>>,
+    updates: Sender<Inventory>,
+    /// The addresses that have sockets. They work again when an address returns to the machine.
+    bound: Mutex<Vec<Ipv4Addr>>,
+    error: Mutex<Option<String>>,
+    forwarder: Forwarder,
+    connections: Slots,
+    forwarded: Slots,
+}
+
+/// The way back to a client.
+#[derive(Clone)]
+enum Channel {
+    Udp(Arc<UdpSocket>),
+    /// The lock keeps the responses to pipelined queries apart.
+    Tcp(Arc<Mutex<TcpStream>>),
+}
+
+impl Channel {
+    fn send(&self, bytes: &[u8], to: SocketAddrV4) {
+        match self {
+            Self::Udp(socket) => drop(socket.send_to(bytes, to)),
+            Self::Tcp(stream) => {
+                let stream = lock(stream);
+                // After a part of a message, the client could not find the next one.
+                if write_message(&stream, bytes).is_err() {
+                    let _ = stream.shutdown(Shutdown::Both);
+                }
+            }
+        }
+    }
+}
+
+impl Server {
+    /// Returns a server that has neither sockets nor records yet.
+    pub(crate) fn start(zones: Vec<String>) -> io::Result<Arc<Self>> {
+        let (updates, receiver) = channel();
+        let server = Arc::new(Self {
+            zones,
+            records: RwLock::default(),
+            updates,
+            bound: Mutex::default(),
+            error: Mutex::default(),
+            forwarder: Forwarder::default(),
+            connections: Slots::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX),
+            forwarded: Slots::new(FORWARDED_MAX, FORWARDED_PER_CLIENT_MAX),
+        });
+        let shared = Arc::clone(&server);
+        thread::Builder::new().name("dns-records".to_owned()).spawn(move || shared.build_records(&receiver))?;
+        Ok(server)
+    }
+
+    /// Turns the latest inventory into records, for as long as the service runs.
+    fn build_records(&self, updates: &Receiver<Inventory>) {
+        while let Ok(first) = updates.recv() {
+            let began = Instant::now();
+            let (nodes, Catalog { member, profiles }) = updates.try_iter().last().unwrap_or(first);
+            let hosts = hosts(nodes.iter().map(Arc::as_ref), &profiles);
+            let records = Records::new(&hosts, &self.zones, &member, &profiles);
+            // Freeing the previous records takes long, so it must not happen under the lock.
+            let previous = write(&self.records).replace(records);
+            drop(previous);
+            // In a mass boot, the inventory changes all the time. This limits the cost to half a CPU.
+            sleep(began.elapsed());
+        }
+    }
+
+    /// Replaces the inventory. Queries are answered from the previous one until its records are ready.
+    pub(crate) fn update(&self, nodes: Vec<Arc<BootNode>>, catalog: Catalog) {
+        let _ = self.updates.send((nodes, catalog));
+    }
+
+    /// Returns what the other members must know. An address whose port is taken is left out, so that no node gets it.
+    pub(crate) fn description(&self, service: &Service) -> NameServer {
+        let mut addresses = addresses_of(service);
+        addresses.retain(|address| lock(&self.bound).contains(address));
+        NameServer { addresses, zones: self.zones.clone() }
+    }
+
+    /// Returns why it does not listen on all of its addresses.
+    pub(crate) fn error(&self) -> Option<String> {
+        lock(&self.error).clone()
+    }
+
+    /// Listens on the addresses that have no sockets yet, and reads the machine's resolvers again.
+    pub(crate) fn follow_machine(self: &Arc<Self>, service: &Arc<Service>) {
+        let addresses = addresses_of(service);
+        let mut error = addresses.is_empty().then(|| "it has no address in a boot network".to_owned());
+        for address in addresses {
+            if lock(&self.bound).contains(&address) {
+                continue;
+            }
+            match self.listen(service, address) {
+                Ok(()) => {
+                    eprintln!("serving DNS on {address}");
+                    lock(&self.bound).push(address);
+                }
+                Err(cause) => error = Some(about(&format!("port {PORT} of {address}"), &cause).to_string()),
+            }
+        }
+        self.forwarder.reload(&lock(&self.bound).clone());
+
+        let previous = std::mem::replace(&mut *lock(&self.error), error.clone());
+        if let Some(cause) = &error
+            && error != previous
+        {
+            eprintln!("cannot serve DNS: {cause}");
+        }
+    }
+
+    fn listen(self: &Arc<Self>, service: &Arc<Service>, address: Ipv4Addr) -> io::Result<()> {
+        let socket = Arc::new(UdpSocket::bind((address, PORT))?);
+        SockRef::from(&*socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+        let listener = TcpListener::bind((address, PORT))?;
+
+        let server = Arc::clone(self);
+        service.spawn("dns-udp", move |service| {
+            let channel = Channel::Udp(Arc::clone(&socket));
+            let mut buffer = [0; QUERY_BYTES_MAX];
+            loop {
+                if let Ok((length, SocketAddr::V4(sender))) = socket.recv_from(&mut buffer) {
+                    server.on_packet(service, &buffer[..length], sender, &channel);
+                }
+            }
+        })?;
+        let server = Arc::clone(self);
+        service.spawn("dns-tcp", move |service| {
+            loop {
+                match listener.accept() {
+                    Ok((stream, SocketAddr::V4(sender))) => server.on_connection(service, stream, sender),
+                    _ => sleep(ACCEPT_AGAIN_AFTER),
+                }
+            }
+        })
+    }
+
+    fn on_connection(self: &Arc<Self>, service: &Arc<Service>, stream: TcpStream, sender: SocketAddrV4) {
+        let Some(slot) = self.connections.take(*sender.ip()) else {
+            return service.counters.count("dns", Outcome::Rejected);
+        };
+        let server = Arc::clone(self);
+        // Without a thread, the connection is closed, and the client asks another member.
+        let _ = service.spawn("dns-tcp", move |service| {
+            let _ = server.serve_connection(service, &stream, sender);
+            drop(slot);
+        });
+    }
+
+    /// Answers queries until the connection ends or fails.
+    fn serve_connection(
+        self: &Arc<Self>,
+        service: &Arc<Service>,
+        stream: &TcpStream,
+        sender: SocketAddrV4,
+    ) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        stream.set_write_timeout(Some(IDLE_MAX))?;
+        let channel = Channel::Tcp(Arc::new(Mutex::new(stream.try_clone()?)));
+        loop {
+            let bytes = read_message(stream, QUERY_BYTES_MAX, Instant::now() + IDLE_MAX)?;
+            self.on_packet(service, &bytes, sender, &channel);
+        }
+    }
+
+    fn on_packet(self: &Arc<Self>, service: &Arc<Service>, bytes: &[u8], sender: SocketAddrV4, channel: &Channel) {
+        let client = Client {
+            transport: if matches!(channel, Channel::Udp(_)) { Transport::Udp } else { Transport::Tcp },
+            is_in_boot_network: network_of(&service.options.networks, *sender.ip()).is_some(),
+        };
+        let decision = decide(bytes, client, read(&self.records).as_ref());
+        let outcome = match decision {
+            Decision::Respond(response, outcome) => {
+                channel.send(&response, sender);
+                outcome
+            }
+            Decision::Forward(query) if self.forward(service, bytes, &query, client, sender, channel) => {
+                Outcome::Forwarded
+            }
+            Decision::Forward(query) => {
+                channel.send(&error_response(&query, client, ResponseCode::ServFail), sender);
+                Outcome::Rejected
+            }
+            Decision::Ignore => Outcome::Malformed,
+        };
+        service.counters.count("dns", outcome);
+    }
+
+    /// Starts to forward a query. Returns false if it has come back in a loop, or if a limit is reached.
+    fn forward(
+        self: &Arc<Self>,
+        service: &Arc<Service>,
+        bytes: &[u8],
+        query: &Message,
+        client: Client,
+        sender: SocketAddrV4,
+        channel: &Channel,
+    ) -> bool {
+        // Members may list each other as their resolvers. From a node, the same query is only a retransmission.
+        if self.forwarder.is_pending(bytes) && is_member(service, *sender.ip()) {
+            return false;
+        }
+        let Some(slot) = self.forwarded.take(*sender.ip()) else { return false };
+
+        let server = Arc::clone(self);
+        let (bytes, query, channel) = (bytes.to_vec(), query.clone(), channel.clone());
+        let relay = move |_: &Arc<Service>| {
+            channel.send(&server.forwarder.resolve(&bytes, &query, client), sender);
+            drop(slot);
+        };
+        service.spawn("dns-forward", relay).is_ok()
+    }
+}
+
+/// Returns the addresses of this machine in the boot networks.
+fn addresses_of(service: &Service) -> Vec<Ipv4Addr> {
+    read(&service.addresses).iter().filter(|local| local.network.is_some()).map(|local| local.address).collect()
+}
+
+fn is_member(service: &Service, address: Ipv4Addr) -> bool {
+    let catalog = read(&service.catalog);
+    let mut published = catalog.iter().flat_map(|catalog| catalog.profiles.servers.values().flatten());
+    published.any(|server| server.ip() == IpAddr::V4(address))
+}
