@@ -222,7 +222,7 @@ impl<'a> Request<'a> {
     pub(crate) fn answer_from_pool(&self, link: Link, address: Ipv4Addr) -> Option<Reply> {
         let mut options = vec![
             (code::LEASE_TIME, TEMPORARY_LEASE_SECONDS.to_be_bytes().to_vec()),
-            (code::NETMASK, link.network.netmask.octets().to_vec()),
+            (code::NETMASK, link.network.netmask().octets().to_vec()),
         ];
         // A relay is the router of its network, but with link selection it may name only the network's address.
         let is_relayed = !self.packet.relay_agent_ip().is_unspecified();
@@ -371,7 +371,7 @@ fn network_options(link: Link, node: &BootNode, interface: &BootInterface) -> Op
     let is_domain = node.domain.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
     let domain = if is_domain && !node.domain.is_empty() { &node.domain } else { own_domain };
     vec![
-        (code::NETMASK, octets(&[interface.netmask.unwrap_or(link.network.netmask)])),
+        (code::NETMASK, octets(&[interface.netmask.unwrap_or(link.network.netmask())])),
         (code::ROUTER, octets(interface.gateway.as_slice())),
         (code::DNS, octets(node.dns_for(interface))),
         (code::NTP, octets(&node.ntp)),

@@ -4,34 +4,37 @@ use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::str::FromStr;
 use std::{fmt, io};
 
-/// An IPv4 network.
+use ipnet::Ipv4Net;
+
+/// An IPv4 network. Unlike an [`Ipv4Net`], it has no host bits, so equal networks compare equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Network {
-    first: Ipv4Addr,
-    pub(crate) netmask: Ipv4Addr,
-}
+pub struct Network(Ipv4Net);
 
 impl Network {
-    /// Returns the network of an address with a netmask.
-    pub(crate) fn around(address: Ipv4Addr, netmask: Ipv4Addr) -> Self {
-        Self { first: address & netmask, netmask }
+    /// Returns the network of an address with a netmask; none if the ones of the netmask are not contiguous.
+    pub(crate) fn around(address: Ipv4Addr, netmask: Ipv4Addr) -> Option<Self> {
+        Ipv4Net::with_netmask(address, netmask).ok().map(|network| Self(network.trunc()))
+    }
+
+    pub(crate) fn netmask(self) -> Ipv4Addr {
+        self.0.netmask()
     }
 
     /// Returns whether an address is in it.
     pub fn contains(self, address: Ipv4Addr) -> bool {
-        address & self.netmask == self.first
+        self.0.contains(&address)
     }
 
     /// Returns whether an address is in the network, and is neither the network address nor the broadcast address.
     pub fn has_host(self, address: Ipv4Addr) -> bool {
-        let is_point_to_point = self.netmask.to_bits().count_ones() > 30;
-        self.contains(address) && (is_point_to_point || ![self.first, self.first | !self.netmask].contains(&address))
+        let is_point_to_point = self.0.prefix_len() > 30;
+        self.contains(address) && (is_point_to_point || ![self.0.network(), self.0.broadcast()].contains(&address))
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.netmask.to_bits().count_ones())
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -39,15 +42,8 @@ impl FromStr for Network {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not an IPv4 network such as 10.0.0.0/24");
-        let (address, bits) = text.trim().split_once('/').ok_or_else(wrong)?;
-        match (address.parse::<Ipv4Addr>(), bits.parse::<u32>()) {
-            (Ok(address), Ok(bits @ 0..=32)) => {
-                let netmask = Ipv4Addr::from_bits(!u32::MAX.checked_shr(bits).unwrap_or(0));
-                Ok(Self { first: address & netmask, netmask })
-            }
-            _ => Err(wrong()),
-        }
+        let network = text.trim().parse().map(|network: Ipv4Net| Self(network.trunc()));
+        network.map_err(|_| format!("{text:?} is not an IPv4 network such as 10.0.0.0/24"))
     }
 }
 

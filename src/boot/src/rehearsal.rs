@@ -109,13 +109,13 @@ impl Machine {
     }
 
     /// Returns the netmask of its network.
-    pub const fn netmask(&self) -> Ipv4Addr {
-        self.network.netmask
+    pub fn netmask(&self) -> Ipv4Addr {
+        self.network.netmask()
     }
 
     /// Returns three free addresses of its network.
     pub fn spare_addresses(&self) -> [Ipv4Addr; 3] {
-        let broadcast = (self.address | !self.network.netmask).to_bits();
+        let broadcast = (self.address | !self.network.netmask()).to_bits();
         let mut spare = (1..).map(|back| Ipv4Addr::from_bits(broadcast - back)).filter(|it| *it != self.address);
         [(); 3].map(|()| spare.next().expect("the range has no end"))
     }

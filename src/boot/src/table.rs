@@ -133,7 +133,7 @@ impl Table {
         let best = usable.min_by_key(|it| (it.address.is_none(), !it.bootable, it.vlan.is_some()));
         let interface = best.ok_or("the request came from another network than that of its address")?;
         let Some(address) = interface.address else { return Ok((node, interface)) };
-        let offered = interface.netmask.map_or(network, |netmask| Network::around(address, netmask));
+        let offered = interface.netmask.and_then(|netmask| Network::around(address, netmask)).unwrap_or(network);
         if !network.has_host(address) || !offered.has_host(address) {
             return Err("its address is that of the network, or its broadcast address");
         }

@@ -97,7 +97,7 @@ fn grub_variables(request: &NodeRequest<'_>) -> String {
     let (client, table) = (request.client, read(&request.service.table));
     let interface = table.identify(client).and_then(|node| node.interfaces.iter().find(|it| it.is_client(client)));
     let network = network_of(&request.service.options.networks, client.address);
-    let netmask = interface.and_then(|it| it.netmask).or(network.map(|network| network.netmask));
+    let netmask = interface.and_then(|it| it.netmask).or(network.map(|network| network.netmask()));
     let [netmask, gateway] =
         [netmask, interface.and_then(|it| it.gateway)].map(|it| it.unwrap_or(Ipv4Addr::UNSPECIFIED));
     format!("set mac=$net_default_mac\nset address={}\nset netmask={netmask}\nset gateway={gateway}\n", client.address)

@@ -60,7 +60,7 @@ fn script(service: &Service, node: &BootNode) -> Option<String> {
     commands.extend(interface.vlan.map(|id| format!("vcreate --tag {id} ${{c}} ; set c ${{c}}-{id} ; set vlan {id}")));
     let settings: [(_, Option<Ipv4Addr>); 4] = [
         ("ip", Some(address)),
-        ("netmask", Some(interface.netmask.unwrap_or(network.netmask))),
+        ("netmask", Some(interface.netmask.unwrap_or(network.netmask()))),
         ("gateway", interface.gateway),
         ("dns", node.dns_for(interface).first().copied()),
     ];
