@@ -11,16 +11,16 @@ use collective_api::text::fold_for_people;
 use collective_config::Profile;
 use collective_types::name::NodeName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_with::{As, DeserializeAs, SerializeAs};
 use toml::Value;
 
 pub(crate) use self::active::Active;
 use crate::member::name;
-use crate::notation::form::{As, First, Form};
 use crate::notation::place::Place;
 pub(crate) use crate::notation::units::{MS, SECOND};
 use crate::notation::units::{duration_to_text, permille_to_text};
 use crate::notation::values::{
-    Group, Member, Ms, Nanos, NodeNames, Share, Sides, SignedMs, SomeMs, Within, allowed, distinct, tag, texts,
+    First, Group, Member, Ms, Nanos, NodeNames, Share, Sides, SignedMs, SomeMs, Within, allowed, distinct, tag, texts,
 };
 
 /// The kinds of fault, named by their keys in scenario files. Members are numbered in the order in which they joined.
@@ -354,8 +354,8 @@ texts! {
 /// The kinds of faults that a seed may draw: a list, or all.
 pub(crate) struct Drawn;
 
-impl Form<Vec<&'static str>> for Drawn {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<&'static str>, D::Error> {
+impl<'de> DeserializeAs<'de, Vec<&'static str>> for Drawn {
+    fn deserialize_as<D: Deserializer<'de>>(from: D) -> Result<Vec<&'static str>, D::Error> {
         let all: Vec<_> = words().filter(|word| *word != FORBIDDEN).collect();
         let kinds = match Value::deserialize(from)? {
             Value::String(text) if text == "all" => return Ok(all),
@@ -368,8 +368,10 @@ impl Form<Vec<&'static str>> for Drawn {
         };
         kinds.iter().map(known).collect()
     }
+}
 
-    fn write<S: Serializer>(kinds: &Vec<&'static str>, to: S) -> Result<S::Ok, S::Error> {
+impl SerializeAs<Vec<&'static str>> for Drawn {
+    fn serialize_as<S: Serializer>(kinds: &Vec<&'static str>, to: S) -> Result<S::Ok, S::Error> {
         kinds.serialize(to)
     }
 }

@@ -13,6 +13,7 @@ use collective_types::planted::PlantedBug;
 use collective_types::roster::{Role, Timing};
 use collective_types::text::decode;
 use serde::{Deserialize, Serialize};
+use serde_with::As;
 
 use crate::check::Rule;
 use crate::fault::plan::{Random, plan};
@@ -20,7 +21,6 @@ use crate::fault::{Fault, MS};
 use crate::level::Level;
 use crate::member::name;
 use crate::mix::Mix;
-use crate::notation::form::As;
 pub(crate) use crate::notation::names::Members;
 use crate::notation::units;
 use crate::notation::values::{

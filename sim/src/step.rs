@@ -11,10 +11,10 @@ use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
+use serde_with::As;
 use toml::Value;
 
 use crate::member::name;
-use crate::notation::form::As;
 use crate::notation::place::Place;
 use crate::notation::values::{Group, Member, Ms, NodeNames, Within, allowed, tag, texts};
 use crate::outcome::Outcome;

@@ -7,11 +7,11 @@ use collective_db::ChangeId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
+use serde_with::As;
 
 use crate::check::Rule;
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
-use crate::notation::form::As;
 use crate::notation::values::Ms;
 use crate::outcome::Outcome;
 use crate::runner::fates::Loss;

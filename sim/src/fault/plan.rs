@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use collective_config::Profile;
 use serde::{Deserialize, Serialize};
+use serde_with::As;
 
 use super::{Drawn, FORBIDDEN, Fate, Fault, Kind, MS, SECOND, damage, words};
 use crate::mix::{Mix, Purpose};
-use crate::notation::form::As;
 use crate::notation::values::Counts;
 
 /// How long before the start of a clone no other fault may be active, so that delayed traffic has arrived.

@@ -1,6 +1,7 @@
 //! The formats of values in scenarios. Each is a type, used as in `#[serde(with = "As::<Ms>")]`.
 
 use std::fmt;
+use std::marker::PhantomData;
 
 use collective_api::text::fold_for_people;
 use collective_nodes::noderange;
@@ -8,9 +9,10 @@ use collective_types::name::NodeName;
 use collective_types::planted::PlantedBug;
 use serde::de::{Error, SeqAccess, Unexpected, Visitor};
 use serde::{Deserializer, Serialize, Serializer};
+use serde_with::de::DeserializeAsWrap;
+use serde_with::{As, DeserializeAs, SerializeAs};
 use toml::Value;
 
-use super::form::{Form, Item};
 use super::names;
 use super::units::{MS, duration, duration_to_text, permille, permille_to_text};
 
@@ -41,12 +43,14 @@ macro_rules! texts {
         $(#[$doc])*
         pub(crate) struct $name;
 
-        impl $crate::notation::form::Form<$type> for $name {
-            fn read<'de, D: serde::Deserializer<'de>>(from: D) -> Result<$type, D::Error> {
+        impl<'de> serde_with::DeserializeAs<'de, $type> for $name {
+            fn deserialize_as<D: serde::Deserializer<'de>>(from: D) -> Result<$type, D::Error> {
                 from.deserialize_str($crate::notation::values::Text { allowed: $allowed, read: $read })
             }
+        }
 
-            fn write<S: serde::Serializer>(value: &$type, to: S) -> Result<S::Ok, S::Error> {
+        impl serde_with::SerializeAs<$type> for $name {
+            fn serialize_as<S: serde::Serializer>(value: &$type, to: S) -> Result<S::Ok, S::Error> {
                 let write: fn(&$type) -> String = $write;
                 to.serialize_str(&write(value))
             }
@@ -139,8 +143,8 @@ pub(crate) fn node_names(range: &str) -> Result<Vec<NodeName>, String> {
 /// An integer within a range.
 pub(crate) struct Within<const LOW: i64, const HIGH: i64>;
 
-impl<const LOW: i64, const HIGH: i64, T: TryFrom<i64> + Serialize> Form<T> for Within<LOW, HIGH> {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
+impl<'de, const LOW: i64, const HIGH: i64, T: TryFrom<i64>> DeserializeAs<'de, T> for Within<LOW, HIGH> {
+    fn deserialize_as<D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
         struct Number<const LOW: i64, const HIGH: i64>;
         impl<const LOW: i64, const HIGH: i64> Visitor<'_> for Number<LOW, HIGH> {
             type Value = i64;
@@ -157,8 +161,10 @@ impl<const LOW: i64, const HIGH: i64, T: TryFrom<i64> + Serialize> Form<T> for W
         let number = from.deserialize_i64(Number::<LOW, HIGH>)?;
         T::try_from(number).map_err(|_| D::Error::custom("the number is too large"))
     }
+}
 
-    fn write<S: Serializer>(number: &T, to: S) -> Result<S::Ok, S::Error> {
+impl<const LOW: i64, const HIGH: i64, T: Serialize> SerializeAs<T> for Within<LOW, HIGH> {
+    fn serialize_as<S: Serializer>(number: &T, to: S) -> Result<S::Ok, S::Error> {
         number.serialize(to)
     }
 }
@@ -166,12 +172,14 @@ impl<const LOW: i64, const HIGH: i64, T: TryFrom<i64> + Serialize> Form<T> for W
 /// Members: a list, a single one, or all.
 pub(crate) struct Group;
 
-impl Form<Vec<usize>> for Group {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<usize>, D::Error> {
+impl<'de> DeserializeAs<'de, Vec<usize>> for Group {
+    fn deserialize_as<D: Deserializer<'de>>(from: D) -> Result<Vec<usize>, D::Error> {
         from.deserialize_any(Self)
     }
+}
 
-    fn write<S: Serializer>(members: &Vec<usize>, to: S) -> Result<S::Ok, S::Error> {
+impl SerializeAs<Vec<usize>> for Group {
+    fn serialize_as<S: Serializer>(members: &Vec<usize>, to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(members.iter().map(|member| names::name(*member)))
     }
 }
@@ -192,8 +200,8 @@ impl<'de> Visitor<'de> for Group {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Vec<usize>, A::Error> {
         let mut members = Vec::new();
-        while let Some(member) = list.next_element::<Item<usize, Member>>()? {
-            members.push(member.0);
+        while let Some(member) = list.next_element::<DeserializeAsWrap<usize, Member>>()? {
+            members.push(member.into_inner());
         }
         distinct(&members).map_err(A::Error::custom)?;
         Ok(members)
@@ -203,15 +211,17 @@ impl<'de> Visitor<'de> for Group {
 /// Groups of members without overlap.
 pub(crate) struct Sides;
 
-impl Form<Vec<Vec<usize>>> for Sides {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<usize>>, D::Error> {
-        let sides = Vec::<Group>::read(from)?;
+impl<'de> DeserializeAs<'de, Vec<Vec<usize>>> for Sides {
+    fn deserialize_as<D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<usize>>, D::Error> {
+        let sides = As::<Vec<Group>>::deserialize(from)?;
         distinct(&sides.concat()).map_err(D::Error::custom)?;
         Ok(sides)
     }
+}
 
-    fn write<S: Serializer>(sides: &Vec<Vec<usize>>, to: S) -> Result<S::Ok, S::Error> {
-        Vec::<Group>::write(sides, to)
+impl SerializeAs<Vec<Vec<usize>>> for Sides {
+    fn serialize_as<S: Serializer>(sides: &Vec<Vec<usize>>, to: S) -> Result<S::Ok, S::Error> {
+        As::<Vec<Group>>::serialize(sides, to)
     }
 }
 
@@ -224,19 +234,21 @@ pub(crate) fn distinct(members: &[usize]) -> Result<(), String> {
 /// The candidates of the nodes: a list for each node in turn, of members that join before any fault.
 pub(crate) struct Candidates;
 
-impl Form<Vec<Vec<usize>>> for Candidates {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<usize>>, D::Error> {
+impl<'de> DeserializeAs<'de, Vec<Vec<usize>>> for Candidates {
+    fn deserialize_as<D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<usize>>, D::Error> {
         let machines = names::limit(names::counts().0);
-        let lists = Vec::<Group>::read(from)?;
+        let lists = As::<Vec<Group>>::deserialize(from)?;
         names::limit(machines);
         if lists.iter().any(Vec::is_empty) {
             return Err(D::Error::custom("each list of `candidates` must name somebody"));
         }
         Ok(lists)
     }
+}
 
-    fn write<S: Serializer>(lists: &Vec<Vec<usize>>, to: S) -> Result<S::Ok, S::Error> {
-        Vec::<Group>::write(lists, to)
+impl SerializeAs<Vec<Vec<usize>>> for Candidates {
+    fn serialize_as<S: Serializer>(lists: &Vec<Vec<usize>>, to: S) -> Result<S::Ok, S::Error> {
+        As::<Vec<Group>>::serialize(lists, to)
     }
 }
 
@@ -246,5 +258,25 @@ pub(crate) fn tag(variant: &impl Serialize) -> String {
         Ok(Value::String(word)) => word,
         Ok(Value::Table(variant)) => variant.into_iter().next().map(|(word, _)| word).unwrap_or_default(),
         _ => String::new(),
+    }
+}
+
+/// The functions for an enum variant of which only the first field is written under its key. The second field has a key
+/// of its own.
+pub(crate) struct First<F>(PhantomData<F>);
+
+impl<F> First<F> {
+    pub(crate) fn deserialize<'de, T, U: Default, D: Deserializer<'de>>(from: D) -> Result<(T, U), D::Error>
+    where
+        F: DeserializeAs<'de, T>,
+    {
+        Ok((F::deserialize_as(from)?, U::default()))
+    }
+
+    pub(crate) fn serialize<T, U, S: Serializer>(first: &T, _: &U, to: S) -> Result<S::Ok, S::Error>
+    where
+        F: SerializeAs<T>,
+    {
+        F::serialize_as(first, to)
     }
 }

@@ -7,11 +7,11 @@ use collective_api::{Request, Target};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
+use serde_with::As;
 
 use super::Scenario;
 use crate::fault::Kind;
 use crate::member::name;
-use crate::notation::form::As;
 use crate::notation::values::{Group, Member, NodeNames, node_names, tag};
 use crate::step::{Check, What, define_groups, edit, named, set};
 use crate::trace::FEW_NODES;
