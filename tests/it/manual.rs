@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use collective_api::{Check, ErrorCode, EventKind};
-use collective_config::{Config, FullConfig, Layer};
+use collective_config::{Config, KEYS, Layer};
 use collective_nodes::schema::{DEFINITIONS, Effect, Values};
 
 use super::test_member::collective;
@@ -51,8 +51,8 @@ fn the_reference_lists_all_attributes() {
 #[test]
 fn the_reference_lists_all_configuration_keys_with_their_defaults() {
     let page = read("docs/reference/configuration.md");
-    let defaults = serde_json::to_value(FullConfig::from(Config::from(Layer::default()))).expect("plain data");
-    for key in FullConfig::KEYS {
+    let defaults = serde_json::to_value(Config::from(Layer::default())).expect("plain data");
+    for key in KEYS {
         let start = format!("| `{key}` | ");
         let row = page.lines().find(|line| line.starts_with(&start)).unwrap_or_else(|| panic!("{key} is missing"));
         let shown = row[start.len()..].split(" |").next().unwrap_or_default();

@@ -46,7 +46,7 @@ impl Simulated {
             seeds: has_token.then(|| seeds.collect()),
             token_file: has_token.then(|| "token".into()),
             name: MemberName::new(&name(member)).ok(),
-            listen: Some(state.listen(member)),
+            listen: Some(vec![state.listen(member)]),
             advertise: state.has_names.then(|| name(member)),
             profile: Some(self.profile),
             ..Layer::default()

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use super::QUIC_PORT;
 
@@ -31,7 +31,7 @@ const CONFLUENT_PORT: u16 = 4005;
 
 /// The address of Confluent's HTTP API. It is a loopback address, because clients send their tokens without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ConfluentAddress(pub(super) SocketAddr);
+pub struct ConfluentAddress(pub(super) SocketAddr);
 
 impl FromStr for ConfluentAddress {
     type Err = String;
@@ -100,13 +100,16 @@ pub(super) fn check_list(listed: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, Str
 }
 
 /// Deserializes the addresses to listen on: a text with commas, or a list.
-pub(super) fn deserialize_list<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<SocketAddr>, D::Error> {
-    parse_list(&deserialize_entries(value)?.unwrap_or_default()).map_err(D::Error::custom)
+pub(super) fn deserialize_list<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Vec<SocketAddr>>, D::Error> {
+    parse_list(&deserialize_entries(value)?.unwrap_or_default()).map(Some).map_err(D::Error::custom)
 }
 
-/// Deserializes the first of the addresses to listen on.
-pub(super) fn deserialize_first<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketAddr>, D::Error> {
-    Ok(deserialize_list(value)?.first().copied())
+/// Serializes the addresses to listen on: a single one as a text, and several as a list.
+pub(super) fn serialize_list<S: Serializer>(addresses: &[SocketAddr], to: S) -> Result<S::Ok, S::Error> {
+    match addresses {
+        [only] => only.serialize(to),
+        several => several.serialize(to),
+    }
 }
 
 /// Deserializes an address from a configuration file.

@@ -2,15 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 
 use collective_types::text::decode;
 use rustix::fs::{OFlags, fcntl_setfl};
-use serde::Deserialize;
 
-use super::{ConfigError, FullLayer, address};
+use super::{ConfigError, Layer};
 
 /// The maximum size of a file in bytes. A real one has a few thousand.
 const BYTES_MAX: u64 = 1 << 20;
@@ -20,7 +18,7 @@ const BYTES_MAX: u64 = 1 << 20;
 /// # Errors
 /// [`ConfigError::Read`] when the file cannot be read or is not a configuration file; otherwise [`ConfigError::Parse`]
 /// with the position.
-pub(super) fn read(path: &Path) -> Result<FullLayer, ConfigError> {
+pub(super) fn read(path: &Path) -> Result<Layer, ConfigError> {
     let refuse = |reason: String| ConfigError::Read { path: path.to_owned(), reason };
     let bytes = read_bytes(path).map_err(|error| {
         refuse(match error.kind() {
@@ -37,7 +35,7 @@ pub(super) fn read(path: &Path) -> Result<FullLayer, ConfigError> {
         column: 1,
         message: error.cause(),
     })?;
-    parse(&text).map_err(|error| {
+    toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let (line, column) = place(before);
         let message = match text.lines().nth(line - 1).and_then(without_quotes) {
@@ -49,17 +47,6 @@ pub(super) fn read(path: &Path) -> Result<FullLayer, ConfigError> {
         };
         ConfigError::Parse { path: path.to_owned(), line, column, message }
     })
-}
-
-/// Parses the text of a file. The key `listen` fills two fields of the layer, so it is read separately.
-fn parse(text: &str) -> Result<FullLayer, toml::de::Error> {
-    #[derive(Deserialize)]
-    struct Listen {
-        #[serde(default, deserialize_with = "address::deserialize_list")]
-        listen: Vec<SocketAddr>,
-    }
-    let layer: FullLayer = toml::from_str(text)?;
-    Ok(layer.listening_on(&toml::from_str::<Listen>(text)?.listen))
 }
 
 /// Returns the key and the value of a line whose text value lacks quotes, such as `log = info`.
@@ -147,7 +134,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("writable");
         assert!(read(folder.path()).expect_err("wrong").to_string().ends_with("it is a directory; specify a file"));
         assert!(read(Path::new("/dev/zero")).expect_err("wrong").to_string().contains("limit of 1 MiB"));
-        assert_eq!(read(Path::new("/dev/null")).expect("empty"), FullLayer::default());
+        assert_eq!(read(Path::new("/dev/null")).expect("empty"), Layer::default());
     }
 
     #[test]

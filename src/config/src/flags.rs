@@ -6,10 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use collective_types::name::MemberName;
 
-use crate::{
-    Config, ConfigError, Environment, FullConfig, FullLayer, Layer, LogFilter, Origins, Overrides, Profile, address,
-    flag_of,
-};
+use crate::{Config, ConfigError, Environment, Layer, LogFilter, Origins, Overrides, Profile, address, flag_of};
 
 /// The flags of `collectived`.
 #[derive(Clone, Debug, Default, Args)]
@@ -20,12 +17,9 @@ pub struct DaemonArgs {
     /// Name of this member [default: the host name]
     #[arg(long)]
     pub name: Option<MemberName>,
-    /// The address to listen on, for programs that build the arguments themselves.
-    #[arg(skip)]
-    pub listen: Option<SocketAddr>,
     /// UDP addresses to listen on, separated by commas; port 0 lets the system choose
-    #[arg(long = "listen", value_name = "ADDR", value_delimiter = ',', value_parser = address::parse)]
-    pub listen_on: Vec<SocketAddr>,
+    #[arg(long, value_name = "ADDR", value_delimiter = ',', value_parser = address::parse)]
+    pub listen: Vec<SocketAddr>,
     /// Addresses, host names or networks at which other members reach this one, separated by commas
     #[arg(long, value_name = "ADDR")]
     pub advertise: Option<String>,
@@ -73,19 +67,17 @@ impl DaemonArgs {
     /// # Errors
     /// As [`Config::load`].
     pub fn load(self, environment: Environment) -> Result<(Config, Origins), ConfigError> {
-        self.load_full(environment).map(|(config, origins)| (config.base, origins))
-    }
-
-    /// Like [`Self::load`], with all keys.
-    ///
-    /// # Errors
-    /// As [`Config::load`].
-    pub fn load_full(self, environment: Environment) -> Result<(FullConfig, Origins), ConfigError> {
         let file = self.config.or_else(|| environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
+        let value = self.listen.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let listen = address::check_list(self.listen).map_err(|message| ConfigError::Value {
+            origin: flag_of("listen"),
+            value,
+            message,
+        })?;
+
         let flags = Layer {
             name: self.name,
-            listen: self.listen,
-            listen_also: Vec::new(),
+            listen: (!listen.is_empty()).then_some(listen),
             advertise: self.advertise,
             seeds: self.seeds,
             state_dir: self.state_dir,
@@ -101,14 +93,7 @@ impl DaemonArgs {
             volunteer: self.no_volunteer.then_some(false),
             ..Layer::default()
         };
-        let value = self.listen_on.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let listen = address::check_list(self.listen_on).map_err(|message| ConfigError::Value {
-            origin: flag_of("listen"),
-            value,
-            message,
-        })?;
-        let flags = FullLayer::from(flags).listening_on(&listen).into();
-        FullConfig::load(file.as_deref(), Overrides { flags, environment })
+        Config::load(file.as_deref(), Overrides { flags, environment })
     }
 }
 

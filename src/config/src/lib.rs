@@ -10,7 +10,6 @@ mod allocator;
 mod boot;
 mod file;
 mod flags;
-mod full;
 mod host;
 mod levels;
 
@@ -24,10 +23,9 @@ use collective_types::name::MemberName;
 use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
-use address::ConfluentAddress;
+pub use address::ConfluentAddress;
 pub use allocator::tune_system_allocator;
 pub use flags::DaemonArgs;
-pub use full::FullConfig;
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 
@@ -168,6 +166,12 @@ impl FromText for SocketAddr {
     }
 }
 
+impl FromText for Vec<SocketAddr> {
+    fn from_text(text: &str) -> Result<Self, String> {
+        address::parse_list(text)
+    }
+}
+
 impl FromText for Vec<String> {
     fn from_text(text: &str) -> Result<Self, String> {
         Ok(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect())
@@ -189,60 +193,20 @@ impl FromText for Vec<SetupItem> {
     }
 }
 
-/// Defines the keys once, and generates the layers, in which any key may be missing, and the code that merges them.
-///
-/// [`Layer`] and [`Config`] cannot get new fields without breaking programs, so new keys follow the word `@added`,
-/// and become fields of [`FullConfig`].
+/// Defines the keys once, and generates the layer, in which any key may be missing, and the code that merges layers.
 macro_rules! keys {
-    (
-        $($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*
-        @added
-        $($(#[$added_doc:meta])* $added:ident: $added_type:ty, $added_variable:literal;)*
-    ) => {
+    ($($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*) => {
+        /// All keys, in the order in which they are shown.
+        pub const KEYS: &[&str] = &[$(stringify!($key)),*];
+
         /// One layer of configuration: the keys that it sets.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub struct Layer {
             $($(#[$doc])* pub $key: Option<$type>,)*
-            /// The addresses of `listen` after the first.
-            #[serde(skip)]
-            pub listen_also: Vec<SocketAddr>,
         }
 
-        impl From<Layer> for FullLayer {
-            fn from(layer: Layer) -> Self {
-                Self { $($key: layer.$key,)* $($added: None,)* listen_also: layer.listen_also }
-            }
-        }
-
-        impl From<FullLayer> for Layer {
-            fn from(layer: FullLayer) -> Self {
-                Self { $($key: layer.$key,)* listen_also: layer.listen_also }
-            }
-        }
-
-        /// The keys of [`Config`], in the order in which they are shown.
-        pub const KEYS: &[&str] = &[$(stringify!($key)),*];
-
-        full_layer! {
-            $($(#[$doc])* $key: $type, $variable;)*
-            $($(#[$added_doc])* $added: $added_type, $added_variable;)*
-        }
-    };
-}
-
-/// Generates the layer that has all keys.
-macro_rules! full_layer {
-    ($($(#[$doc:meta])* $key:ident: $type:ty, $variable:literal;)*) => {
-        #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
-        #[serde(deny_unknown_fields)]
-        struct FullLayer {
-            $($(#[$doc])* $key: Option<$type>,)*
-            #[serde(skip)]
-            listen_also: Vec<SocketAddr>,
-        }
-
-        impl FullLayer {
+        impl Layer {
             /// Reads the layer from the environment variables.
             fn from_environment(environment: &Environment) -> Result<Self, ConfigError> {
                 let mut layer = Self::default();
@@ -257,19 +221,11 @@ macro_rules! full_layer {
 
             /// Merges `self` over `below`, and records in `origins` which values came from it.
             fn over(self, below: &mut Self, origins: &mut Origins, origin: impl Fn(&str, &str) -> Origin) {
-                if self.listen.is_some() {
-                    below.listen_also = self.listen_also;
-                }
                 $(if self.$key.is_some() {
                     below.$key = self.$key;
                     origins.insert(stringify!($key), origin(stringify!($key), $variable));
                 })*
             }
-        }
-
-        impl FullConfig {
-            /// All keys, in the order in which they are shown.
-            pub const KEYS: &[&str] = &[$(stringify!($key)),*];
         }
     };
 }
@@ -277,9 +233,9 @@ macro_rules! full_layer {
 keys! {
     /// This member's name.
     name: MemberName, "COLLECTIVE_NAME";
-    /// The UDP address of QUIC, or the first of several.
-    #[serde(default, deserialize_with = "address::deserialize_first")]
-    listen: SocketAddr, "COLLECTIVE_LISTEN";
+    /// The UDP addresses of QUIC.
+    #[serde(default, deserialize_with = "address::deserialize_list")]
+    listen: Vec<SocketAddr>, "COLLECTIVE_LISTEN";
     /// The addresses, names or networks at which other members reach this one.
     #[serde(default, deserialize_with = "address::deserialize_entries")]
     advertise: String, "COLLECTIVE_ADVERTISE";
@@ -326,31 +282,10 @@ keys! {
     boot_dns_zones: Vec<String>, "COLLECTIVE_BOOT_DNS_ZONES";
     /// The parts of the local setup in which this member may differ from the others.
     setup_ignore: Vec<SetupItem>, "COLLECTIVE_SETUP_IGNORE";
-    @added
     /// Whether Confluent's API is served on a socket.
     confluent_socket: bool, "COLLECTIVE_CONFLUENT_SOCKET";
     /// The address at which it is served over HTTP.
     confluent_http: ConfluentAddress, "COLLECTIVE_CONFLUENT_HTTP";
-}
-
-impl FullLayer {
-    /// Sets the addresses to listen on, unless there are none.
-    fn listening_on(self, addresses: &[SocketAddr]) -> Self {
-        match addresses {
-            [first, others @ ..] => Self { listen: Some(*first), listen_also: others.to_vec(), ..self },
-            [] => self,
-        }
-    }
-
-    /// Reads the layer from the environment variables, where `listen` may be a list.
-    fn of_variables(mut environment: Environment) -> Result<Self, ConfigError> {
-        const LISTEN: &str = "COLLECTIVE_LISTEN";
-        let Some(value) = environment.remove(LISTEN) else { return Self::from_environment(&environment) };
-        match address::parse_list(&value) {
-            Ok(addresses) => Ok(Self::from_environment(&environment)?.listening_on(&addresses)),
-            Err(message) => Err(ConfigError::Value { origin: LISTEN.to_owned(), value, message }),
-        }
-    }
 }
 
 /// The configuration in force.
@@ -358,11 +293,9 @@ impl FullLayer {
 pub struct Config {
     /// This member's name. If none, it is derived from the host name; see [`Config::member_name`].
     pub name: Option<MemberName>,
-    /// The UDP address of QUIC, or the first of several; port 0 lets the system choose.
-    pub listen: SocketAddr,
-    /// The addresses of `listen` after the first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub listen_also: Vec<SocketAddr>,
+    /// The UDP addresses of QUIC, of which there is at least one; port 0 lets the system choose.
+    #[serde(serialize_with = "address::serialize_list")]
+    pub listen: Vec<SocketAddr>,
     /// Where other members reach this one: `host`, `host:port` or a network, or several with commas. If none, it is
     /// determined automatically.
     pub advertise: Option<String>,
@@ -409,14 +342,17 @@ pub struct Config {
     pub boot_dns_zones: Vec<String>,
     /// The parts of the local setup in which this member may differ from the others.
     pub setup_ignore: Vec<SetupItem>,
+    /// Whether Confluent's API is served on `confluent.sock` in the runtime directory.
+    pub confluent_socket: bool,
+    /// The loopback address at which Confluent's API is served over HTTP. If none, it is not.
+    pub confluent_http: Option<SocketAddr>,
 }
 
 impl From<Layer> for Config {
     fn from(layer: Layer) -> Self {
         Self {
             name: layer.name,
-            listen: layer.listen.unwrap_or(SocketAddr::from(([0u16; 8], QUIC_PORT))),
-            listen_also: layer.listen_also,
+            listen: layer.listen.unwrap_or_else(|| vec![SocketAddr::from(([0u16; 8], QUIC_PORT))]),
             advertise: layer.advertise,
             seeds: layer.seeds.unwrap_or_default(),
             state_dir: layer.state_dir.unwrap_or_else(|| "/var/lib/collective".into()),
@@ -439,6 +375,8 @@ impl From<Layer> for Config {
             boot_dns: layer.boot_dns.unwrap_or(false),
             boot_dns_zones: layer.boot_dns_zones.unwrap_or_default(),
             setup_ignore: layer.setup_ignore.unwrap_or_default(),
+            confluent_socket: layer.confluent_socket.unwrap_or(false),
+            confluent_http: layer.confluent_http.map(|address| address.0),
         }
     }
 }
@@ -455,25 +393,13 @@ pub struct Overrides {
 impl Config {
     /// Returns each key with its value, as a line of a configuration file. A key without a value is a comment.
     pub fn lines(&self) -> Vec<String> {
-        self.lines_of(KEYS, serde_json::to_value(self).unwrap_or_default())
-    }
-
-    /// Returns the lines for these keys of `all`, which contains this configuration.
-    fn lines_of(&self, keys: &[&str], mut all: serde_json::Value) -> Vec<String> {
         // Strings, numbers, booleans and arrays are the same in JSON and TOML.
-        if !self.listen_also.is_empty() {
-            all["listen"] = self.listen_addresses().map(|address| address.to_string()).collect();
-        }
+        let all = serde_json::to_value(self).unwrap_or_default();
         let line = |key: &&str| match all.get(key).filter(|value| !value.is_null()) {
             Some(value) => format!("{key} = {value}"),
             None => format!("# {key} ="),
         };
-        keys.iter().map(line).collect()
-    }
-
-    /// Returns all UDP addresses to listen on.
-    pub fn listen_addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        std::iter::once(self.listen).chain(self.listen_also.iter().copied())
+        KEYS.iter().map(line).collect()
     }
 
     /// Reads the configuration and merges its layers. A named file must exist; the default one may be missing.
@@ -481,7 +407,15 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] for the first error, with file, line and column.
     pub fn load(path: Option<&Path>, overrides: Overrides) -> Result<(Self, Origins), ConfigError> {
-        FullConfig::load(path, overrides).map(|(config, origins)| (config.base, origins))
+        let mut merged = Layer::default();
+        let mut origins: Origins = KEYS.iter().map(|key| (*key, Origin::Default)).collect();
+        for file in files(path)? {
+            file::read(&file)?.over(&mut merged, &mut origins, |_, _| Origin::File(file.clone()));
+        }
+        let variables = Layer::from_environment(&overrides.environment)?;
+        variables.over(&mut merged, &mut origins, |_, variable| Origin::Variable(variable.to_owned()));
+        overrides.flags.over(&mut merged, &mut origins, |key, _| Origin::Flag(flag_of(key)));
+        Ok((merged.into(), origins))
     }
 
     /// Returns the timing that the configuration sets; none if it leaves `profile` at its default.
@@ -489,12 +423,9 @@ impl Config {
         self.is_profile_set.then(|| self.profile.timing())
     }
 
-    /// Returns the member's name: the configured one, or one derived from the host name. There always is one.
-    ///
-    /// # Errors
-    /// None.
-    pub fn member_name(&self) -> Result<MemberName, ConfigError> {
-        Ok(self.name.clone().unwrap_or_else(|| HostName::of_this_machine().name))
+    /// Returns the member's name: the configured one, or one derived from the host name.
+    pub fn member_name(&self) -> MemberName {
+        self.name.clone().unwrap_or_else(|| HostName::of_this_machine().name)
     }
 }
 
@@ -583,8 +514,8 @@ mod tests {
         let environment = environment.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let (config, origins) = args.load(environment).expect("valid");
 
-        assert_eq!(config.member_name().expect("given").as_str(), "flag");
-        assert_eq!(config.listen.port(), 2);
+        assert_eq!(config.member_name().as_str(), "flag");
+        assert_eq!(config.listen[0].port(), 2);
         assert_eq!(config.seeds, ["a", "b"]);
         assert_eq!((config.log.as_str(), config.profile, config.volunteer), ("debug", Profile::Wan, false));
         assert_eq!(origins["name"], Origin::Flag("--name".into()));
@@ -652,5 +583,44 @@ mod tests {
         let file = write(dir.path(), "collective.toml", "");
         let error = Config::load(Some(&file), Overrides { environment, ..Overrides::default() }).expect_err("wrong");
         assert!(error.to_string().starts_with("invalid COLLECTIVE_VOLUNTEER \"perhaps\""), "{error}");
+    }
+
+    fn load_text(text: &str, variables: &[(&str, &str)]) -> Result<Config, ConfigError> {
+        let dir = tempfile::tempdir().expect("writable");
+        let file = dir.path().join("collective.toml");
+        std::fs::write(&file, text).expect("writable");
+        let environment = variables.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Config::load(Some(&file), Overrides { environment, ..Overrides::default() }).map(|(config, _)| config)
+    }
+
+    #[test]
+    fn the_api_of_confluent_is_off_unless_a_layer_enables_it() {
+        let lines = |config: Config| config.lines()[KEYS.len() - 2..].join("; ");
+        assert_eq!(load_text("", &[]).map(lines).expect("valid"), "confluent_socket = false; # confluent_http =");
+
+        let text = "confluent_socket = true\nconfluent_http = '[::1]:1'\n";
+        let config = load_text(text, &[("COLLECTIVE_CONFLUENT_HTTP", "127.0.0.1:2")]).expect("valid");
+        assert_eq!(lines(config), r#"confluent_socket = true; confluent_http = "127.0.0.1:2""#);
+    }
+
+    #[test]
+    fn the_api_of_confluent_listens_only_on_loopback() {
+        for (text, expected) in [
+            ("127.0.0.2", Some("127.0.0.2:4005")),
+            ("::1", Some("[::1]:4005")),
+            ("localhost:80", Some("127.0.0.1:80")),
+            ("4006", Some("127.0.0.1:4006")),
+            ("0.0.0.0:4005", None),
+            ("[::]:4005", None),
+            ("*:4005", None),
+            ("10.0.0.1", None),
+            ("mgt1:4005", None),
+        ] {
+            let in_file = load_text(&format!("confluent_http = '{text}'"), &[]);
+            for loaded in [in_file, load_text("", &[("COLLECTIVE_CONFLUENT_HTTP", text)])] {
+                let address = loaded.ok().and_then(|config| config.confluent_http).map(|address| address.to_string());
+                assert_eq!(address.as_deref(), expected, "{text}");
+            }
+        }
     }
 }

@@ -62,7 +62,7 @@ fn is_this_server(seed: &str, config: &Config, addresses: &[SocketAddr]) -> bool
     if let Ok(address) = endpoint.parse() {
         return addresses.contains(&address);
     }
-    let Ok(name) = config.member_name() else { return false };
+    let name = config.member_name();
     let endpoint = endpoint.to_ascii_lowercase();
     endpoint.strip_prefix(&name.as_str().to_ascii_lowercase()).is_some_and(|rest| rest.starts_with(['.', ':']))
 }

@@ -143,7 +143,7 @@ impl DemoMember {
         let https = http.map(sign_in::https_address).transpose()?;
         let config = Config::from(Layer {
             name: Some(name.clone()),
-            listen: Some(SocketAddr::from(([127, 0, 0, 1], 0))),
+            listen: Some(vec![SocketAddr::from(([127, 0, 0, 1], 0))]),
             state_dir: Some(dir.join("state")),
             runtime_dir: Some(dir.join("run")),
             hooks_dir: Some(dir.join("hooks.d")),

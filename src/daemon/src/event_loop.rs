@@ -272,7 +272,7 @@ impl EventLoop {
         let net = Arc::new(Net::start(network, net_in)?);
         net.set_lease(timing.lease());
         net.look_at(auto_join::usable_seeds(&config.seeds));
-        let may_move = config.advertise.is_some() || !config.listen_also.is_empty() || address.ip().is_unspecified();
+        let may_move = config.advertise.is_some() || config.listen.len() > 1 || address.ip().is_unspecified();
         let address_watch = may_move.then(|| {
             tokio::spawn(addresses::watch(
                 config.advertise.clone(),
@@ -333,7 +333,7 @@ impl EventLoop {
             queued_join: None,
             answers_on_admission: false,
             join_key: None,
-            own_name: config.member_name().ok(),
+            own_name: Some(config.member_name()),
             read_history,
             history_watch: HistoryWatch::new(),
             records,

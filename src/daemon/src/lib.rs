@@ -53,7 +53,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
-use collective_config::{Config, FullConfig, HostName};
+use collective_config::{Config, HostName};
 use collective_net::Switch;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -97,15 +97,10 @@ pub struct Options {
 /// # Errors
 /// When the daemon cannot start, with what to do about it; or when its disk failed, after which the process must end.
 pub fn run(config: Config, options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
-    run_with_full_config(config.into(), options)
-}
-
-/// Like [`run`], with the keys that [`Config`] lacks.
-fn run_with_full_config(config: FullConfig, options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let Options { ready, stop, guard, switch, is_service } = options;
         let service = if is_service { Service::of_this_process().map(Arc::new) } else { None };
-        let counts = Arc::new(Counts::new(config.base.state_dir.clone()));
+        let counts = Arc::new(Counts::new(config.state_dir.clone()));
         let monitors = Arc::<Monitors>::default();
         let machine = Arc::new(Host::new(switch, guard, service.clone(), counts.clone(), monitors.clone()));
         let result = serve(&config, machine, stopped(stop)?, ready, (service.as_ref(), counts, monitors)).await;
@@ -118,13 +113,12 @@ fn run_with_full_config(config: FullConfig, options: Options) -> BoxFuture<'stat
 
 /// Runs a daemon with its local API.
 async fn serve(
-    full_config: &FullConfig,
+    config: &Config,
     machine: Arc<Host>,
     stop: impl Future<Output = ()> + Send,
     ready: Option<oneshot::Sender<SocketAddr>>,
     (service, counts, monitors): (Option<&Arc<Service>>, Arc<Counts>, Arc<Monitors>),
 ) -> anyhow::Result<()> {
-    let config = &full_config.base;
     if let Some(service) = service {
         service.without_loop("loading the database");
     }
@@ -149,8 +143,7 @@ async fn serve(
             .with_https(address, certificate)
             .with_context(|| format!("cannot listen on https = \"{address}\" (--https)"))?;
     }
-    machine.config.get_or_init(|| full_config.clone());
-    let confluent = ConfluentListeners::bind(full_config)?;
+    let confluent = ConfluentListeners::bind(config)?;
     let (handler, inner, requests) = handler::channel();
     if let Some(service) = service {
         tokio::spawn(systemd::update_status_loop(service.clone(), inner.clone()));

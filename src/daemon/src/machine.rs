@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use collective_api::{ActionResult, Actions, LoggedEvent};
-use collective_config::{Config, FullConfig};
+use collective_config::Config;
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event, Invocation, InvocationId, Service as NodeService, ServiceNews, Ticket};
 use collective_core::hooks::Source;
@@ -109,11 +109,6 @@ pub trait Machine: fmt::Debug + Send + Sync {
     /// Returns the certificate of the HTTPS API, if this machine serves that.
     fn certificate(&self) -> Option<Arc<ServerCertificate>> {
         None
-    }
-
-    /// Adds the keys that [`Config`] lacks, as this machine applies them.
-    fn full_config(&self, base: Config) -> FullConfig {
-        base.into()
     }
 
     /// Returns the result of the last scan of the files outside the database.
@@ -335,7 +330,6 @@ pub(super) struct Host {
     records: OnceLock<Arc<Records>>,
     pub(super) faults: Arc<LocalFaults>,
     pub(super) certificate: OnceLock<Arc<ServerCertificate>>,
-    pub(super) config: OnceLock<FullConfig>,
     /// The configured address, while this machine does not have it.
     missing: Arc<Mutex<Option<IpAddr>>>,
     /// The result of the last scan of the files outside the database.
@@ -374,7 +368,7 @@ impl Host {
         if kept.is_empty() {
             for socket::Bound { socket, early } in socket::listen_on_all(config)? {
                 let address = socket.local_addr()?.ip();
-                if config.listen_also.is_empty() && !address.is_unspecified() && !address.is_loopback() {
+                if config.listen.len() == 1 && !address.is_unspecified() && !address.is_loopback() {
                     tokio::spawn(watch_address(address, !early, self.missing.clone(), self.service.clone()));
                 } else if early {
                     tracing::warn!(%address, "this host does not have one of the listen addresses yet");
@@ -458,12 +452,6 @@ impl Machine for Host {
 
     fn certificate(&self) -> Option<Arc<ServerCertificate>> {
         self.certificate.get().cloned()
-    }
-
-    fn full_config(&self, base: Config) -> FullConfig {
-        let Some(mut config) = self.config.get().cloned() else { return base.into() };
-        config.base = base;
-        config
     }
 
     fn found(&self) -> Found {

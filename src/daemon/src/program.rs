@@ -10,7 +10,7 @@ use anyhow::Context;
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use collective_client::transport::ADMIN_SOCKET;
-use collective_config::{Config, DaemonArgs, FullConfig, tune_system_allocator};
+use collective_config::{Config, DaemonArgs, KEYS, tune_system_allocator};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::{Level, Metadata};
@@ -77,7 +77,7 @@ pub fn main() -> ExitCode {
     }
     let environment: BTreeMap<_, _> = std::env::vars().collect();
     let for_signals = arguments.daemon.clone();
-    let config = match arguments.daemon.load_full(environment) {
+    let config = match arguments.daemon.load(environment) {
         Ok((config, _)) => config,
         Err(error) => {
             print_error(&error.to_string());
@@ -86,7 +86,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(78);
         }
     };
-    let (filter, levels) = reload::Layer::new(levels_of(&config.base));
+    let (filter, levels) = reload::Layer::new(levels_of(&config));
     let logs = tracing_subscriber::fmt::layer();
     let subscriber = tracing_subscriber::registry().with(filter);
     if io::stderr().is_terminal() {
@@ -132,7 +132,7 @@ async fn log_start(serving: oneshot::Receiver<SocketAddr>, socket: PathBuf) {
 }
 
 /// Runs the daemon until it ends. Threads that hang do not delay that.
-fn run(config: FullConfig, signals: Signals) -> anyhow::Result<()> {
+fn run(config: Config, signals: Signals) -> anyhow::Result<()> {
     crate::end_in_time().context("cannot install signal handlers")?;
     let (ready, serving) = oneshot::channel();
     let options =
@@ -143,8 +143,8 @@ fn run(config: FullConfig, signals: Signals) -> anyhow::Result<()> {
     // A spawned task: waking the future that `block_on` itself polls goes through the kernel, even on one thread.
     let result = runtime.block_on(async {
         tokio::spawn(signals.reload_on_sighup(config.clone()));
-        tokio::spawn(log_start(serving, config.base.runtime_dir.join(ADMIN_SOCKET)));
-        tokio::spawn(crate::run_with_full_config(config, options)).await
+        tokio::spawn(log_start(serving, config.runtime_dir.join(ADMIN_SOCKET)));
+        tokio::spawn(crate::run(config, options)).await
     });
     // One of its threads may wait forever, for an action on a dead disk or for a name server.
     runtime.shutdown_background();
@@ -172,7 +172,7 @@ struct Signals {
 
 impl Signals {
     /// Reads the configuration again at each SIGHUP. SIGUSR1 and SIGUSR2 have no meaning, and must not end the daemon.
-    async fn reload_on_sighup(self, mut config: FullConfig) {
+    async fn reload_on_sighup(self, mut config: Config) {
         let signals =
             (signal(SignalKind::hangup()), signal(SignalKind::user_defined1()), signal(SignalKind::user_defined2()));
         let (Ok(mut hangup), Ok(mut first), Ok(mut second)) = signals else { return };
@@ -187,19 +187,19 @@ impl Signals {
     }
 
     /// Applies the levels of the log, and names the other settings that changed.
-    fn read_again(&self, config: &mut FullConfig) {
-        let changed = match self.arguments.clone().load_full(std::env::vars().collect()) {
+    fn read_again(&self, config: &mut Config) {
+        let changed = match self.arguments.clone().load(std::env::vars().collect()) {
             Ok((changed, _)) => changed,
             Err(error) => return tracing::warn!("cannot reload the configuration: {error}"),
         };
-        let values = |config: &FullConfig| serde_json::to_value(config).unwrap_or_default();
+        let values = |config: &Config| serde_json::to_value(config).unwrap_or_default();
         let (before, now) = (values(config), values(&changed));
         let differs = |key: &&&str| **key != "log" && before.get(**key) != now.get(**key);
-        let waiting: Vec<&str> = FullConfig::KEYS.iter().filter(differs).copied().collect();
-        if changed.base.log.as_str() != config.base.log.as_str() {
-            let _ = self.levels.reload(levels_of(&changed.base));
-            tracing::info!(log = changed.base.log.as_str(), "log levels changed");
-            config.base.log = changed.base.log;
+        let waiting: Vec<&str> = KEYS.iter().filter(differs).copied().collect();
+        if changed.log.as_str() != config.log.as_str() {
+            let _ = self.levels.reload(levels_of(&changed));
+            tracing::info!(log = changed.log.as_str(), "log levels changed");
+            config.log = changed.log;
         }
         if !waiting.is_empty() {
             tracing::warn!("these settings take effect after a restart: {}", waiting.join(", "));

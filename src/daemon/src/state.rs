@@ -60,7 +60,7 @@ pub fn initialise(config: &Config) -> anyhow::Result<(MemberName, bool)> {
     let state = State::open_in(home, config, &Host::default())?;
     let roster = state.kept.roster.as_ref().context("the member list is missing after initialization")?;
     let name = state.kept.me.and_then(|me| roster.member(me)).map(|member| member.name.clone());
-    Ok((name.unwrap_or(config.member_name()?), fresh))
+    Ok((name.unwrap_or_else(|| config.member_name()), fresh))
 }
 
 impl State {
@@ -214,7 +214,7 @@ fn keep_secret(store: &mut dyn Store, kept: &mut persist::Restored, machine: &dy
 /// a copied state directory brings the name of the host where it was made.
 fn check_name(config: &Config, roster: &Roster, me: Option<MemberId>) {
     let Some(name) = me.and_then(|me| roster.member(me)).map(|member| &member.name) else { return };
-    let Ok(configured) = config.member_name() else { return };
+    let configured = config.member_name();
     if *name == configured {
         return;
     }
@@ -311,7 +311,7 @@ fn found(config: &Config, machine: &dyn Machine, fingerprint: Fingerprint) -> an
     let me = MemberId(random(machine)?);
     let founder = Member {
         id: me,
-        name: config.member_name()?,
+        name: config.member_name(),
         role: Role::Voter,
         learner: false,
         fingerprints: vec![fingerprint],

@@ -2,7 +2,7 @@
 //!
 //! A bug disables one of the safeguards (`safeguards.rs`) or corrupts the core's inputs and outputs
 //! (`core/planted_bugs.rs` in `collective-core`). Only the simulator enables bugs. A release build contains none: there
-//! [`Planted::has`] is false at compile time, so the code behind it is removed. See docs/internals/testing.md.
+//! [`Planted::contains`] is false at compile time, so the code behind it is removed. See docs/internals/testing.md.
 
 use std::cell::Cell;
 
@@ -16,7 +16,7 @@ thread_local! {
 pub struct Planted(u128);
 
 /// Declares an enum of bugs.
-macro_rules! bug_enum {
+macro_rules! bugs {
     ($(#[$attribute:meta])* $type:ident: $($(#[doc = $doc:literal])* $bug:ident = $name:literal,)*) => {
         $(#[$attribute])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,22 +51,9 @@ macro_rules! bug_enum {
 }
 
 /// Declares both enums. `Bug` was released as exhaustive, so it cannot grow. A bug has the same number in both.
-macro_rules! bugs {
-    ([$($released:tt)*] $($later:tt)*) => {
-        bug_enum! {
-            /// The planted bugs of release 0.5: a safety rule that is switched off, or a mistake known from other
-            /// systems.
-            Bug: $($released)*
-        }
-        bug_enum! {
-            /// Any bug that the simulator can plant.
-            PlantedBug: $($released)* $($later)*
-        }
-    };
-}
-
 bugs! {
-    [
+    /// A safety rule that is switched off, or a mistake known from other systems.
+    PlantedBug:
     /// R1: a voter answers a proposer before its record is durable.
     AnswersBeforeSaved = "R1-durable",
     /// R1: a proposer continues with its own roster, whatever was accepted before.
@@ -223,8 +210,6 @@ bugs! {
     ArmedRecordWins = "armed-record-wins",
     /// A node gets its installer although somebody else has reserved it since.
     ReservedIsInstalled = "reserved-is-installed",
-    ]
-    // Add new bugs at the end.
     /// A rollout takes a reset that the BMC has accepted for a new boot.
     BootNotAwaited = "boot-not-awaited",
     /// Nodes that wait in a manager's queue begin although their job has stopped.
@@ -271,12 +256,7 @@ impl Planted {
     /// Whether this build can have planted bugs at all.
     pub const POSSIBLE: bool = cfg!(any(debug_assertions, feature = "planted"));
 
-    /// Returns the set with one bug.
-    pub const fn one(bug: Bug) -> Self {
-        Self(1 << bug as u64)
-    }
-
-    /// Like [`Self::one`], for any bug.
+    /// Returns the set with only this bug.
     pub const fn only(bug: PlantedBug) -> Self {
         Self(1 << bug as u64)
     }
@@ -286,12 +266,7 @@ impl Planted {
         IN_THREAD.set(self.0);
     }
 
-    /// Returns whether the set contains a bug; never in a release build.
-    pub const fn has(self, bug: Bug) -> bool {
-        self.has_number(bug as u32)
-    }
-
-    /// Like [`Self::has`], for any bug.
+    /// Returns whether a bug is in the set. In a release build, it never is.
     pub const fn contains(self, bug: PlantedBug) -> bool {
         self.has_number(bug as u32)
     }
@@ -317,14 +292,5 @@ mod tests {
         }
         Planted::default().in_thread();
         assert!(PlantedBug::ALL.len() <= 128);
-    }
-
-    #[test]
-    fn the_released_enum_is_closed_and_plants_the_same_bugs() {
-        assert_eq!(Bug::ALL.last(), Some(&Bug::ReservedIsInstalled));
-        for (released, bug) in Bug::ALL.iter().zip(PlantedBug::ALL) {
-            assert_eq!(released.name(), bug.name());
-            assert!(Planted::one(*released).contains(*bug) && Planted::only(*bug).has(*released));
-        }
     }
 }

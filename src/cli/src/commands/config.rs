@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use collective_api::{ErrorCode, Request, parse_zones};
-use collective_config::{Config, ConfigError, FullConfig, Origin, Origins, Overrides, Profile, QUIC_PORT};
+use collective_config::{Config, ConfigError, KEYS, Origin, Origins, Overrides, Profile, QUIC_PORT};
 use collective_types::endpoint::{AdvertisedEntry, parse_seed};
 use serde::Serialize;
 use serde_json::Value;
@@ -45,13 +45,9 @@ impl From<ConfigError> for Failure {
 
 /// Loads the configuration: the given file, that of `COLLECTIVE_CONFIG`, or the default one.
 pub(crate) fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Config, Origins), Failure> {
-    load_full(cx, file).map(|(config, origins)| (config.base, origins))
-}
-
-fn load_full(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(FullConfig, Origins), Failure> {
     let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
     let overrides = Overrides { environment: cx.environment.clone(), ..Overrides::default() };
-    Ok(FullConfig::load(file.as_deref(), overrides)?)
+    Ok(Config::load(file.as_deref(), overrides)?)
 }
 
 /// Checks or prints the configuration.
@@ -59,7 +55,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
     match action {
         ConfigAction::Check { file } => {
             let (config, origins) = load(cx, file.clone())?;
-            config.member_name()?;
             let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
             if let [first, ..] = &collective_config::unreadable(file.as_deref())[..] {
                 return Err(refuse(
@@ -81,7 +76,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
             cx.request_and_print(&Request::Configuration, Form::Plain)?;
         }
         ConfigAction::Show { file, origin } => {
-            let (config, origins) = load_full(cx, file)?;
+            let (config, origins) = load(cx, file)?;
             show_config(cx, &config, &origins, origin)?;
         }
     }
@@ -151,16 +146,14 @@ struct ShownValue {
 }
 
 /// Prints the keys in the format of a configuration file, with the profile that is in force.
-fn show_config(cx: &mut Context<'_, '_>, full: &FullConfig, origins: &Origins, origin: bool) -> Result<(), Failure> {
+fn show_config(cx: &mut Context<'_, '_>, config: &Config, origins: &Origins, origin: bool) -> Result<(), Failure> {
     let failed = |error: serde_json::Error| refuse(ErrorCode::Internal, error.to_string(), "");
-    let config = &full.base;
     let profile = compare_profile(cx, config, origins)?.unwrap_or(config.profile);
-    let mut in_force = full.clone();
-    in_force.base.profile = profile;
+    let in_force = Config { profile, ..config.clone() };
     let all = serde_json::to_value(&in_force).map_err(failed)?;
     let mut values = BTreeMap::new();
     let mut rows = Vec::new();
-    for (key, line) in FullConfig::KEYS.iter().zip(in_force.lines()) {
+    for (key, line) in KEYS.iter().zip(in_force.lines()) {
         let value = all.get(key).cloned().unwrap_or_default();
         let is_overridden = *key == "profile" && profile != config.profile;
         let from = if is_overridden {

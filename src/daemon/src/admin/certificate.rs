@@ -235,7 +235,7 @@ fn load(files: &[PathBuf; 2]) -> anyhow::Result<Loaded> {
 }
 
 fn generate(config: &Config, addresses: impl Iterator<Item = IpAddr>, path: &Path) -> anyhow::Result<()> {
-    let member = config.member_name()?.to_string();
+    let member = config.member_name().to_string();
     let mut names = vec![member.clone(), HostName::of_this_machine().host, "localhost".to_owned()];
     let listening = config.https.map(|address| address.ip()).filter(|address| !address.is_unspecified());
     names.extend(addresses.chain(listening).map(|address| address.to_string()));

@@ -19,7 +19,7 @@ use axum::extract::{Request as HttpRequest, State};
 use axum::response::Response as HttpResponse;
 use collective_api::{ErrorCode, Grantee, Refusal, Request, Response, TokenText};
 use collective_client::transport::ADMIN_SOCKET;
-use collective_config::FullConfig;
+use collective_config::Config;
 use collective_confluent::http::{Authenticator, Client};
 use collective_confluent::{Backend, Responses, Turns, http, socket};
 use collective_planner::lookups::streaming::Answer;
@@ -51,11 +51,11 @@ pub(crate) struct ConfluentListeners {
 
 impl ConfluentListeners {
     /// Creates the listeners. The admin socket must exist.
-    pub(crate) fn bind(config: &FullConfig) -> anyhow::Result<Self> {
-        let admin_socket = fs_err::metadata(config.base.runtime_dir.join(ADMIN_SOCKET))?;
+    pub(crate) fn bind(config: &Config) -> anyhow::Result<Self> {
+        let admin_socket = fs_err::metadata(config.runtime_dir.join(ADMIN_SOCKET))?;
         let administrators = Administrators { uid: admin_socket.uid(), gid: admin_socket.gid() };
         let http = config.confluent_http.map(listen_on_loopback).transpose()?;
-        let socket = config.confluent_socket.then(|| listen(&config.base.runtime_dir.join(CONFLUENT_SOCKET), 0o666));
+        let socket = config.confluent_socket.then(|| listen(&config.runtime_dir.join(CONFLUENT_SOCKET), 0o666));
         // The message contains its cause already, which the error chain would repeat.
         Ok(Self { socket: socket.transpose().map_err(|error| anyhow::anyhow!("{error}"))?, administrators, http })
     }

@@ -109,10 +109,10 @@ fn port_of(host: &str, listen: &[SocketAddr]) -> u16 {
 
 /// Returns the addresses on which this member listens, given one that is bound. There is at least one.
 pub(super) fn listening(config: &Config, bound: SocketAddr) -> Vec<SocketAddr> {
-    if config.listen_also.is_empty() {
+    if config.listen.len() == 1 {
         return vec![bound];
     }
-    let mut addresses: Vec<_> = config.listen_addresses().collect();
+    let mut addresses = config.listen.clone();
     addresses.iter_mut().filter(|address| address.port() == 0).for_each(|address| address.set_port(bound.port()));
     addresses
 }

@@ -111,7 +111,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Config::from(Layer {
             name: "mgt1".parse().ok(),
-            listen: "127.0.0.1:0".parse().ok(),
+            listen: Some(vec![([127, 0, 0, 1], 0).into()]),
             state_dir: Some(dir.path().join("state")),
             profile: Some(Profile::Local),
             ..Layer::default()

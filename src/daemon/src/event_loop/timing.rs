@@ -34,6 +34,6 @@ impl EventLoop {
     /// Returns the lines of the configuration, with the profile that is in force.
     pub(super) fn configuration_in_force(&self) -> Vec<String> {
         let profile = Profile::of(self.timing).unwrap_or(self.config.profile);
-        self.machine.full_config(Config { profile, ..self.config.clone() }).lines()
+        Config { profile, ..self.config.clone() }.lines()
     }
 }

@@ -50,10 +50,10 @@ fn listen_as_before(address: SocketAddr, state_dir: &Path) -> anyhow::Result<Bou
 /// # Errors
 /// As [`listen`].
 pub(super) fn listen_on_all(config: &Config) -> anyhow::Result<Vec<Bound>> {
-    let first = listen_as_before(config.listen, &config.state_dir)?;
+    let first = listen_as_before(config.listen[0], &config.state_dir)?;
     let port = first.socket.local_addr()?.port();
     let mut all = vec![first];
-    for mut address in config.listen_also.iter().copied() {
+    for mut address in config.listen[1..].iter().copied() {
         if address.port() == 0 {
             address.set_port(port);
         }

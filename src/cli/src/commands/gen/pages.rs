@@ -67,7 +67,7 @@ fn plain(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use collective_config::{Config, FullConfig, Overrides};
+    use collective_config::{Config, KEYS, Overrides};
 
     use super::*;
 
@@ -75,7 +75,7 @@ mod tests {
     fn the_example_explains_every_key_and_is_valid() {
         let of_key = |line: &str| line.strip_prefix('#').filter(|line| !line.starts_with(' ')).map(str::to_owned);
         let settings: Vec<_> = EXAMPLE.lines().filter_map(of_key).filter(|line| !line.is_empty()).collect();
-        for key in FullConfig::KEYS {
+        for key in KEYS {
             assert!(settings.iter().any(|line| line.starts_with(&format!("{key} = "))), "{key}");
         }
         let folder = tempfile::tempdir().expect("writable");
@@ -86,7 +86,8 @@ mod tests {
         };
         let (none, all) = (load(EXAMPLE), load(&settings.join("\n")));
         assert_eq!(none, load(""), "as shipped it changes nothing");
-        let shown = |config: &Config| (config.listen, config.log.clone(), config.state_dir.clone(), config.profile);
+        let shown =
+            |config: &Config| (config.listen.clone(), config.log.clone(), config.state_dir.clone(), config.profile);
         assert_eq!(shown(&all), shown(&none), "what it shows is what holds");
     }
 
