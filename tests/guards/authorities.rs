@@ -79,13 +79,6 @@ fn a_node_with_its_own_or_a_blank_authority_does_not_need_the_old_one() {
 }
 
 #[test]
-fn no_record_of_a_sync_is_required_while_a_member_of_release_0_6_may_have_done_it() {
-    let mut planner = planner_of(&rotating(&[SET_HOST_KEY]));
-    planner.others.lacks_revisions = true;
-    assert_eq!(planned(&planner, RETIRE).changed, Some(true));
-}
-
-#[test]
 fn a_write_that_keeps_both_authorities_needs_no_confirmation() {
     let mut bench = rotating(&[SET_HOST_KEY]);
     for line in ["set-group everything custom.a=1", &rotate(3, 4).replace("everything", "rack2"), &rotate(2, 1)] {

@@ -26,8 +26,6 @@ pub(super) const STAGE: &str = "add-profile-for-deployment";
 const TO_ALL: &str = "add-overlay-to-all-versions";
 pub(super) const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
 pub(super) const MUNGE: &str = "failed units: munge.service\nmunge.service: no key";
-/// The capabilities of that release.
-const RELEASE_0_8: [&str; 4] = ["can-rollouts", "can-revisions", "can-releases", "can-fitness"];
 
 fn file(digit: u8) -> Value {
     json!({"sha256": digit.to_string().repeat(64), "bytes": 1})
@@ -105,16 +103,6 @@ impl Bench {
     pub(super) fn revision(&mut self, name: &str, key: &str) -> String {
         let found = self.ask(ADMIN, &format!(r#"revisions {{"nodes":"{name}"}}"#));
         found["nodes"][0]["attributes"][key]["value"].as_str().unwrap_or_default().to_owned()
-    }
-
-    /// Adds a member that has only these capabilities.
-    fn add_member_with(&mut self, capabilities: &[&str]) {
-        // After the restart, the IDs of unanswered actions would belong to new ones.
-        self.invocations.clear();
-        self.restart_with_m2(Role::Nonvoting);
-        let setup = capabilities.iter().map(|key| ((*key).to_owned(), true)).collect();
-        let peer = member(2, Role::Nonvoting).fingerprints[0];
-        self.handle(Event::Gossip { peer, facts: Facts { setup, ..Facts::default() } });
     }
 
     pub(super) fn sync(&mut self, name: &str) {
@@ -258,26 +246,6 @@ fn no_sync_rolls_out_an_overlay_that_has_broken_a_boot() {
         bench.submit(json!({"nodes": "n[1-3]", "run": {"action": "os-sync"}, "canary": 1}));
         bench.work();
         assert_eq!(bench.served("n3"), expected);
-    }
-}
-
-#[test]
-fn nothing_is_staged_that_an_older_member_would_serve_at_once() {
-    const MISMATCH: Outcome = Some(ErrorCode::VersionMismatch);
-    for (capabilities, of_image, of_overlay) in
-        [(&[][..], MISMATCH, MISMATCH), (&["can-rollouts"], OK, MISMATCH), (&["can-rollouts", "can-revisions"], OK, OK)]
-    {
-        let mut bench = running();
-        bench.add_member_with(capabilities);
-        // An unchanged version has no new overlay.
-        bench.expect(ADMIN, &[(&image(STAGE, 1, 1), of_image)]);
-        let rows = [
-            (&*image(STAGE, 1, 2), of_overlay),
-            (&*slurm(STAGE, 2), of_overlay),
-            (&*slurm(STAGE, 9), of_overlay),
-            (&*image(STAGE, 2, 1), of_image),
-        ];
-        bench.expect(ADMIN, &rows);
     }
 }
 

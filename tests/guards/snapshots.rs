@@ -37,7 +37,7 @@ pub(super) fn planner_of(bench: &Bench) -> Planner {
         addresses: Default::default(),
         member_addresses: BTreeMap::new(),
         id: RequestId(bench.requests + 1),
-        others: Default::default(),
+        may_files_differ: false,
         voter_pool: Default::default(),
         actor: state.actor,
         requester: None,

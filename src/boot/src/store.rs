@@ -45,15 +45,12 @@ pub struct FileStatus {
 pub struct Status {
     /// The member that answers.
     pub member: String,
-    /// The version of the service. It is empty before 0.8.
+    /// The version of the service.
     #[serde(default)]
     pub version: String,
     /// Whether its daemon answers and has quorum.
     #[serde(default)]
     pub has_quorum: bool,
-    /// Always true. A client of release 0.5 waits for staged files only if it is set.
-    #[serde(default)]
-    pub knows_versions: bool,
     /// Whether it answers DHCP itself. A service of release 0.10 does not report that.
     #[serde(default)]
     pub serves_dhcp: bool,
@@ -166,7 +163,7 @@ impl Store {
 
     pub(crate) fn status<'a>(&self, member: String, files: impl Iterator<Item = &'a ProfileFile>) -> Status {
         let former_files = self.describe_former_files();
-        let mut status = Status { member, knows_versions: true, former_files, ..Status::default() };
+        let mut status = Status { member, former_files, ..Status::default() };
         for file in files {
             let found = if self.has(file) {
                 FileStatus { ready: true, bytes: file.bytes, error: None }

@@ -268,7 +268,6 @@ impl Ownership {
         self.write_assignments(cx, leases, data);
         self.fail_back(cx, data);
         self.request_releases(cx, leases);
-        self.offer_by_record(cx, leases, data);
 
         // Take nodes: ask the voters for the claims that are due, and record those that they have confirmed.
         self.advance_claims(cx, peers, leases, data);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::EventKind;
-use collective_protocols::facts::{Capability, Facts, PeerRecord};
+use collective_protocols::facts::{Facts, PeerRecord};
 use collective_protocols::fitness::Condition;
 use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
@@ -215,11 +215,6 @@ impl Peers {
     /// Returns whether the live members whose conditions pass a test include all quorums of a scope.
     pub(crate) fn have_quorum(&self, cx: &Context, scope: &Scope, passes: impl Fn(&Condition) -> bool) -> bool {
         cx.suffice(scope, |id| self.is_up(cx, id) && passes(self.condition(cx, id)))
-    }
-
-    /// Returns whether a member of an older release, which lacks a capability, is believed to run.
-    pub(crate) fn has_live_member_without(&self, cx: &Context, capability: Capability) -> bool {
-        self.facts.iter().any(|(id, (facts, _))| !facts.has(capability) && self.is_up(cx, *id))
     }
 
     /// Returns whether a member is believed to run. A mere suspicion does not count, because load can cause one.

@@ -31,7 +31,7 @@ use crate::attributes::address_cache::AddressCache;
 use crate::attributes::import::differences;
 use crate::attributes::import::renames::require_renames_made;
 use crate::attributes::sealer::Sealer;
-use crate::jobs::plans::{OtherMembers, is_job_request};
+use crate::jobs::plans::is_job_request;
 use crate::lookups::members_of;
 use crate::placement::candidates::ElectionSnapshot;
 use crate::placement::manager_records::{keep_newest_records, record_by_id};
@@ -71,8 +71,8 @@ pub struct Planner {
     /// The addresses at which the members reach each other. Plain writes change no address, and need none.
     pub member_addresses: BTreeMap<MemberId, Vec<SocketAddr>>,
     pub id: RequestId,
-    /// What the jobs that it plans must know about the other members.
-    pub others: OtherMembers,
+    /// Whether another member may have other files of actions.
+    pub may_files_differ: bool,
     pub voter_pool: VoterPool,
     pub actor: Actor,
     pub requester: Option<Requester>,

@@ -36,12 +36,6 @@ pub struct Facts {
     pub addresses: Vec<SocketAddr>,
     /// Host names that resolve to it, `host:port`.
     pub names: Vec<String>,
-    /// Whether it can read rosters with renamed members, and node names of more than 63 bytes.
-    pub reads_renames: bool,
-    /// Whether it can merge a document without its history, and so do without old changes.
-    pub merges_snapshots: bool,
-    /// Whether it sends heartbeats on every network, and reads the events about networks.
-    pub uses_networks: bool,
     /// Its software version.
     pub software: String,
     /// The public key with which data keys are sealed for it.
@@ -63,7 +57,7 @@ pub struct Facts {
     /// The hash over its hooks and its own actions; zeros if it reports none.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
-    /// It also holds the marks of each [`Capability`], of the voters that it does not reach, and of its faults.
+    /// It also holds the marks of each capability, of the voters that it does not reach, and of its faults.
     pub setup: BTreeMap<String, bool>,
     /// The hash over all its document digests.
     pub root: [u8; 8],
@@ -82,49 +76,14 @@ pub struct Facts {
     pub suspicions: BTreeMap<MemberId, u64>,
 }
 
-/// A feature that members of older releases lack. Members check each other's capabilities, never their versions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Capability {
-    /// It drives jobs that wait for boots, and knows staged versions, named overlays and wipes.
-    Rollouts,
-    /// It serves each node its assigned revision, and so knows staged overlays.
-    Revisions,
-    /// It drives jobs that deploy released versions, leave overlays unpinned, or repeat their canaries. It also
-    /// rebuilds audit records.
-    Releases,
-    /// It considers the fitness of candidates in elections.
-    Fitness,
-    /// It drives syncs that leave versions unpinned, and jobs that release staged versions after their check.
-    Promotion,
-    /// It gives way for a disk fault only on evidence, and syncs its disk on request.
-    SyncEvidence,
-}
-
-impl Capability {
-    const ALL: [Self; 6] =
-        [Self::Rollouts, Self::Revisions, Self::Releases, Self::Fitness, Self::Promotion, Self::SyncEvidence];
-
-    const fn key(self) -> &'static str {
-        match self {
-            Self::Rollouts => "can-rollouts",
-            Self::Revisions => "can-revisions",
-            Self::Releases => "can-releases",
-            Self::Fitness => "can-fitness",
-            Self::Promotion => "can-promotion",
-            Self::SyncEvidence => "can-sync",
-        }
-    }
-}
+/// The features that release 0.10 expects of its peers. It would elect by other rules beside a member without them.
+const CAPABILITIES: [&str; 6] =
+    ["can-rollouts", "can-revisions", "can-releases", "can-fitness", "can-promotion", "can-sync"];
 
 impl Facts {
     /// Marks all capabilities of this release.
     pub fn announce_capabilities(&mut self) {
-        self.setup.extend(Capability::ALL.map(|capability| (capability.key().to_owned(), true)));
-    }
-
-    /// Returns whether the member announces a capability.
-    pub fn has(&self, capability: Capability) -> bool {
-        self.setup.get(capability.key()) == Some(&true)
+        self.setup.extend(CAPABILITIES.map(|capability| (capability.to_owned(), true)));
     }
 
     /// Marks the voters and learners to which this member has no working link.
@@ -144,7 +103,7 @@ impl Facts {
     pub fn local_setup(&self) -> impl Iterator<Item = (&String, &bool)> {
         let items =
             self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX) && !item.starts_with(KEY_PREFIX));
-        items.filter(|(item, _)| Capability::ALL.iter().all(|capability| capability.key() != *item))
+        items.filter(|(item, _)| !CAPABILITIES.contains(&item.as_str()))
     }
 }
 
@@ -254,14 +213,6 @@ pub struct PeerRecord {
     /// Names and addresses that an administrator set, with their ports.
     #[cbor(n(4), skip_if = "Vec::is_empty")]
     pub given: Vec<String>,
-    /// Whether it can merge a document without its history. Only release 0.4 maintains and reads this.
-    #[cbor(n(5), default, skip_if = "is_false")]
-    pub merges_snapshots: bool,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "the encoder passes a reference")]
-const fn is_false(value: &bool) -> bool {
-    !*value
 }
 
 impl PeerRecord {

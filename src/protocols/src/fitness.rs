@@ -211,7 +211,7 @@ impl DiskDelays {
 pub struct Condition {
     /// How well it can manage nodes.
     pub fitness: Fitness,
-    /// Whether it refuses writes. That is all that members before release 0.8 publish and understand.
+    /// Whether it refuses writes.
     pub refuses_writes: bool,
     /// Its faults.
     pub faults: Faults,
@@ -231,7 +231,7 @@ impl Condition {
                 condition.faults.insert(fault, value.to_owned());
             }
         }
-        // An older member sets the flag only when its disk is full.
+        // The flag and the faults are separate keys of the gossip, so the flag may arrive first.
         if condition.refuses_writes && !condition.has_disk_fault() {
             condition.fitness = Fitness::Unfit;
             condition.faults.insert(Fault::DiskFull, String::new());
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flag_of_an_older_member_means_a_full_disk() {
+    fn the_flag_alone_means_a_full_disk() {
         let condition = Condition::of(&Facts { stores_nothing: true, ..Facts::default() });
         assert!(condition.has(Fault::DiskFull) && condition.fitness == Fitness::Unfit);
         assert_eq!(Condition::of(&Facts::default()), Condition::HEALTHY);

@@ -162,7 +162,7 @@ fn sync() -> Samples {
     vec![
         ("compare", frame(SyncMessage::Compare { round: 1, root: [2; 8] })),
         ("digests", frame(SyncMessage::Digests { round: 1, root: [2; 8], digests: vec![3, 4] })),
-        ("pull", frame(SyncMessage::Pull { round: 1, shard, generation, vector: [(actor, 2)].into(), merges: true })),
+        ("pull", frame(SyncMessage::Pull { round: 1, shard, generation, vector: [(actor, 2)].into() })),
         ("changes-raw", frame(SyncMessage::Changes(changes(Encoding::Raw)))),
         ("changes-deflated", frame(SyncMessage::Changes(changes(Encoding::Deflate)))),
         ("durable", frame(SyncMessage::Durable { entries: entries() })),
@@ -238,7 +238,6 @@ fn stored() -> Samples {
         sequence: 2,
         names: vec!["mgt1:7461".to_owned()],
         given: vec!["10.0.0.2:7461".to_owned()],
-        merges_snapshots: true,
     };
     let north = Change::AddSite { site: site("north", &[1], &["n1"]) };
     vec![

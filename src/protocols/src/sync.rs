@@ -326,7 +326,7 @@ impl Resync {
             self.await_unsaved(shard, documents);
             let vector = documents.applied(shard);
             let generation = Generation::default();
-            send.push(SyncMessage::Pull { round: self.round, shard, generation, vector, merges: true });
+            send.push(SyncMessage::Pull { round: self.round, shard, generation, vector });
         }
     }
 }

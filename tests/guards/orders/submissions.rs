@@ -21,14 +21,6 @@ fn preview(bench: &mut Bench, job: Value, built_in: &[&str]) -> String {
     json!(bench.send(ADMIN, Request::Preview { question }).expect("the job is valid")).to_string()
 }
 
-fn with_release_0_6() -> Bench {
-    let mut bench = deployable();
-    bench.restart_with_m2(Role::Nonvoting);
-    let facts = Facts { setup: [("can-rollouts".to_owned(), true)].into(), ..Facts::default() };
-    bench.handle(Event::Gossip { peer: member(2, Role::Nonvoting).fingerprints[0], facts });
-    bench
-}
-
 #[test]
 fn only_a_shell_job_takes_arguments_per_node_and_refuses_to_pace_a_reboot() {
     let mut bench = deployable();
@@ -75,16 +67,6 @@ fn only_built_in_actions_get_further_steps() {
     ] {
         let shown = preview(&mut bench, job(operation, json!({"at_once": 1})), &[built_in]);
         assert!(shown.contains(steps), "{shown}");
-    }
-}
-
-#[test]
-fn a_job_gets_no_steps_that_a_member_of_release_0_6_lacks() {
-    for (mut bench, is_mixed) in [(deployable(), false), (with_release_0_6(), true)] {
-        let update = preview(&mut bench, job(UPDATE, json!({})), &[UPDATE]);
-        assert_eq!((update.contains("read the BMC"), update.contains("release 0.6")), (!is_mixed, is_mixed));
-        let sync = preview(&mut bench, job("os-sync", json!({"canary": 1})), &[]);
-        assert_eq!((sync.contains("assign"), sync.contains("release 0.6")), (!is_mixed, false));
     }
 }
 
@@ -175,14 +157,4 @@ fn a_paced_shell_job_recognizes_the_usual_commands_that_reboot() {
         let job = json!({"nodes": "n1", "run": {"action": "shell", "arguments": ["", command]}, "at_once": 1});
         bench.expect(ADMIN, &[(&format!("preview submit-job {}", json!({ "job": job })), outcome)]);
     }
-}
-
-#[test]
-fn the_preview_of_a_reboot_warns_that_a_member_of_release_0_5_cannot_verify_it() {
-    let mut bench = with_release_0_6();
-    let reboot = job("power reset", json!({"canary": 1}));
-    assert!(!preview(&mut bench, reboot.clone(), &["power"]).contains("release 0.5"));
-    bench.handle(Event::Gossip { peer: member(2, Role::Nonvoting).fingerprints[0], facts: Facts::default() });
-    let shown = preview(&mut bench, reboot, &["power"]);
-    assert!(shown.contains("release 0.5"), "{shown}");
 }

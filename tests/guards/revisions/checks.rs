@@ -53,17 +53,6 @@ fn a_staged_version_is_released_only_once_the_last_check_has_passed() {
 }
 
 #[test]
-fn beside_an_older_member_a_checked_version_awaits_its_release() {
-    let mut bench = running();
-    bench.add_member_with(&RELEASE_0_8);
-    let job = roll_out_until_checks(&mut bench, true);
-    assert_eq!(bench.node_states(&job), "done done done");
-    assert!(!is_released(&mut bench));
-    let listed = bench.ask(ADMIN, &format!("profile-versions {}", json!({"job": job})));
-    assert!(listed["nodes"].to_string().contains("slurm@"), "{listed}");
-}
-
-#[test]
 fn a_failed_check_ends_with_another_version_or_another_rollout() {
     const FAILURE: &str = "stage slurm 2; roll-out n1 os-sync; sync n1; fail-check n1; import overlay2; sync n1; reason n1 ~ failed its check";
     play(&[FAILURE, "rollback slurm; sync n1; reason n1 !~ failed its check"]);

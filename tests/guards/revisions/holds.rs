@@ -29,12 +29,9 @@ fn a_rollback_returns_to_such_a_version_only_if_a_node_has_booted_it() {
 }
 
 #[test]
-fn the_rollout_of_a_sync_holds_nothing_that_is_in_service_unless_an_older_member_may_drive_it() {
+fn the_rollout_of_a_sync_holds_nothing_that_is_in_service() {
     const STEPS: &str = "stage slurm 2; roll-out n[1-3] os-sync with-failing-check; import overlay2";
-    play_each(&[
-        &format!("{STEPS}; served n3 => overlay2; unsent n3 !~ compute; order retry"),
-        &format!("beside-0.8; {STEPS}; served n3 => original"),
-    ]);
+    play_each(&[&format!("{STEPS}; served n3 => overlay2; unsent n3 !~ compute; order retry")]);
 }
 
 #[test]

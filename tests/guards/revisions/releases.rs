@@ -158,15 +158,6 @@ fn the_preview_of_a_deployment_names_its_versions() {
 }
 
 #[test]
-fn what_a_member_of_release_0_7_would_get_wrong_waits_for_its_upgrade() {
-    play(&[
-        "beside-0.7; stage system2; deploy n1 compute@released => VersionMismatch; \
-         to-all system2+overlay2 => VersionMismatch",
-        "roll-out; import slurm 2; served n3 => original",
-    ]);
-}
-
-#[test]
 fn a_misspelled_profile_gets_a_warning() {
     play(&[
         "set n1 deployment.profile=compte ~ did you mean compute; define n9 deployment.profile=compte ~ not found",

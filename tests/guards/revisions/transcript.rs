@@ -134,8 +134,6 @@ impl Player {
                 self.bench.now.wall.0 = self.bench.now.wall.0.saturating_add_signed(change_ms);
             }
             ["as", user, ref line @ ..] => return self.send(user, request(&line.join(" "))),
-            ["beside-0.7"] => self.bench.add_member_with(&["can-rollouts", "can-revisions"]),
-            ["beside-0.8"] => self.bench.add_member_with(&RELEASE_0_8),
             ["lose-value", name, key] => {
                 self.store(vec![Put { entity: Entity::Node(node(name)), attribute: key.into(), value: None }]);
             }

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::ActionResult;
-use collective_protocols::facts::Capability;
 use collective_protocols::fitness::SyncDemand;
 use collective_protocols::message::RemoteResponse;
 use collective_protocols::record::Record;
@@ -55,12 +54,6 @@ impl SyncEvidence {
             *self = Self { demand, ..Self::default() };
         }
         let Some(demand) = demand else { return false };
-
-        // An older member cannot be asked, and gives way without evidence itself.
-        if peers.has_live_member_without(cx, Capability::SyncEvidence) {
-            self.witnesses.clear();
-            return true;
-        }
 
         let scope = scope_of_witnesses(cx, peers);
         let me = cx.me;

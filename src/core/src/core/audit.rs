@@ -18,7 +18,6 @@ use collective_db::{Batch, Requester};
 use collective_planner::audit_text;
 use collective_planner::jobs::record::{Definition, Status};
 use collective_planner::planning::{Audited, PreparedWrite};
-use collective_protocols::facts::Capability;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
@@ -27,7 +26,6 @@ use crate::calls::encoding::keep;
 use crate::context::Context;
 use crate::core::Core;
 use crate::event::{Effect, RequestId, Work};
-use crate::peers::Peers;
 
 /// The request that clients send by the thousand.
 const SET: &str = "set-attributes";
@@ -114,14 +112,7 @@ impl ChangeLog {
 
     /// Records that a write has begun. `audited` describes its changes, and `message` is the response that its user
     /// will get.
-    pub(super) fn on_write(
-        &mut self,
-        cx: &mut Context,
-        peers: &Peers,
-        id: RequestId,
-        audited: Option<Audited>,
-        message: &str,
-    ) {
+    pub(super) fn on_write(&mut self, cx: &mut Context, id: RequestId, audited: Option<Audited>, message: &str) {
         let Some((line, stage)) = self.open.get_mut(&id) else { return };
         if *stage != Stage::Asked {
             return;
@@ -135,8 +126,7 @@ impl ChangeLog {
         let now = cx.now.boot;
         let batched_stage = if line.request == SET { Stage::Sharing } else { Stage::Delayed };
         // Only a change of attributes says enough to rebuild its record.
-        let is_small = (line.request == SET || (line.change.is_some() && all_rebuild_records(cx, peers)))
-            && line.nodes.len() <= SHARING_NODES_MAX;
+        let is_small = (line.request == SET || line.change.is_some()) && line.nodes.len() <= SHARING_NODES_MAX;
         let spent_until = self.spent_until.entry((line.user.clone(), batched_stage)).or_insert(now);
         if is_small && spent_until.since(now) >= OWN_LINES.1 * OWN_LINES.0 && cx.stopping.is_none() {
             *stage = batched_stage;
@@ -245,11 +235,6 @@ impl Core {
         write(&mut self.cx, &line);
         send_lines(&mut self.cx);
     }
-}
-
-/// Returns false if a voter runs release 0.7, which rebuilds no records.
-fn all_rebuild_records(cx: &Context, peers: &Peers) -> bool {
-    cx.roster.voters().iter().filter_map(|id| peers.facts.get(id)).all(|(facts, _)| facts.has(Capability::Releases))
 }
 
 /// Records that a job has paused or ended.

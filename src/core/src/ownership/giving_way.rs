@@ -1,17 +1,14 @@
 //! Moves nodes away from unfit members.
 //!
 //! Usually the election does that: all members pass over an unfit one, which releases its claims without using its
-//! disk. Two cases need more, because the members would elect differently:
-//!
-//! - A member that stores nothing does not see a drain or new candidates. The voters ask it to release those nodes.
-//! - Members before release 0.8 know only a full disk. Beside them, nodes are handed over through their manager records.
+//! disk. But a member that stores nothing does not see a drain or new candidates, and so would elect differently. The
+//! voters ask it to release those nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use collective_planner::placement::manager_records::leased_node;
 use collective_protocols::election::impairments::Impairments;
-use collective_protocols::facts::Capability;
 use collective_protocols::fitness::{Condition, Fitness};
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
@@ -21,7 +18,7 @@ use crate::calls::{self, encoding};
 use crate::context::{Context, Scope};
 use crate::data::Data;
 use crate::leases::Leases;
-use crate::ownership::{CHUNK_NODES, Ownership, take_chunk};
+use crate::ownership::{CHUNK_NODES, Ownership};
 use crate::peers::Peers;
 
 /// The handovers that the election alone does not achieve.
@@ -33,14 +30,11 @@ pub(super) struct GivingWay {
     ask_at: Option<Instant>,
     /// The IDs of the nodes that this member was asked to release.
     pub(super) requested: BTreeSet<NodeName>,
-    /// The nodes of this member that are still to be offered through their records, and when to continue with that.
-    to_offer: BTreeSet<NodeName>,
-    offer_at: Option<Instant>,
 }
 
 impl GivingWay {
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        self.ask_at.into_iter().chain(self.offer_at).min()
+    pub(super) const fn next_due(&self) -> Option<Instant> {
+        self.ask_at
     }
 }
 
@@ -106,38 +100,6 @@ impl Ownership {
             self.giving_way.requested.extend(ids);
         }
     }
-
-    /// Hands the nodes of an unfit member over through their records, if older members would not take them otherwise.
-    pub(super) fn offer_by_record(&mut self, cx: &mut Context, leases: &Leases, data: &mut Data) {
-        let now = cx.now.boot;
-        let is_needed = self.impairments.has_older_member && cx.fitness.is_unfit();
-        if !is_needed || cx.fitness.condition().has_disk_fault() {
-            self.giving_way.offer_at = None;
-            return;
-        }
-        if self.giving_way.offer_at.is_some_and(|at| at > now) {
-            return;
-        }
-
-        // Each round offers one chunk. A new pass then retries the nodes that are still here.
-        if self.giving_way.to_offer.is_empty() {
-            self.giving_way.to_offer = self.acting().cloned().collect();
-        }
-        let electorate = self.electorate(cx, data);
-        let mut puts = Vec::new();
-        for node in take_chunk(&mut self.giving_way.to_offer) {
-            let Some(standbys) = self.standbys(cx, leases, data, &node) else { continue };
-            let mut others = standbys.eligible.iter().chain(&standbys.backing_off);
-            if let Some(successor) = others.find(|name| electorate.fitness(name).can_relieve()) {
-                puts.extend(self.handing_over(cx, data, &node, successor));
-            }
-        }
-
-        self.giving_way.offer_at = Some(now + cx.roster.timing.lease() / 4);
-        if !puts.is_empty() {
-            data.write_in_background(cx, puts);
-        }
-    }
 }
 
 /// Collects the conditions that the live members report, as the input of elections.
@@ -155,8 +117,6 @@ fn impairments(cx: &Context, peers: &Peers) -> Impairments {
     if found.members.is_empty() {
         return found;
     }
-
-    found.has_older_member = peers.has_live_member_without(cx, Capability::Fitness);
 
     // If a quorum cannot store the record of a next manager, a node is better off with its unfit one.
     let stores = |condition: &Condition| !condition.has_disk_fault();

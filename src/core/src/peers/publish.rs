@@ -77,9 +77,6 @@ impl Peers {
         let mut facts = Facts {
             addresses: cx.addresses.clone(),
             names: cx.names.clone(),
-            reads_renames: true,
-            merges_snapshots: true,
-            uses_networks: true,
             software: cx.software.clone(),
             public_key: Some(cx.public_key),
             wire: (WIRE_MIN, WIRE_MAX),

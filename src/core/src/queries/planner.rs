@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use collective_db::{LogicalTime, Values};
-use collective_planner::jobs::plans::OtherMembers;
 use collective_planner::placement::voters::VoterPool;
 use collective_planner::planner::Planner;
 use collective_planner::planning::Owners;
@@ -32,7 +31,7 @@ impl CoreView<'_> {
             extras: Some((election, entropy)),
             sites: self.site_access(locked),
             member_addresses,
-            others: self.other_members(),
+            may_files_differ: self.may_files_differ(),
             voter_pool: self.voter_pool(),
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
@@ -62,7 +61,7 @@ impl CoreView<'_> {
             addresses: data.addresses.clone(),
             member_addresses: BTreeMap::new(),
             id,
-            others: OtherMembers::default(),
+            may_files_differ: false,
             voter_pool: VoterPool::default(),
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),

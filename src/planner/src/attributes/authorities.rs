@@ -93,8 +93,6 @@ impl Planner {
             }
             match self.dependence(node) {
                 Some(Dependence::Booting) => booting.push(node.clone()),
-                // A manager of release 0.6 records no sync, so only the client knows whether it has succeeded.
-                Some(Dependence::HostKey) if self.others.lacks_revisions => {}
                 Some(Dependence::HostKey | Dependence::Deployed) => unsynced.push(node.clone()),
                 None => {}
             }

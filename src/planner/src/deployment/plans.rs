@@ -68,29 +68,10 @@ impl Planner {
     pub(crate) fn plan_deployment(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
         let (election, _) = self.extras.as_ref().ok_or_else(unserved)?;
         let deployer = self.deployer()?;
-        let needs_upgrade = match request {
-            Request::AddProfile { profile } | Request::StageProfile { profile } => profile.is_overlay(),
-            Request::Deploy { profile, .. } => DeployMode::from_name(profile) == DeployMode::Wipe,
-            _ => false,
-        };
-        if needs_upgrade && self.others.has_older_release {
-            let message = "a member of an older release knows neither named overlays nor --wipe";
-            return Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"));
-        }
         match request {
             Request::AddProfile { profile } => deployer.add_profile(profile, Audience::Default),
-            Request::AddOverlayToAllVersions { profile } => {
-                self.require_releases("--all")?;
-                deployer.add_profile(profile, Audience::All)
-            }
+            Request::AddOverlayToAllVersions { profile } => deployer.add_profile(profile, Audience::All),
             Request::ReleaseProfile { profile } => deployer.release(profile),
-            Request::AddProfileForDeployment { profile } if !self.can_all_members_stage(profile) => {
-                let message = format!(
-                    "profile {} cannot be staged: a member of an older release would serve it at once",
-                    profile.name
-                );
-                Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"))
-            }
             Request::AddProfileForDeployment { profile } => deployer.add_profile(profile, Audience::Staged),
             Request::StageProfile { profile } => deployer.stage_profile(profile),
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
@@ -191,26 +172,10 @@ impl Planner {
         has_canary: bool,
     ) -> Result<(), Refusal> {
         match channel {
-            Channel::Released => self.require_releases("--released"),
+            Channel::Released => Ok(()),
             Channel::Newest if has_canary => Ok(()),
             Channel::Newest => self.boot_data().refuse_failed_versions(nodes, profile),
         }
-    }
-
-    fn require_releases(&self, option: &str) -> Result<(), Refusal> {
-        if !self.others.lacks_releases {
-            return Ok(());
-        }
-        let message = format!("nothing was changed: {option} needs release 0.8 on all members");
-        Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"))
-    }
-
-    /// Returns whether all members would keep a version from the nodes. Release 0.6 does so only for a new system.
-    fn can_all_members_stage(&self, profile: &OsProfile) -> bool {
-        let is_only_overlay = self.boot_data().profile(&profile.name).is_some_and(|old| {
-            old != *profile && (old.is_overlay() || is_same_system(&old.version(), &profile.version()))
-        });
-        !(self.others.has_older_release || (is_only_overlay && self.others.lacks_revisions))
     }
 
     /// Returns the puts that revert what a job has armed on these nodes.

@@ -37,21 +37,6 @@ use crate::rights::tokens::creator_of;
 
 const ID_CHARS: usize = 8;
 
-/// How the other members differ from this one.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct OtherMembers {
-    /// Whether one runs a release that does not know all steps of this one.
-    pub has_older_release: bool,
-    /// Whether one runs a release that does not know the assigned revisions of nodes.
-    pub lacks_revisions: bool,
-    /// Whether one is known to run release 0.7 or older, whose jobs pin the newest version of everything.
-    pub lacks_releases: bool,
-    /// Whether one runs release 0.8 or older, whose syncs pin everything, and whose jobs lack [`Step::Promote`].
-    pub lacks_promotion: bool,
-    /// Whether one may have other files of actions.
-    pub has_other_files: bool,
-}
-
 /// Returns whether a request writes the values of a job.
 pub(crate) const fn is_job_request(request: &Request) -> bool {
     matches!(
@@ -168,13 +153,9 @@ impl Planner {
         }
         let mut layout = self.layout_of(spec, actions);
         if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
-            let message = "nothing was done: a firmware update with a reboot needs release 0.7 on all members, and the \
-                           built-in action firmware-install";
-            return Err(Refusal::new(
-                ErrorCode::VersionMismatch,
-                message,
-                "omit --reboot, and reboot the nodes afterwards",
-            ));
+            let message =
+                "nothing was done: a firmware update with a reboot needs the built-in action firmware-install";
+            return Err(Refusal::new(ErrorCode::Usage, message, "omit --reboot, and reboot the nodes afterwards"));
         }
         // Nothing can be stored on the nodes of a partitioned site. They fail at their turn.
         let reachable: Vec<_> = nodes.iter().filter(|node| !self.is_unreachable(node)).cloned().collect();
@@ -184,7 +165,7 @@ impl Planner {
         }
         let disarmed = self.disarm_older_installers(spec, &reachable, &mut withdrawals)?;
         let versions = self.versions_of(spec, layout, &nodes, channel);
-        layout.promotes = spec.check.is_some() && !self.others.lacks_promotion && self.has_staged_part(&versions);
+        layout.promotes = spec.check.is_some() && self.has_staged_part(&versions);
         let targets = self.targets_of(spec, layout, &nodes);
         let mut definition = Definition {
             spec: stored_spec,
@@ -241,10 +222,8 @@ impl Planner {
 
     fn versions_of(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName], channel: Channel) -> Versions {
         let data = self.boot_data();
-        if spec.deploy.is_some() {
-            data.versions_of_job(spec, nodes, channel, !self.others.lacks_releases)
-        } else if layout.assigns_overlays {
-            data.versions_of_job(spec, nodes, channel, !self.others.lacks_promotion)
+        if spec.deploy.is_some() || layout.assigns_overlays {
+            data.versions_of_job(spec, nodes, channel)
         } else {
             data.present_versions(spec, &Versions::default())
         }
@@ -273,14 +252,11 @@ impl Planner {
     fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {
         let has_built_in_power = actions.iter().any(|it| it.call.action == POWER_ACTION && it.is_built_in);
         let awaits_boot = spec.is_rollout() || spec.is_reboot();
-        // A plain cycle stays a job that older members can take over.
-        let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));
-        let assigns_overlays =
-            Operation::from_job(spec) == Operation::Sync && spec.is_rollout() && !self.others.lacks_revisions;
-        // A manager of release 0.6 lacks the actions that read the BMC, and a custom action may need no Redfish.
-        let converges = can_converge(spec)
-            && !self.others.lacks_revisions
-            && actions.iter().any(|it| Some(&it.call) == spec.run.as_ref() && it.is_built_in);
+        let splits_cycle = has_built_in_power && (awaits_boot || spec.is_paced());
+        let assigns_overlays = Operation::from_job(spec) == Operation::Sync && spec.is_rollout();
+        // A custom action may need no Redfish.
+        let converges =
+            can_converge(spec) && actions.iter().any(|it| Some(&it.call) == spec.run.as_ref() && it.is_built_in);
         Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays, converges, promotes: false }
     }
 

@@ -71,12 +71,10 @@ fn a_fitter_candidate_gets_a_new_node_but_only_an_unfit_member_loses_a_node_or_a
 }
 
 #[test]
-fn fitness_counts_only_if_all_members_know_it_and_the_next_manager_can_be_recorded() {
+fn fitness_counts_only_if_the_next_manager_can_be_recorded() {
     let unfit = || impaired(Unfit, Fit);
     let values = [ORDERED, (CANDIDATES, "m1,m2")];
     for (impairments, expected) in [
-        (Impairments { has_older_member: true, ..unfit() }, 1),
-        (Impairments { has_older_member: true, not_storing: ids(&[1]), ..unfit() }, 2),
         (Impairments { without_storage: [None].into(), ..unfit() }, 1),
         (Impairments { without_storage: ["north".parse().ok()].into(), ..unfit() }, 2),
     ] {

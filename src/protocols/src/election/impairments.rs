@@ -22,25 +22,12 @@ pub struct Impairments {
     pub not_storing: BTreeSet<MemberId>,
     /// The sites whose quorums could not store the record of a next manager; `None` stands for the collective.
     pub without_storage: BTreeSet<Option<SiteName>>,
-    /// Whether a member of a release before 0.8 takes part in elections.
-    pub has_older_member: bool,
 }
 
 impl Impairments {
     /// Returns how well a member can manage nodes.
     pub fn fitness(&self, id: MemberId) -> Fitness {
         self.members.get(&id).copied().unwrap_or_default()
-    }
-
-    /// Returns the fitness by which all members elect. If they differed, each might leave a node to the other.
-    fn agreed_fitness(&self, id: MemberId) -> Fitness {
-        if !self.has_older_member {
-            self.fitness(id)
-        } else if self.not_storing.contains(&id) {
-            Fitness::Unfit
-        } else {
-            Fitness::Fit
-        }
     }
 
     /// Returns whether fitness matters for the nodes of a site, or of the collective.
@@ -63,12 +50,12 @@ pub fn fittest(electorate: &Candidates, election: &ElectionResult, has_candidate
         if has_candidates { None } else { electorate.available().find(|name| election.holder.as_ref() == Some(*name)) };
     let options =
         usable.iter().map(|(_, id)| *id).chain(unranked_holder.and_then(|name| Some(electorate.candidate(name)?.id)));
-    let Some(best) = options.map(|id| impairments.agreed_fitness(id)).min() else { return electorate.clone() };
+    let Some(best) = options.map(|id| impairments.fitness(id)).min() else { return electorate.clone() };
 
     // Pass over the members that are worse. Moving a node or overruling a pin needs a stronger reason than that.
     let mut narrowed = electorate.clone();
     for (ranked, id) in usable {
-        let fitness = impairments.agreed_fitness(id);
+        let fitness = impairments.fitness(id);
         let is_passed_over = if election.holder.as_ref() == Some(&ranked.member) {
             fitness == Fitness::Unfit && best.can_relieve()
         } else if ranked.pinned {

@@ -21,7 +21,7 @@ pub const ADDRESSES_MAX: usize = 8;
 const SUSPICION: &str = "sus.";
 /// The state of a member that is about to leave or stop.
 const LEAVING: &str = "leaving";
-/// The state of a member whose store rejects writes. Older releases read it as running.
+/// The state of a member whose store rejects writes.
 const STORES_NOTHING: &str = "stores-nothing";
 /// The key that marks a member whose disk was rolled back. Other members omit it.
 const OLD_DISK: &str = "old-disk";
@@ -29,12 +29,6 @@ const OLD_DISK: &str = "old-disk";
 const REFILLING: &str = "refilling";
 /// The key of the local setup. It is missing if the member reports none.
 const SETUP: &str = "setup";
-/// Marks a member that can read a roster on which a member was renamed.
-const RENAMES: &str = "rename";
-/// Marks a member that sends heartbeats on every network.
-const NETWORKS: &str = "networks";
-/// Marks a member that can merge a document without its history.
-const SNAPSHOTS: &str = "snapshot";
 /// Set after all other keys, so a record that has it is complete.
 const INCARNATION: &str = "inc";
 
@@ -49,12 +43,9 @@ impl Facts {
             (false, true) => STORES_NOTHING,
             (false, false) => "running",
         };
-        let able = [(self.reads_renames, RENAMES), (self.merges_snapshots, SNAPSHOTS), (self.uses_networks, NETWORKS)];
-        let able: Vec<_> = able.into_iter().filter(|(is_able, _)| *is_able).map(|(_, word)| word).collect();
 
         // Every record has these keys.
         let mut keys = vec![
-            ("able", able.join(",")),
             ("addr", addresses.join(",")),
             ("epoch", self.version.to_string()),
             ("manages", self.manages.to_string()),
@@ -107,11 +98,6 @@ impl Facts {
             match key {
                 "addr" => {
                     facts.addresses = value.split(',').filter_map(|it| it.parse().ok()).take(ADDRESSES_MAX).collect();
-                }
-                "able" => {
-                    let is_able = |to: &str| value.split(',').any(|word| word == to);
-                    (facts.reads_renames, facts.merges_snapshots) = (is_able(RENAMES), is_able(SNAPSHOTS));
-                    facts.uses_networks = is_able(NETWORKS);
                 }
                 "names" => facts.names = kept_names(&value.split(',').map(str::to_owned).collect::<Vec<_>>()),
                 "epoch" => facts.version = read_version(value).unwrap_or_default(),
@@ -248,9 +234,6 @@ mod tests {
         Facts {
             addresses: vec!["192.0.2.1:4711".parse().expect("an address"), "[2001:db8::1]:4711".parse().expect("one")],
             names: vec!["mgt1.example.org:4711".to_owned(), "mgt1:4711".to_owned()],
-            reads_renames: true,
-            merges_snapshots: true,
-            uses_networks: true,
             software: "0.1.0".to_owned(),
             wire: (1, 3),
             incarnation: 17,

@@ -88,9 +88,6 @@ pub enum SyncMessage {
         /// The changes that the sender has, durable or not.
         #[n(3)]
         vector: Vector,
-        /// Whether the sender can merge a snapshot. Release 0.4 sends one only if this is set.
-        #[cbor(n(4), default)]
-        merges: bool,
     },
     /// Answers a pull or pushes new changes.
     #[n(3)]

@@ -160,13 +160,7 @@ fn meet(a: &mut Replica, b: &mut Replica) -> Link {
 }
 
 fn pull(documents: &Documents, shard: ShardId) -> SyncMessage {
-    SyncMessage::Pull {
-        round: 1,
-        shard,
-        generation: Generation::default(),
-        vector: documents.applied(shard),
-        merges: true,
-    }
+    SyncMessage::Pull { round: 1, shard, generation: Generation::default(), vector: documents.applied(shard) }
 }
 
 /// Returns the answer to a query that needs no more than one.
@@ -607,7 +601,7 @@ fn every_message_reads_back_from_its_frame() {
     messages.push(SyncMessage::Digests { round: 1, root: [1; 8], digests: vec![1; 520] });
     messages.extend(SyncMessage::ask(vec![id]));
     let vector = Vector::from([(a.actor(), 7)]);
-    messages.push(SyncMessage::Pull { round: 1, shard: id.shard, generation: Generation(0), vector, merges: true });
+    messages.push(SyncMessage::Pull { round: 1, shard: id.shard, generation: Generation(0), vector });
     messages.push(SyncMessage::Snapshot { round: 1, shard: id.shard, part: vec![1; 9], more: true });
     for message in messages {
         assert_eq!(read(&Message::Sync(message.clone()).encode()), Ok(message));

@@ -278,7 +278,7 @@ impl Core {
             then: OnConfirmed::Continue(command.id),
         };
         self.data.begin_write(&mut self.cx, write).map_err(|failed| failed.0)?;
-        self.log.on_write(&mut self.cx, &self.peers, command.id, audited, &response.message);
+        self.log.on_write(&mut self.cx, command.id, audited, &response.message);
         Ok(response)
     }
 

@@ -122,18 +122,3 @@ fn the_messages_and_gossip_of_a_refused_member_are_ignored() {
     lone.finish_saves();
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
 }
-
-#[test]
-fn the_features_of_a_member_follow_from_its_capabilities_and_not_its_version() {
-    let mut lone = Lone::start();
-    assert_eq!(join(&mut lone, "9.9.9"), None);
-    link(&mut lone, "9.9.9");
-    let mut facts = Facts { software: "9.9.9".into(), incarnation: 1, ..Facts::default() };
-    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: facts.clone() });
-    assert!(lone.core.view().other_members().has_older_release);
-    facts.announce_capabilities();
-    let keys = facts.to_keys();
-    let facts = Facts::from_keys(keys.iter().map(|(key, value)| (&**key, &**value))).expect("complete");
-    lone.handle(Event::Gossip { peer: OTHER_KEY, facts });
-    assert!(!lone.core.view().other_members().has_older_release);
-}

@@ -3,7 +3,6 @@
 use collective_api::{Check, Health, MemberStatus, Severity};
 use collective_db::Entity;
 use collective_db::internal_keys::BOOT_SERVER_PREFIX;
-use collective_protocols::facts::Capability;
 use collective_protocols::fitness::{Condition, Fault, Fitness};
 use collective_types::count::count;
 use collective_types::identity::MemberId;
@@ -172,9 +171,6 @@ impl CoreView<'_> {
             let condition = self.peers.condition(self.cx, member.id);
             let causes = condition.faults.iter().filter(|(fault, _)| !follows_from_disk(**fault, condition));
             health.extend(causes.map(|(fault, detail)| self.fault_alert(member, *fault, detail)));
-            if self.has_older_boot_service_stopped(member.id) {
-                health.push(self.fault_alert(member, Fault::BootServiceDown, ""));
-            }
             health.extend(placement_alert(status, condition));
         }
         health
@@ -203,12 +199,6 @@ impl CoreView<'_> {
     /// Returns the addresses that the boot service of a member has published, separated by spaces.
     pub fn boot_addresses(&self, id: MemberId) -> Option<&str> {
         self.data.documents.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{id}"))
-    }
-
-    /// A member before release 0.8 reports no faults, but it does report whether its boot service runs.
-    fn has_older_boot_service_stopped(&self, id: MemberId) -> bool {
-        let Some((facts, _)) = self.peers.facts.get(&id) else { return false };
-        !facts.has(Capability::Fitness) && facts.setup.get("boot") == Some(&false) && self.boot_addresses(id).is_some()
     }
 
     /// Returns whether a boot service works in the site of a member, or outside of all sites if it is in none.

@@ -24,13 +24,7 @@ use crate::plans::PlannedWrite;
 impl BootData<'_> {
     /// Returns what a new deployment or rollout of a sync rolls out. `may_unpin` is false while a member that might
     /// drive the job would pin everything.
-    pub(crate) fn versions_of_job(
-        self,
-        spec: &JobSpec,
-        nodes: &[NodeName],
-        channel: Channel,
-        may_unpin: bool,
-    ) -> Versions {
+    pub(crate) fn versions_of_job(self, spec: &JobSpec, nodes: &[NodeName], channel: Channel) -> Versions {
         let revisions = self.revisions();
         let mut versions = Versions { channel, ..Versions::default() };
         for name in self.parts_of_job(spec, nodes) {
@@ -40,7 +34,7 @@ impl BootData<'_> {
             // for it. But a deployment must keep its waiting nodes from booting its system.
             let is_deployed = spec.deploy.is_some() && !releases.profile.is_overlay();
             let is_released = *version == releases.default;
-            if may_unpin && !is_deployed && is_released && self.runs_on_healthy_node(&name, |it| it == version) {
+            if !is_deployed && is_released && self.runs_on_healthy_node(&name, |it| it == version) {
                 versions.unpinned.insert(name);
             } else {
                 versions.parts.insert(name, version.clone());

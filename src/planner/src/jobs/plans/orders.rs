@@ -79,7 +79,7 @@ impl Planner {
         let start_again = format!("start a new job, and end this one: collective jobs cancel {}", job.name.id());
         // The other nodes must not get a version that no canary has tested.
         if replacement.is_operation && job.status.counts.done + job.status.counts.running > 0 {
-            order.repeats_canaries = replacement.is_overlay && spec.deploy.is_some() && !self.others.lacks_releases;
+            order.repeats_canaries = replacement.is_overlay && spec.deploy.is_some();
             if !order.repeats_canaries {
                 let why = format!("{} was replaced, and nodes have the former version already", replacement.what);
                 return Err(Refusal { hint: start_again, ..refuse(&why) });

@@ -44,7 +44,7 @@ impl Planner {
         ] {
             let Some(action) = actions.iter().find(|action| Some(&action.call) == call.as_ref()) else { continue };
             // The managers may have another definition than this member.
-            if self.others.has_other_files && !manages_one() {
+            if self.may_files_differ && !manages_one() {
                 return Ok(());
             }
             let program_problem =
@@ -87,18 +87,6 @@ impl Planner {
         if spec.is_firmware_update() && is_for_host && !spec.is_reboot() && !spec.boot {
             notes.push(format!(
                 "{WARNING_PREFIX}without --reboot, nothing has tried the new firmware when the next nodes get it"
-            ));
-        }
-        if can_converge(spec) && self.others.lacks_revisions {
-            notes.push(format!(
-                "{WARNING_PREFIX}while a member runs release 0.6, the job takes every step even on nodes that conform"
-            ));
-        }
-        let awaits_boot = steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }));
-        if awaits_boot && self.others.has_older_release {
-            notes.push(format!(
-                "{WARNING_PREFIX}a member of release 0.5 cannot ask its nodes for their new boot; \
-                 upgrade or drain it first"
             ));
         }
         if spec.is_rollout() && steps.iter().any(Step::is_wait) {

@@ -155,7 +155,7 @@ impl Core {
         if prepared.wait == Wait::All {
             write.wait = Wait::All;
         }
-        self.log.on_write(&mut self.cx, &self.peers, request, prepared.audited, &prepared.response.message);
+        self.log.on_write(&mut self.cx, request, prepared.audited, &prepared.response.message);
         let response = match (prepared.shortfall, prepared.output) {
             (Some(shortfall), _) => shortfall.into(),
             (None, Some(output)) => *output,

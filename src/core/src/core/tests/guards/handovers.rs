@@ -214,23 +214,3 @@ fn an_unfit_member_keeps_the_node_of_a_site_that_could_not_store_the_next_manage
         assert_eq!(update_claim(&mut core).is_some(), keeps);
     }
 }
-
-#[test]
-fn beside_an_older_member_an_unfit_one_with_a_sound_disk_records_a_successor_that_can_relieve_it() {
-    for (fault, standby, moves) in [
-        (Fault::CannotStartPrograms, Fitness::BackingOff, true),
-        (Fault::CannotStartPrograms, Fitness::Unsettled, false),
-        (Fault::DiskSlow, Fitness::Fit, false),
-        (Fault::BmcsUnreachable, Fitness::Fit, false),
-    ] {
-        let mut core = manager(voters(3));
-        store(&mut core, "n1", MANAGER, "m1");
-        store(&mut core, "n1", CANDIDATES, "m1,m2");
-        gossip(&mut core, 3, facts());
-        report_fitness(&mut core, 2, standby, None);
-        suffer(&mut core, fault);
-        advance(&mut core, Duration::ZERO);
-        assert_eq!(handed_to(&core), moves.then(|| name(2)), "{fault:?} {standby:?}");
-        assert_eq!(update_claim(&mut core).is_none(), moves, "the record overrules the pin");
-    }
-}

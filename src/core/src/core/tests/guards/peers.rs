@@ -1,6 +1,6 @@
 //! What a member publishes about itself, and what it keeps of the gossip of others.
 
-use collective_protocols::facts::{Capability, Facts, NAMES_MAX};
+use collective_protocols::facts::{Facts, NAMES_MAX};
 use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::swim::SwimOut;
@@ -52,7 +52,7 @@ fn each_change_of_the_own_state_is_published_at_once_and_only_once() {
     for (index, change) in changes.iter().enumerate() {
         assert_eq!(publish(&mut core, own), None);
         change(&mut core, &mut own);
-        assert!(publish(&mut core, own).is_some_and(|it| it.has(Capability::Fitness)), "change {index}");
+        assert!(publish(&mut core, own).is_some_and(|it| it.setup["can-fitness"]), "change {index}");
     }
 }
 

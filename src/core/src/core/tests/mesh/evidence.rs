@@ -81,20 +81,6 @@ fn evidence_does_not_outlast_the_fault() {
 }
 
 #[test]
-fn beside_a_member_of_the_last_release_a_disk_fault_needs_no_evidence() {
-    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
-    mesh.muted.insert(1);
-    let mut older = mesh.published[&1].clone();
-    older.setup.remove("can-sync").expect("the capability");
-    mesh.gossip(1, older);
-    mesh.report_delays(1, true);
-    mesh.report_delays(2, true);
-
-    mesh.hang_disk(3);
-    mesh.until(|mesh| mesh.managed_by(2) == 1);
-}
-
-#[test]
 fn a_member_of_a_site_needs_evidence_from_its_site_unless_that_stores_nothing() {
     let mut mesh = Mesh::start(&[Voter, Nonvoting, Nonvoting], &[]);
     mesh.define("n1", &[]);
