@@ -33,7 +33,7 @@ pub use levels::{LevelError, LogFilter};
 pub const EXAMPLE: &str = include_str!("example.toml");
 
 /// The default configuration file. It may be missing.
-pub const CONFIG_FILE: &str = "/etc/collective/collective.toml";
+pub(crate) const CONFIG_FILE: &str = "/etc/collective/collective.toml";
 /// The default directory of the sockets.
 pub const RUNTIME_DIR: &str = "/run/collective";
 /// The UDP port of QUIC.

@@ -16,7 +16,7 @@ pub fn now() -> Now {
 }
 
 /// Returns the moment of tokio's clock that corresponds to an instant of the boot clock.
-pub fn to_tokio(at: Instant) -> tokio::time::Instant {
+pub(crate) fn to_tokio(at: Instant) -> tokio::time::Instant {
     tokio::time::Instant::now() + at.since(actions::now())
 }
 

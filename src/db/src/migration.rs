@@ -32,7 +32,7 @@ impl Values {
 
     /// Returns the writes that merge concurrently edited group lists. The result is their union, without the groups
     /// whose last edit was a removal.
-    pub fn merged_lists(&self) -> Vec<Put> {
+    pub(crate) fn merged_lists(&self) -> Vec<Put> {
         let nodes: BTreeSet<_> = self.contested(GROUPS).chain(self.contested(EDITS)).collect();
         let mut puts = Vec::new();
         for node in nodes.into_iter().cloned().map(Entity::Node) {

@@ -132,7 +132,7 @@ impl Inventory {
     }
 
     /// Reports an invalid entry that is skipped.
-    pub fn report_dropped(&mut self, message: String) {
+    pub(crate) fn report_dropped(&mut self, message: String) {
         self.warnings.push(message.clone());
         self.dropped.push(message);
     }

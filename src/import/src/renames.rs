@@ -49,7 +49,7 @@ impl Inventory {
     }
 
     /// Returns whether any machine in it can be recognized.
-    pub fn has_identities(&self) -> bool {
+    pub(crate) fn has_identities(&self) -> bool {
         self.scope.attributes.iter().any(|name| identity::is_identifying(name))
     }
 

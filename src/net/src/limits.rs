@@ -10,9 +10,9 @@ use tokio::time::Instant;
 /// A link is down after this time without a packet.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often an idle link sends a keep-alive packet.
-pub const KEEP_ALIVE: Duration = Duration::from_secs(3);
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// How long a handshake may take.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the first application bytes may take after the handshake.
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an incoming connection waits for our own dial to the same peer, which has priority.

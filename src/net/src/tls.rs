@@ -29,9 +29,9 @@ use rustls::{
 use zeroize::Zeroizing;
 
 /// The protocol between members. Both sides are pinned.
-pub const ALPN_MEMBER: &[u8] = b"collective/1";
+pub(crate) const ALPN_MEMBER: &[u8] = b"collective/1";
 /// The protocol for a joiner with a token, whose key may be any. Also the label of the signed exporter.
-pub const ALPN_JOIN: &[u8] = b"collective-join/1";
+pub(crate) const ALPN_JOIN: &[u8] = b"collective-join/1";
 /// The server name that diallers request. Nobody checks it, because the fingerprint is the identity.
 pub(crate) const SERVER_NAME: &str = "collective";
 

@@ -49,7 +49,7 @@ const WORK_MAX: usize = 10 * NAMES_MAX;
 /// Maximum total length of the names that are written in one expression, in bytes.
 const NAME_BYTES_TOTAL_MAX: usize = 32 << 20;
 /// Maximum length of an expression in bytes.
-pub const EXPRESSION_BYTES_MAX: usize = 1 << 20;
+pub(crate) const EXPRESSION_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of dynamic groups in a chain in which each refers to the next.
 pub const NESTING_MAX: usize = 64;
 /// Maximum number of names of one term that are returned as words.

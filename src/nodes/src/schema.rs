@@ -215,7 +215,7 @@ pub fn is_known(name: &str) -> bool {
 }
 
 /// Returns whether a pattern with `*` can match attributes.
-pub fn is_pattern_known(pattern: &str) -> bool {
+pub(crate) fn is_pattern_known(pattern: &str) -> bool {
     pattern.starts_with('*')
         || pattern.starts_with(CUSTOM)
         || matches(pattern, "custom.")

@@ -166,7 +166,7 @@ const LEVELS: [(Fitness, &str); 5] = [
 
 impl Fitness {
     /// Returns whether an unfit member gives way to a member with this fitness.
-    pub fn can_relieve(self) -> bool {
+    pub(crate) fn can_relieve(self) -> bool {
         self < Self::Unsettled
     }
 

@@ -20,7 +20,7 @@ pub const WIRE_MAX: u16 = 1;
 /// The maximum length of a frame, in bytes.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
 /// The maximum length of a frame on [`Channel::Sync`], small enough that no other frame waits long behind it.
-pub const SYNC_FRAME_BYTES_MAX: usize = 512 << 10;
+pub(crate) const SYNC_FRAME_BYTES_MAX: usize = 512 << 10;
 /// The number of bytes that fit into a datagram on every path.
 pub const DATAGRAM_BYTES_MAX: usize = 1_100;
 

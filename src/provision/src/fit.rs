@@ -29,7 +29,7 @@ const EARLY_SETTINGS: [&str; 9] = [
     "udev/rules.d/",
 ];
 /// How many findings a command prints.
-pub const PRINTED_MAX: usize = 20;
+pub(crate) const PRINTED_MAX: usize = 20;
 
 /// The errors and warnings from checking an overlay.
 #[derive(Debug, Default)]

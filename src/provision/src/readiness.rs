@@ -51,7 +51,7 @@ impl<'a> Problems<'a> {
 }
 
 /// Refuses a deployment that would leave a disk unencrypted although its node requires encryption.
-pub fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
+pub(crate) fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
     let mut problems = Problems::default();
     for node in &preview.nodes {
         problems.add(node, encryption_obstacle(&preview.profile, &node.settings.attributes));
@@ -98,7 +98,11 @@ pub(crate) fn require_disk_names(preview: &Preview) -> Result<(), Refusal> {
 }
 
 /// Refuses a deployment that the image or its overlay cannot carry out.
-pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Option<&Record>) -> Result<(), Refusal> {
+pub(crate) fn require_image(
+    session: &mut dyn Session,
+    preview: &Preview,
+    record: Option<&Record>,
+) -> Result<(), Refusal> {
     if preview.profile.is_image() {
         require_disks(preview, record)?;
     }
@@ -184,7 +188,7 @@ fn disk_obstacle(attributes: &BTreeMap<String, String>) -> Option<String> {
 }
 
 /// Fails if a node is known to have another architecture than an image: by its attribute, or by its last network boot.
-pub fn require_architecture(
+pub(crate) fn require_architecture(
     session: &mut dyn Session,
     nodes: &[NodeSettings],
     record: &Record,

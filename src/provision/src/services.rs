@@ -77,7 +77,7 @@ impl BootServices {
 }
 
 /// Returns a small file of a profile from any boot service; none if no reachable one has it.
-pub fn fetch_small(session: &mut dyn Session, file: &ProfileFile) -> Result<Option<Vec<u8>>, Refusal> {
+pub(crate) fn fetch_small(session: &mut dyn Session, file: &ProfileFile) -> Result<Option<Vec<u8>>, Refusal> {
     let services = BootServices::of(session);
     for address in addresses(session)? {
         let mut bytes = Vec::new();

@@ -231,30 +231,30 @@ impl Actions {
 
 impl Action {
     /// Returns whether the action may change the node with these arguments. With invalid arguments it does not run.
-    pub fn changes_with(&self, arguments: &[String]) -> bool {
+    pub(crate) fn changes_with(&self, arguments: &[String]) -> bool {
         let reads = |arguments: &[String]| only_read(&self.reads, arguments);
         self.changes && !reads(arguments) && self.complete(arguments).is_ok_and(|complete| !reads(&complete))
     }
 
     /// Returns the first arguments that make the action read-only. An empty string stands for no argument.
-    pub fn reading_words(&self) -> Vec<String> {
+    pub(crate) fn reading_words(&self) -> Vec<String> {
         let is_default = self.defaults.get("0").is_some_and(|word| !word.is_empty() && self.reads.contains(word));
         let none = (is_default && !self.reads.contains(&String::new())).then(String::new);
         self.reads.iter().cloned().chain(none).collect()
     }
 
     /// Returns whether it never waits behind long actions: it is `power`, or another short call of a BMC.
-    pub fn is_urgent_with(&self, arguments: &[String]) -> bool {
+    pub(crate) fn is_urgent_with(&self, arguments: &[String]) -> bool {
         self.name == POWER_ACTION || self.queue_with(arguments).is_some_and(|queue| queue != Queue::Surveys)
     }
 
     /// Returns whether it is a graceful shutdown through a BMC, which waits for the operating system.
-    pub fn is_shutdown_with(&self, arguments: &[String]) -> bool {
+    pub(crate) fn is_shutdown_with(&self, arguments: &[String]) -> bool {
         self.queue_with(arguments) == Some(Queue::Shutdowns)
     }
 
     /// Returns whether it is a call of a BMC, which mostly waits for answers.
-    pub fn is_light_with(&self, arguments: &[String]) -> bool {
+    pub(crate) fn is_light_with(&self, arguments: &[String]) -> bool {
         self.queue_with(arguments).is_some()
     }
 

@@ -212,7 +212,7 @@ impl Runner {
     }
 
     /// Stops all invocations, and returns their number.
-    pub fn cancel_all(&self) -> usize {
+    pub(crate) fn cancel_all(&self) -> usize {
         self.control(None, |control| control.cancel(GRACE))
     }
 

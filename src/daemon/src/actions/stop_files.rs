@@ -41,7 +41,7 @@ pub struct Stops(PathBuf);
 
 impl Stops {
     /// Names the directory within the runtime directory.
-    pub fn in_runtime_dir(dir: &Path) -> Self {
+    pub(crate) fn in_runtime_dir(dir: &Path) -> Self {
         Self(std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).join("services"))
     }
 

@@ -78,14 +78,14 @@ impl AdminSockets {
 
     /// Shows these counts among the metrics, and counts requests in them.
     #[must_use]
-    pub fn with_counts(mut self, counts: Arc<Counts>) -> Self {
+    pub(crate) fn with_counts(mut self, counts: Arc<Counts>) -> Self {
         self.counts = counts;
         self
     }
 
     /// Serves small reads and writes of attributes on this runtime, which should be that of the event loop.
     #[must_use]
-    pub fn with_plain_on(mut self, runtime: Handle) -> Self {
+    pub(crate) fn with_plain_on(mut self, runtime: Handle) -> Self {
         self.plain = Some(runtime);
         self
     }
@@ -94,7 +94,7 @@ impl AdminSockets {
     ///
     /// # Errors
     /// When another program uses the port, or this host does not have the address.
-    pub fn with_http(mut self, address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn with_http(mut self, address: SocketAddr) -> io::Result<Self> {
         self.http = Some(listen_tcp(address)?);
         Ok(self)
     }

@@ -155,7 +155,7 @@ const ABOUT: &[&str] = &[
     "attempts",
 ];
 /// Returns the encrypted attribute to propose for an unknown name; none if the name does not suggest a secret.
-pub fn secret_attribute(name: &str) -> Option<String> {
+pub(crate) fn secret_attribute(name: &str) -> Option<String> {
     let own = name.strip_prefix("custom.").unwrap_or(name);
     let in_family = own.split_once('.').filter(|(family, _)| schema::nearest(family, FAMILIES).is_some());
     // A hint may be more cautious than an import: a key is often public, but proposing encryption for it does no harm.

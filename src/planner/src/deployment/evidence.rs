@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::deployment::{BootData, BootRecord, put_json, value_of};
 
 /// The attribute with the units whose failure is accepted.
-pub const IGNORED_UNITS: &str = "deployment.ignoreunits";
+pub(crate) const IGNORED_UNITS: &str = "deployment.ignoreunits";
 /// How an image begins the report of its failed units; see `stage/report` in the image crate.
 const FAILED_UNITS: &str = "failed units: ";
 /// How many failed units of one boot are stored, and how much of each name.

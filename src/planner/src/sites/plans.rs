@@ -214,7 +214,7 @@ fn unknown_name(name: &str, similar_group: &str) -> Refusal {
     Refusal::new(ErrorCode::BadData, format!("{name} is neither a node nor a group"), hint)
 }
 
-pub fn site_not_found(name: &SiteName) -> Refusal {
+pub(crate) fn site_not_found(name: &SiteName) -> Refusal {
     Refusal::new(ErrorCode::NotFound, format!("site {name} not found"), "list the sites: collective site list")
 }
 
@@ -230,11 +230,11 @@ pub fn cannot_hand_back(site: &UnreachableSite) -> Refusal {
     Refusal::new(ErrorCode::NeedsForce, format!("{message}, so it cannot hand its nodes back"), hint)
 }
 
-pub fn describe_nodes(site: &Site) -> String {
+pub(crate) fn describe_nodes(site: &Site) -> String {
     noderange::with_dashes(&some_of(&Vec::from_iter(site.nodes.iter().cloned())))
 }
 
-pub fn describe_members(roster: &Roster, site: &Site) -> String {
+pub(crate) fn describe_members(roster: &Roster, site: &Site) -> String {
     let names = site.members.iter().filter_map(|id| Some(roster.member(*id)?.name.as_str()));
     noderange::with_dashes(&noderange::fold(names))
 }

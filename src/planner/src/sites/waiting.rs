@@ -228,7 +228,7 @@ pub fn refuse_waiting(node: &NodeName, site: &SiteName) -> Refusal {
 }
 
 /// Returns the hint for waiting nodes.
-pub fn ways_to_end_the_wait(nodes: &str) -> String {
+pub(crate) fn ways_to_end_the_wait(nodes: &str) -> String {
     format!(
         "add the site again as `collective status` shows, or name members on its network: collective attrib {nodes} \
          {CANDIDATES}=MEMBERS"

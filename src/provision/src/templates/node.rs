@@ -109,7 +109,7 @@ pub struct Checked {
 }
 
 /// Renders templates for many nodes.
-pub fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Checked, Refusal> {
+pub(crate) fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Checked, Refusal> {
     let within = RENDER_TIMEOUT + CHECK_PER_NODE * inputs.len() as u32;
     within_limits(&names(&templates), within, move || {
         let engine = Engine::new(templates.clone())?;

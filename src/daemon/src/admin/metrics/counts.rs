@@ -95,7 +95,7 @@ impl Counts {
     }
 
     /// Counts a node that this member began or ceased to manage.
-    pub fn manager_changed(&self, begins: bool) {
+    pub(crate) fn manager_changed(&self, begins: bool) {
         let change = if begins { "began" } else { "ceased" };
         self.manager_changes.get_or_create(&vec![("change", change.to_owned())]).inc();
     }
@@ -107,24 +107,24 @@ impl Counts {
     }
 
     /// Counts an action that begins.
-    pub fn action_begins(&self) {
+    pub(crate) fn action_begins(&self) {
         self.actions_running.inc();
     }
 
     /// Counts an action that ended.
-    pub fn action_ended(&self, action: &str, succeeded: bool) {
+    pub(crate) fn action_ended(&self, action: &str, succeeded: bool) {
         self.actions_running.dec();
         self.count_action(action, u64::from(succeeded), u64::from(!succeeded));
     }
 
     /// Counts an action that could not start, because its definition or its program is broken on this member.
-    pub fn action_broken(&self, action: &str) {
+    pub(crate) fn action_broken(&self, action: &str) {
         self.count_action(action, 0, 1);
     }
 
     /// Exports the counters of an action before it first runs. Prometheus sees no increase in the first sample of a
     /// series.
-    pub fn action_defined(&self, action: &str) {
+    pub(crate) fn action_defined(&self, action: &str) {
         self.count_action(action, 0, 0);
     }
 

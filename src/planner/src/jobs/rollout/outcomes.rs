@@ -62,7 +62,7 @@ impl Rollout {
     }
 
     /// Remembers units that have newly failed on a node.
-    pub fn note_broken_units(&mut self, units: impl IntoIterator<Item = String>) {
+    pub(crate) fn note_broken_units(&mut self, units: impl IntoIterator<Item = String>) {
         let room = BROKEN_UNITS_MAX.saturating_sub(self.status.broken_units.len());
         self.status.broken_units.extend(units.into_iter().take(room));
     }
