@@ -162,7 +162,7 @@ impl Reader {
                 ));
             }
             path.truncate(path.len() - TEMPLATE_SUFFIX.len());
-            Content::Template(read_text(source).map_err(failed)?)
+            Content::Template(read_text(source).map_err(failed)?.into_bytes())
         } else {
             Content::File(fs::read(source).map_err(failed)?)
         };
