@@ -50,7 +50,6 @@ macro_rules! bugs {
     };
 }
 
-/// Declares both enums. `Bug` was released as exhaustive, so it cannot grow. A bug has the same number in both.
 bugs! {
     /// A safety rule that is switched off, or a mistake known from other systems.
     PlantedBug:

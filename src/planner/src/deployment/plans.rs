@@ -24,7 +24,7 @@ use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
     BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
-    OsProfile, Person, Phase, Refusal, Request, StateChange, is_same_system, overlay_names,
+    OsProfile, Person, Phase, Refusal, Request, StateChange, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,

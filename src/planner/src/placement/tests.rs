@@ -17,7 +17,7 @@ use collective_types::time::WallTime;
 
 use super::candidates::ElectionSnapshot;
 use super::manager_records::{keep_newest_records, raised, token_of};
-use super::reach::tests::{id, ids};
+use super::reach::tests::id;
 
 const RECORD: &str = ManagerRecord::ATTRIBUTE;
 const ORDERED: (&str, &str) = ("collective.managerpolicy", "ordered");

@@ -8,7 +8,6 @@ use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use crate::deployment::value_of;
-use crate::jobs::convergence::can_converge;
 use crate::jobs::plans::{stored_form, waits_for_other_jobs};
 use crate::jobs::record::{JobName, Progress, StoredJob, one_line};
 use crate::jobs::rollout::outcomes::RESET_WITHIN;
@@ -92,6 +91,7 @@ impl Planner {
         if spec.is_rollout() && steps.iter().any(Step::is_wait) {
             notes.extend(self.boot_data().note_on_failed_units(nodes));
         }
+        let awaits_boot = steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }));
         let has_check = steps.iter().any(|step| matches!(step, Step::Run(Role::Check(_), _)));
         let is_timed = steps.iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. }));
         let when = if is_timed {
