@@ -15,7 +15,7 @@ use collective_api::{
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
 use collective_provision::availability::require_server;
-use collective_provision::preflight::{BootMethod, Preflight};
+use collective_provision::preflight::BootMethod;
 use collective_provision::preview::stored_profile;
 use collective_provision::readiness::{STORAGE, WIPE_DISKS};
 use collective_types::count::count;

@@ -3,10 +3,8 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::text::last_of_site_note;
-use collective_api::{Check, Done, ErrorCode, MemberStatus, Request, Response, SiteState, call};
+use collective_api::{Check, Done, ErrorCode, MemberStatus, Request, Response, call};
 use collective_types::count::count;
-use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};

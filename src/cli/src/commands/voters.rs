@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{Request, Response, call};
+use collective_api::{Request, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::membership::note_even_votes;

@@ -93,7 +93,7 @@ impl Clock {
     pub(crate) fn format(&self, at_ms: u64, pattern: &str) -> String {
         let time = i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let time = time.unwrap_or(Timestamp::UNIX_EPOCH);
-        time.to_zoned(self.zone.clone()).strftime(pattern).to_string()
+        time.to_zoned_datetime(self.zone.clone()).strftime(pattern).to_string()
     }
 
     pub(crate) fn is_today(&self, at_ms: u64) -> bool {

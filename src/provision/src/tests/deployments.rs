@@ -138,7 +138,7 @@ fn an_image_that_cannot_classify_disks_writes_only_to_a_named_system_disk() {
 fn an_image_needs_only_the_programs_for_the_requested_mode() {
     let without_tools = Record::default();
     let mut without_grub = record();
-    without_grub.base.missing_for_disk.push("GRUB".to_owned());
+    without_grub.missing_for_disk.push("GRUB".to_owned());
     for (record, profile, attributes, cause) in [
         (&without_grub, "compute", "", None),
         (&without_grub, "compute/wipe", "", None),

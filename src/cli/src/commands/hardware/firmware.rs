@@ -13,7 +13,7 @@ use super::{run_listing, run_typed};
 use crate::aliases::formats::ConfluentFormat;
 use crate::commands::os::FirmwareFile;
 use crate::commands::run::{ActionCall, RUN_TIMEOUT, RolloutOptions, Run, RunOptions};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::hardware_output::firmware::{ACTION, Firmware};
 use crate::options::Format;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use collective_api::operation::Operation;
 use collective_api::{
-    ActionResult, BOOT_ID_ACTION, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState,
-    NOT_BEGUN_IN_TIME, Ran, Refusal, Response, RunSoFar, StoredJobs, call,
+    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, NOT_BEGUN_IN_TIME, Ran,
+    Refusal, Response, RunSoFar, StoredJobs, call,
 };
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};

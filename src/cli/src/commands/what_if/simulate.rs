@@ -14,7 +14,6 @@ use super::{WhatIfArgs, members_of};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
-use crate::stranded::known_faults::Fault;
 use crate::text::Text;
 
 /// The simulator program.
@@ -26,6 +25,20 @@ const WRONG_FILE: i32 = 1;
 /// When the partition of `--cut` begins, and for how many leases it lasts.
 const CUT_AT_S: u32 = 5;
 const CUT_LEASES: u32 = 15;
+/// The health checks of faults that no scenario can describe.
+const UNSIMULATED_CHECKS: [Check; 2] = [Check::StateDeleted, Check::BmcProgram];
+/// The maximum size of a file with faults, in bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// What is read of the simulator's report.
+#[derive(Debug, Deserialize)]
+struct Report {
+    exit: u8,
+    verdict: Vec<Finding>,
+    steps: Vec<Step>,
+    #[serde(default)]
+    availability: Availability,
+}
 
 #[derive(Debug, Deserialize)]
 struct Finding {

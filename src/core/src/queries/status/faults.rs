@@ -205,9 +205,7 @@ impl CoreView<'_> {
     fn has_boot_service_near(&self, member: MemberId) -> bool {
         let site_of = |id| self.cx.roster.sites().of_member(id).map(|site| &site.name);
         self.cx.roster.ids().filter(|id| site_of(*id) == site_of(member) && self.is_live(*id)).any(|id| {
-            self.boot_addresses(id).is_some()
-                && !self.peers.condition(self.cx, id).has(Fault::BootServiceDown)
-                && !self.has_older_boot_service_stopped(id)
+            self.boot_addresses(id).is_some() && !self.peers.condition(self.cx, id).has(Fault::BootServiceDown)
         })
     }
 }

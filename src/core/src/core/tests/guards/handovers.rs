@@ -2,7 +2,7 @@
 
 use collective_db::internal_keys::SERVICE_FAILURES;
 use collective_nodes::attributes::PRESENT;
-use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_nodes::schema::CANDIDATES;
 use collective_planner::placement::manager_records::record_of;
 use collective_protocols::facts::Facts;
 use collective_protocols::fitness::{Condition, Fitness};
