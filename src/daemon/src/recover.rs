@@ -9,13 +9,13 @@ use std::io::ErrorKind;
 
 use collective_api::{Done, ErrorCode, Refusal};
 use collective_config::Config;
-use collective_db::{Actor, Documents};
+use collective_db::Documents;
 use collective_planner::lookups::members_of;
 use collective_planner::refusals::refuse_write;
 use collective_planner::sites::waiting::puts_for_loss;
 use collective_protocols::record::Record;
 use collective_store::{DirError, OnDamage, StateDir, StoreError};
-use collective_types::identity::MemberId;
+use collective_types::identity::{Actor, MemberId};
 use collective_types::name::MemberName;
 use collective_types::roster::{Member, RecoveryError, Roster};
 use collective_types::time::WallTime;

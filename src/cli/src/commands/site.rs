@@ -118,7 +118,7 @@ fn confirm(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
 
 /// Returns the defined nodes of a site, which may be a lost one, as a noderange.
 pub(super) fn defined_nodes(cx: &mut Context<'_, '_>, name: &SiteName) -> Result<String, Failure> {
-    let Status { sites, lost_sites, .. } = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let Status { sites, lost_sites, .. } = *cx.call(call::Status, ANSWER_TIMEOUT)?;
     let working = sites.into_iter().find(|site| site.name == *name).map(|site| site.nodes);
     let Some(range) = working.or_else(|| Some(lost_sites.into_iter().find(|site| site.name == *name)?.nodes)) else {
         return Err(refuse(
@@ -139,7 +139,7 @@ pub(super) fn defined_nodes(cx: &mut Context<'_, '_>, name: &SiteName) -> Result
 }
 
 fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    let Status { sites, lost_sites, .. } = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let Status { sites, lost_sites, .. } = *cx.call(call::Status, ANSWER_TIMEOUT)?;
     if sites.is_empty() && lost_sites.is_empty() {
         cx.note("there are no sites; to add one: collective site add NAME --members MEMBERS --nodes NODERANGE")?;
     }

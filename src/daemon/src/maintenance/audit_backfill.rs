@@ -4,15 +4,14 @@
 //! There is one rule: whenever the logs may have come to differ, this member compares its log with each source. That is
 //! after a start, a reconnection, a change of the roster, a restore, and damage.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use collective_api::answers::{AuditCoverage, AuditRanges, ListedAuditFile};
+use collective_api::answers::{AuditCoverage, AuditRanges};
 use collective_api::call::{self, Call, Decoded};
-use collective_api::{ErrorCode, Refusal};
 use collective_db::retention::retained_period;
 use collective_protocols::fitness::Fault;
 use collective_store::{AuditAnswer, AuditComparison, AuditQuestion};

@@ -73,7 +73,7 @@ async fn bmc_hosts(viewer: &Viewer, nodes: &[&str]) -> BTreeMap<String, String> 
     if let Some(Response::Attributes(found)) = viewer.query(request, NODES_WITHIN).await {
         for node in found.nodes {
             let address = node.attributes.values().find_map(|attribute| attribute.value.as_deref());
-            hosts.insert(node.node, host_of(address.unwrap_or_default()).to_owned());
+            hosts.insert(node.node, UrlParts::split(address.unwrap_or_default()).host.to_owned());
         }
     }
     hosts

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal, Request};
+use collective_api::Request;
 use collective_types::roster::testing::name;
 
 use super::*;
@@ -73,8 +73,8 @@ impl Members {
     }
 }
 
-async fn three_with_a_record(older: bool) -> Members {
-    let mut members = Members::new(3, older);
+async fn three_with_a_record() -> Members {
+    let mut members = Members::new(3);
     members.disks[&1].record(900);
     members.update(&[1, 2, 3]).await;
     assert!(members.disks.values().all(|disk| disk.days() == [900]));
@@ -84,7 +84,7 @@ async fn three_with_a_record(older: bool) -> Members {
 
 #[tokio::test(start_paused = true)]
 async fn members_copy_after_a_reconnection_or_a_restore_and_are_silent_otherwise() {
-    let mut members = three_with_a_record(false).await;
+    let mut members = three_with_a_record().await;
     members.disks[&1].record(901);
     members.update(&[1, 2, 3]).await;
     assert!(members.take_requests().is_empty());
@@ -128,34 +128,30 @@ async fn expired_records_are_left_out_only_by_a_member_that_knows_the_time_and_t
 
 #[tokio::test(start_paused = true)]
 async fn one_undamaged_voter_repairs_a_loss() {
-    for older in [false, true] {
-        let mut members = three_with_a_record(older).await;
-        members.wipe(1);
-        members.down.insert(2);
-        assert!(members.reports_loss(1));
-        members.update(&[1]).await;
-        assert!(!members.reports_loss(1) && members.disks[&1].days() == [900]);
-    }
+    let mut members = three_with_a_record().await;
+    members.wipe(1);
+    members.down.insert(2);
+    assert!(members.reports_loss(1));
+    members.update(&[1]).await;
+    assert!(!members.reports_loss(1) && members.disks[&1].days() == [900]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_loss_on_all_voters_is_reported_until_one_accepts_it() {
-    for older in [false, true] {
-        let mut members = three_with_a_record(older).await;
-        (1..=3).for_each(|number| members.wipe(number));
-        assert!(members.reports_loss(1));
-        members.update(&[1, 2, 3, 1]).await;
-        assert!((1..=3).all(|number| members.reports_loss(number)));
+    let mut members = three_with_a_record().await;
+    (1..=3).for_each(|number| members.wipe(number));
+    assert!(members.reports_loss(1));
+    members.update(&[1, 2, 3, 1]).await;
+    assert!((1..=3).all(|number| members.reports_loss(number)));
 
-        std::fs::remove_file(members.disks[&3].records.audit_log.damage().path).expect("the report");
-        members.update(&[1, 2, 3]).await;
-        assert!(!(1..=3).any(|number| members.reports_loss(number)));
-    }
+    std::fs::remove_file(members.disks[&3].records.audit_log.damage().path).expect("the report");
+    members.update(&[1, 2, 3]).await;
+    assert!(!(1..=3).any(|number| members.reports_loss(number)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_without_a_vote_supplies_records_but_proves_no_repair() {
-    let mut members = three_with_a_record(false).await;
+    let mut members = three_with_a_record().await;
     members.voters = [1].into();
     members.wipe(1);
     assert!(members.reports_loss(1));
@@ -177,7 +173,7 @@ async fn a_new_voter_does_not_end_the_report_of_a_loss_before_or_after_its_first
 
 #[tokio::test(start_paused = true)]
 async fn an_undamaged_member_does_not_inherit_the_damage_of_its_peers() {
-    let mut members = three_with_a_record(false).await;
+    let mut members = three_with_a_record().await;
     [2, 3].into_iter().for_each(|number| members.wipe(number));
     members.state.audit_sources.epoch.push_str(" merged");
     members.update(&[1]).await;
