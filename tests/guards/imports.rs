@@ -58,7 +58,8 @@ fn outcome(done: Result<Done, Refusal>) -> Outcome {
 #[test]
 fn a_suspected_secret_stays_visible_only_where_it_is_already_stored_in_clear() {
     let mut bench = Bench::with_racks();
-    bench.import(ADMIN, "collective: 1\nnodes: {n1: {custom.api_token: public}}\n", json!({})).expect("valid");
+    let file = "collective: 1\nnot-secret: custom.api_token\nnodes: {n1: {custom.api_token: public}}\n";
+    bench.import(ADMIN, file, json!({})).expect("valid");
     for (rows, expected) in [("n1,public", ""), ("n1,public\nn2,hush", "custom.nodesecret.api_token=hush")] {
         let mut found = read(&format!("name,api_token\n{rows}"));
         let visible = found.remove_visible_secrets(bench.core.view().documents().values());

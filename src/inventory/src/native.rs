@@ -29,11 +29,13 @@ use collective_types::name::{AttributeName, GroupName, NodeName};
 pub use self::write::to_yaml;
 use super::builder::{InventoryBuilder, cut};
 use super::tree::{Entries, Place, Tree, Value};
-use super::{InventoryError, footprint, refuse};
+use super::{InventoryError, footprint, refuse, secrets};
 
 /// The key that marks the format. Its value is [`VERSION`].
 const MARK: &str = "collective";
 const VERSION: &str = "1";
+/// The key that lists the attributes whose values only look like secrets.
+const NOT_SECRET: &str = "not-secret";
 
 /// Returns whether a text has the line that marks the format. A ClusterShell group of that name has nodes instead.
 pub(super) fn is_marked(text: &str) -> bool {
@@ -65,12 +67,14 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     (builder.has_own_all, builder.is_export) = (true, true);
     builder.plan.coverage = Coverage::Everything;
 
-    let mut reader = Reader { builder, names: BTreeMap::new() };
+    let listed = tree.get(NOT_SECRET).and_then(|list| text_of(&list).ok()).unwrap_or_default();
+    let not_secret = listed.split(',').map(|name| name.trim().to_owned()).collect();
+    let mut reader = Reader { builder, names: BTreeMap::new(), not_secret };
     let top = reader.entries(tree, &Place::TOP);
     for (key, value) in &top {
         let place = Place::TOP.line_of(key, value);
         match &**key {
-            MARK | NODES => {}
+            MARK | NOT_SECRET | NODES => {}
             GROUPS => reader.read_groups(value, &place)?,
             NODERANGE => reader.builder.plan.coverage = coverage(value, &place)?,
             "rights" | "sites" | "secrets" => {
@@ -120,6 +124,7 @@ struct Reader<'b> {
     builder: &'b mut InventoryBuilder,
     /// The attribute that each key stands for, or why there is none.
     names: BTreeMap<String, Result<AttributeName, String>>,
+    not_secret: BTreeSet<String>,
 }
 
 impl Reader<'_> {
@@ -241,6 +246,13 @@ impl Reader<'_> {
                     return Err(format!("{attribute} appears twice"));
                 }
                 let value = text_of(tree).map_err(|why| format!("{attribute}: {why}"))?;
+                // Every local user could read it, and the message must not repeat it.
+                if seems_secret(attribute.as_str(), &value) && !self.not_secret.contains(attribute.as_str()) {
+                    let remedy = format!("if it is none, list the attribute under `{NOT_SECRET}`");
+                    return Err(format!(
+                        "{attribute} looks like a secret, and secrets stay outside the file; {remedy}"
+                    ));
+                }
                 Ok((attribute, value))
             });
 
@@ -297,6 +309,14 @@ fn text_of<'a>(tree: &Tree<'a>) -> Result<Cow<'a, str>, &'static str> {
         Value::Nothing => Err("the value is missing; write \"\" for an empty one, and put the word null in quotes"),
         Value::Sealed => Err("secrets stay outside the file"),
         Value::Map(_) | Value::Closed(_) => Err("expected a text, not a map; put an expression in quotes"),
+    }
+}
+
+/// Returns whether free text is likely to be a secret.
+fn seems_secret(attribute: &str, value: &str) -> bool {
+    match attribute.strip_prefix("custom.") {
+        Some(name) => secrets::is_secret(name, value),
+        None => attribute.starts_with("info.") && secrets::is_secret_value(value),
     }
 }
 

@@ -49,11 +49,8 @@ fn a_single_node_overrides_its_ranges_wherever_it_stands() {
 #[test]
 fn strings_stay_strings() {
     let text = "collective: 1\nnodes:\n  n1:\n    custom.a: 010\n    custom.b: no\n    custom.c: 1:30\n    \
-        custom.d: 1.10\n    custom.e: \"\"\n    custom.token: abc\n";
-    assert_eq!(
-        read(text),
-        ["node n1: custom.a=010 custom.b=no custom.c=1:30 custom.d=1.10 custom.e= custom.token=abc"]
-    );
+        custom.d: 1.10\n    custom.e: \"\"\n";
+    assert_eq!(read(text), ["node n1: custom.a=010 custom.b=no custom.c=1:30 custom.d=1.10 custom.e="]);
 }
 
 #[test]
@@ -67,6 +64,7 @@ fn a_mistake_is_reported_with_its_line_and_the_rest_is_read() {
         ("    location.row: {n1}\n", "put an expression in quotes"),
         ("    location.row:\n", "the value is missing"),
         ("    bmcpass: hush\n", "secrets stay outside the file"),
+        ("    custom.vpn_password: hush\n", "looks like a secret"),
         ("    groups: [rakc1]\n", "defines no group \"rakc1\""),
         ("    groups: [odd]\n", "decides its nodes"),
         ("    noderange: n1\n", "only groups"),
@@ -82,6 +80,14 @@ fn a_mistake_is_reported_with_its_line_and_the_rest_is_read() {
         assert!(inventory.has_dropped_rows && !dropped.contains("hush"), "{tail}");
         assert_eq!(inventory.value_of(&Owner::Node("n2".parse().expect("a name")), "location.u"), Some("1"));
     }
+}
+
+#[test]
+fn an_export_lists_the_values_that_only_look_like_secrets() {
+    let nodes = Nodes::from([("n1".parse().expect("a name"), values(&[("custom.token", "abc")]))]);
+    let text = to_yaml(None, &BTreeMap::new(), &nodes);
+    assert!(text.starts_with("collective: 1\nnot-secret: [custom.token]\n"), "{text}");
+    assert_eq!(read_nodes(&text), nodes);
 }
 
 #[test]

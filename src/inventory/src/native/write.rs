@@ -7,7 +7,7 @@ use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
 use collective_nodes::noderange;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use super::{MARK, VERSION, is_range};
+use super::{MARK, NOT_SECRET, VERSION, is_range, seems_secret};
 use crate::ranges::expand_noderange;
 
 /// The longest line on which all values of an entry are written.
@@ -33,6 +33,14 @@ pub fn to_yaml(
     let mut text = format!("{MARK}: {VERSION}\n");
     if let Some(noderange) = noderange {
         text += &format!("{NODERANGE}: {}\n", scalar(noderange));
+    }
+
+    // Somebody has chosen to store these without encryption.
+    let all_values = groups.values().chain(nodes.values()).flatten();
+    let suspects = all_values.filter(|(name, value)| seems_secret(name.as_str(), value));
+    let not_secret: BTreeSet<&str> = suspects.map(|(name, _)| name.as_str()).collect();
+    if !not_secret.is_empty() {
+        text += &format!("{NOT_SECRET}: [{}]\n", Vec::from_iter(not_secret).join(", "));
     }
 
     text += &format!("\n{GROUPS}:\n");
