@@ -41,3 +41,15 @@ fn a_check_reports_its_differences_and_their_effects_as_data() {
     assert_eq!(bmc["examples"][0], json!({"node": "n1", "old": "10.0.1.1", "new": "10.0.3.1"}));
     assert_eq!((&rows["attribute"], &rows["nodes"]), (&json!("location.row"), &json!(3)));
 }
+
+#[test]
+fn a_preview_shows_the_address_that_a_renamed_node_computes() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["set-group rack1 bmc=10.0.0.{n1}", "set n1 id.serial=AB12CD1"]);
+    let table = "node,serial\nn9,AB12CD1\n";
+
+    let found = json!(report(bench.import(ADMIN, table, json!({"check": true, "rename": true}))));
+    assert_eq!(found["effects"][0]["examples"], json!([{"node": "n1", "old": "10.0.0.1", "new": "10.0.0.9"}]));
+    let preview = bench.import(ADMIN, table, json!({"dry_run": true, "rename": true})).expect("valid");
+    assert!(preview.warnings().any(|warning| warning.contains("to 10.0.0.9")), "{preview:?}");
+}

@@ -8,7 +8,7 @@ use collective_api::{
 };
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{Changed, Lineage, Origin, PRESENT, Shown, Source, groups_of, values_of};
+use collective_nodes::attributes::{Changed, Lineage, Origin, Owner, PRESENT, Shown, Source, groups_of, values_of};
 use collective_nodes::{schema, secrets};
 use collective_types::name::NodeName;
 
@@ -80,7 +80,7 @@ impl Planner {
             old: Some(from.to_string()),
             new: Some(to.to_string()),
         }));
-        report.effects = effects(&self.values, puts);
+        report.effects = effects(&self.values, puts, &report.renames);
         Ok(())
     }
 }
@@ -116,20 +116,35 @@ fn difference_of(stored: &Values, put: &Put) -> Option<Difference> {
 }
 
 /// Returns the changes of effective values that the puts do not show: those of inherited values and expressions.
-fn effects(before: &Values, puts: &[Put]) -> Vec<AttributeEffect> {
+fn effects(before: &Values, puts: &[Put], renames: &[NodeRename]) -> Vec<AttributeEffect> {
     let visible = puts.iter().filter(|put| !schema::is_internal(&put.attribute));
     let written: BTreeSet<_> = visible.map(|put| &put.entity).collect();
-    if written.is_empty() {
+    if written.is_empty() && renames.is_empty() {
         return Vec::new();
     }
     let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
-    let after = Changed::new(before, changes);
-    let (old_values, new_values) = (Resolver::new(before), Resolver::new(&after));
+    let imported = Changed::new(before, changes);
+
+    // Expressions depend on the name, so a renamed node is evaluated under its new one.
+    let new_names: BTreeMap<&NodeName, &NodeName> = renames.iter().map(|rename| (&rename.from, &rename.to)).collect();
+    let mut moved = Vec::new();
+    for NodeRename { from, to, .. } in renames {
+        let values = imported.node_attributes(from).chain([(PRESENT, "1")]);
+        moved.extend(values.map(|(name, value)| (Owner::Node(to.clone()), name, Some(value))));
+    }
+    let after = Changed::new(&imported, moved.into_iter());
+    let old_values = Resolver::new(before);
+    let new_values = Resolver::new(&after);
 
     let mut effects = BTreeMap::<String, AttributeEffect>::new();
-    for node in before.nodes().filter(|node| is_affected(before, node, &written) && after.node_exists(node)) {
+    for node in before.nodes() {
+        let new_name = new_names.get(node).copied();
+        if !(new_name.is_some() || is_affected(before, node, &written)) || !after.node_exists(node) {
+            continue;
+        }
         let is_public = |name: &str| !schema::is_sealed(name);
-        let (old, new) = (old_values.values(node, is_public), new_values.values(node, is_public));
+        let old = old_values.values(node, is_public);
+        let new = new_values.values(new_name.unwrap_or(node), is_public);
         for name in old.keys().chain(new.keys().filter(|name| !old.contains_key(*name))) {
             let (old, new) = (old.get(name), new.get(name));
             let (old_text, new_text) = (old.map_or("", Shown::text), new.map_or("", Shown::text));

@@ -3,7 +3,7 @@
 //! Each rename is a change of its own, which the client requests. An import is planned as if they were made, so that
 //! all its refusals precede the first of them.
 
-use collective_api::{ErrorCode, ImportReport, NodeRename, Refusal, Request};
+use collective_api::{ErrorCode, ImportReport, NodeRename, Refusal, Request, WARNING_PREFIX};
 use collective_import::{Inventory, Rename};
 use collective_types::count::count;
 use collective_types::name::NodeName;
@@ -24,7 +24,8 @@ impl Planner {
             |rename: &Rename| may_rename && inventory.rename.unwrap_or(missing.binary_search(&rename.from).is_ok());
         let (wanted, others): (Vec<_>, Vec<_>) = inventory.renames(&self.values).into_iter().partition(is_wanted);
         for rename in &wanted {
-            self.check_import_rename(rename, inventory.is_check)?;
+            let warnings = self.check_import_rename(rename, inventory.is_check)?;
+            inventory.warnings.extend(warnings);
         }
 
         inventory.use_stored_names(wanted.iter().map(|rename| (rename.to.clone(), rename.from.clone())).collect());
@@ -38,10 +39,10 @@ impl Planner {
         Ok(wanted.into_iter().map(|it| NodeRename { reason: it.to_string(), from: it.from, to: it.to }).collect())
     }
 
-    /// Returns the refusal that the request for a rename would get. A check asks for no right.
-    fn check_import_rename(&self, Rename { from, to, .. }: &Rename, is_check: bool) -> Result<(), Refusal> {
+    /// Returns the warnings or the refusal that the request for a rename would get. A check asks for no right.
+    fn check_import_rename(&self, Rename { from, to, .. }: &Rename, is_check: bool) -> Result<Vec<String>, Refusal> {
         if is_check {
-            return self.plan_rename(from, to).map(drop);
+            return self.plan_rename(from, to).map(|_| Vec::new());
         }
 
         let request = Request::RenameNode { node: from.clone(), to: to.clone() };
@@ -49,7 +50,8 @@ impl Planner {
             check_rights(&self.values, person, &request)?;
         }
         let plan = self.plan_and_review(request)?;
-        self.owners_written_by(&plan).map(drop)
+        self.owners_written_by(&plan)?;
+        Ok(plan.notes.into_iter().filter(|note| note.starts_with(WARNING_PREFIX)).collect())
     }
 }
 
