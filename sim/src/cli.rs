@@ -41,7 +41,7 @@ What each --level cannot predict:
   core   QUIC's behavior, such as with an MTU below 1200 or on congested links
   quic   real disks, processors, programs and DNS
   netns  faults of disks, clocks and BMC links, and whether a manager can run actions
-No level predicts corrupted data, NAT timeouts, exhausted memory or an older release.";
+No level predicts undetected corruption, NAT timeouts, exhausted memory or an older release.";
 
 /// Simulates collectives whose networks, disks and processes fail.
 #[derive(Debug, Parser)]

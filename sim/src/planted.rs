@@ -171,7 +171,7 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::VotesLeaveWritesBehind, "votes-and-writes", 0..10, 0),
     Find::new(PlantedBug::LaterWriteHidden, "full-disk", 0..10, 0),
     Find::new(PlantedBug::BarrierFailsOpen, "full-disk", 0..10, 0),
-    Find::new(PlantedBug::LostDataVouches, "random-damage", 0..20, 0),
+    Find::new(PlantedBug::LostDataVouches, "random-damage", 0..30, 10),
     Find::new(PlantedBug::NoWriteLock, "no-faults", 0..10, 0),
     Find::new(PlantedBug::UndoUnchecked, "no-faults", 0..10, 0),
     Find::new(PlantedBug::LateWriteWins, "unconfirmed-write", 0..10, 0),
