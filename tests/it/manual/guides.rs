@@ -64,7 +64,7 @@ fn every_code_block_of_the_guides_has_a_test() {
 /// Checks that CI runs a test, and that the test reads the whole page or refers to this block as
 /// `PAGE "HEADING" [NUMBER]`.
 fn check_named_test(test: &str, page: &str, block: &Block<'_>) -> Result<(), String> {
-    let scripts = [".ci/run", ".ci/packages", ".ci/nightly"].map(read).concat();
+    let scripts = [".ci/run", ".ci/packages", ".ci/nightly"].map(read).concat().replace('\n', " ");
     if !test.starts_with("tests/it/") && !scripts.contains(&format!("{test} ")) {
         return Err(format!("no script in .ci runs {test}"));
     }
