@@ -303,7 +303,7 @@ fn two_damaged_voters_of_three_have_no_quorum_until_a_recovery_salvages_their_wr
 
     // The other damaged file has the last copy of the first marker.
     members[1].launch();
-    wait_until("it knows of its removal", PATIENCE, || has_finding(&members[1], "removed"));
+    wait_until("it knows of its removal", PATIENCE, || hint_of(&members[1], "removed").is_some());
     let [first, second, _] = &mut members;
     second.join(first);
     for member in [first, second] {
@@ -324,7 +324,7 @@ fn a_single_member_with_a_truncated_journal_starts_only_after_a_recovery() {
 
     recover(&member, &["--keep", "mgt1", "--others-are-gone"]).good();
     member.start();
-    member.ok(&["node", "define", "n9"]);
+    wait_until("it accepts writes again", PATIENCE, || member.run(&["node", "define", "n9"]).code == 0);
 }
 
 #[test]
