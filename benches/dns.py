@@ -24,7 +24,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "tests/boot"))
+sys.path[:0] = [str(ROOT / "tests/boot"), str(ROOT / "tests/system")]
 from members import BIN, wait_until
 from network import Failure, Lab, Member, stop
 

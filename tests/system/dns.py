@@ -11,6 +11,7 @@ import re
 import socket
 import struct
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -170,6 +171,23 @@ class Trial:
         for member in self.members:
             write_etc(member, f"nameserver {UPSTREAM}\n")
 
+    def limit_connections(self) -> None:
+        def is_answered(stream: socket.socket) -> bool:
+            with suppress(ConnectionError):
+                stream.sendall(query(1, "n1"))
+                return stream.recv(512).endswith(socket.inet_aton("10.88.1.1"))
+            return False
+
+        server = self.members[2].address
+        self.node.enter()
+        streams = [socket.create_connection((server, 53), 30) for _ in range(33)]
+        expect("the connections of one client", [is_answered(stream) for stream in streams], [True] * 32 + [False])
+        expect("another client", dig(self.campus, server, "+tcp", "n1"), "NOERROR 10.88.1.1")
+        streams[0].sendall(b"\0")
+        expect("an incomplete query is ended", streams[0].recv(512), b"")
+        for stream in streams:
+            stream.close()
+
     def boot(self) -> None:
         """A node's firmware gets its resolvers by DHCP, and fetches a page from its neighbour's BMC."""
         profile = self.lab.dir / "fetch"
@@ -195,6 +213,8 @@ class Trial:
         self.answers(self.members, "printer", "NOERROR 10.88.3.1")
 
         branch.drop("udp dport 7461")
+        for member in office:
+            member.drop(f"ip saddr {branch.address}")
         define = ["node", "define", "br1", "net.ipv4_address=10.88.4.1", "net.hostname=printer"]
 
         def has_defined() -> bool:
@@ -206,7 +226,8 @@ class Trial:
         self.answers([branch], f"office1.{ZONE}", "NOERROR 10.88.3.1")
         self.answers(office, f"br1.{ZONE}", "NXDOMAIN")
 
-        branch.run("nft", "flush ruleset")
+        for member in self.members:
+            member.run("nft", "flush ruleset")
         branch.collective("wait", "--converged", "--timeout", "5m")
         self.all_clients_get(self.members, "br1", "10.88.4.1")
         self.answers([branch], "printer", "NOERROR 10.88.4.1")
@@ -227,7 +248,8 @@ class Trial:
 def main() -> None:
     with Lab() as lab:
         trial = Trial(lab)
-        for step in (trial.turn_on, trial.edit, trial.forward, trial.boot, trial.partition, trial.turn_off, trial.kill):
+        connected = (trial.turn_on, trial.edit, trial.forward, trial.limit_connections, trial.boot)
+        for step in (*connected, trial.partition, trial.turn_off, trial.kill):
             step()
             print(f"ok: {step.__name__}", flush=True)
 
