@@ -24,7 +24,7 @@ fn a_rollout_stores_the_old_system_with_the_new_overlay_for_its_waiting_nodes() 
 fn a_rollback_returns_to_such_a_version_only_if_a_node_has_booted_it() {
     play_each_after(
         "import system2+overlay2; sync n2; roll-out",
-        &["rollback; served n2 => original", "boot n3; rollback; served n2 => overlay2"],
+        &["rollback --system --overlay; served n2 => original", "boot n3; rollback; served n2 => overlay2"],
     );
 }
 

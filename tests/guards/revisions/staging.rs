@@ -57,15 +57,6 @@ fn a_failed_check_keeps_an_overlay_staged() {
 }
 
 #[test]
-fn a_new_overlay_of_an_image_reaches_only_the_nodes_that_have_its_system_at_that_time() {
-    play(&[
-        "stage system2; deploy n1 compute; stage system3; deploy n2 compute; import system3+overlay2; \
-         served => system2 system3+overlay2 original",
-        "stage system3; deploy n3 compute; served => system2 system3+overlay2 system3",
-    ]);
-}
-
-#[test]
 fn an_import_ends_the_assignment_of_a_staged_version_for_good() {
     play(&[
         "stage slurm 2; deploy n1 compute; boot n1; import slurm 3; served n1 => slurm3",

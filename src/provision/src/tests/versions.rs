@@ -77,7 +77,7 @@ fn a_rollback_of_one_part_must_pass_the_checks_of_a_new_overlay() {
     for (earlier_record, earlier_files, returns_system, cause) in [
         (&with_directory, &[][..], true, Some("a directory in the image")),
         (&Record::default(), &[], true, None),
-        (&Record::default(), &broken, false, Some("for ant")),
+        (&Record::default(), &[("/etc/other", NEEDS_RACK)], false, Some("for ant")),
         (&Record::default(), &[("/etc/other", "text")], false, None),
     ] {
         let mut bench = in_use(Bench::with_image(&record(), &broken));

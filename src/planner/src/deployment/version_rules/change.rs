@@ -19,7 +19,7 @@ const SUBSTITUTIONS_MAX: usize = 400;
 pub(crate) enum Audience {
     /// None, until a deployment or a rollout assigns it.
     Staged,
-    /// Those that no rollout holds. The overlay of an image reaches only the nodes with its newest system.
+    /// Those that no rollout holds. The overlay of an image reaches only the nodes with its released system.
     Default,
     /// For an overlay: all nodes, whichever version they are assigned.
     All,
@@ -97,9 +97,8 @@ impl<'a> Change<'a> {
             Audience::Staged => self.releases.log.staged = self.releases.log.last,
             Audience::Default if is_own_overlay => {
                 self.substitute(false, |assigned| is_same_system(assigned, &version));
-                if is_same_system(&version, &self.releases.default) {
-                    self.releases.default = version;
-                }
+                debug_assert!(is_same_system(&version, &self.releases.default), "no system is staged");
+                self.releases.default = version;
             }
             Audience::Default => self.releases.release(),
             Audience::All if is_own_overlay => self.replace_part(&self.versions_on_offer(), Part::Overlay, profile),
@@ -374,6 +373,9 @@ impl<'a> Change<'a> {
             kept.extend(self.releases.before_default(None).cloned());
         }
         if self.releases.profile.is_image() {
+            // The previous overlay takes little space, unless it keeps a former system stored.
+            let overlay = self.rollback_target(Some(Part::Overlay));
+            kept.extend(overlay.filter(|version| is_same_system(version, &self.releases.default)));
             self.releases.log.production = self.production_systems();
             kept.extend(self.releases.log.production.iter().filter_map(|it| self.working_version(it)).cloned());
         }
