@@ -118,7 +118,8 @@ impl CoreView<'_> {
             let message = format!("site {name} is lost, but no node waits for it; `site end {name}` forgets it");
             return Check::SiteLost.finding(message, hint).with_severity(Severity::Info);
         }
-        let message = format!("site {name} is lost; its nodes wait without a manager: {}", some_of(&waiting));
+        let nodes = noderange::with_dashes(&some_of(&waiting));
+        let message = format!("site {name} is lost; its nodes wait without a manager: {nodes}");
         Check::SiteLost.finding(message, hint)
     }
 
