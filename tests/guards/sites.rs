@@ -66,3 +66,16 @@ fn a_partitioned_site_warns_if_it_cannot_store_the_version_for_a_waiting_node() 
         assert_eq!(bench.served("n2"), of_n2);
     }
 }
+
+#[test]
+fn a_node_is_deployed_unless_another_node_of_its_network_has_its_bmc() {
+    let mut bench = running();
+    let deploy = |nodes: &str| {
+        format!("preview submit-job {}", json!({"job": {"nodes": nodes, "deploy": {"profile": "compute"}}}))
+    };
+    bench.prepare(&["set n1,n3 bmc=192.0.2.1", "set n2 bmc=192.0.2.2"]);
+    bench.expect(ADMIN, &[(&deploy("n[1-2]"), BAD_DATA), (&deploy("n2"), OK)]);
+
+    partition(&mut bench);
+    bench.expect(ADMIN, &[(&deploy("n[1-2]"), OK)]);
+}

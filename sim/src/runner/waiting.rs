@@ -47,3 +47,33 @@ fn names_in(nodes: &str) -> Vec<NodeName> {
     let names = noderange::parse(nodes).and_then(|parsed| noderange::expand_names(&parsed));
     names.iter().flatten().filter_map(|name| name.parse().ok()).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use collective_types::roster::Change;
+    use collective_types::roster::testing::{site, voters};
+    use collective_types::time::WallTime;
+
+    use super::*;
+
+    #[test]
+    fn a_node_waits_from_the_forced_end_of_its_site_until_a_site_owns_it() {
+        let n1 = NodeName::new("n1").expect("a name");
+        let north = |member| site("north", &[member], &["n1"]);
+        let mut waiting = WaitingNodes::default();
+        let mut roster = voters(3);
+        for (change, expected) in [
+            (Change::AddSite { site: north(3) }, false),
+            (Change::EndSite { name: north(3).name }, false),
+            (Change::AddSite { site: north(3) }, false),
+            (Change::AbandonSite { name: north(3).name }, true),
+            (Change::AddSite { site: north(2) }, false),
+        ] {
+            let next = roster.next(&change, WallTime(0)).expect("possible");
+            waiting.on_roster(&roster, &next);
+            assert_eq!(waiting.contains(&n1, &next), expected, "{change:?}");
+            assert!(!waiting.contains(&n1, &roster));
+            roster = next;
+        }
+    }
+}
