@@ -60,8 +60,10 @@ async fn only_an_unknown_key_at_the_address_of_a_missing_member_is_a_mismatch() 
     // No link tells that the address belongs to the other member, because that one knows nobody.
     member.meet(&[other.as_hidden_peer(), Peer { fingerprints: vec![missing], addresses, ..Peer::default() }]);
 
-    until("the addresses were dialled", || !member.net.key_mismatches().is_empty()).await;
+    // The member also sees its own dial as an incoming one.
     let direction = Direction::Outgoing(missing);
+    let outgoing = || Vec::from_iter(member.net.key_mismatches().into_iter().filter(|it| it.direction == direction));
+    until("the addresses were dialled", || !outgoing().is_empty()).await;
     let expected = KeyMismatch { address: stranger.address(), direction, rejected: RejectedKey::Theirs };
-    assert_eq!(member.net.key_mismatches(), [expected]);
+    assert_eq!(outgoing(), [expected]);
 }
