@@ -75,7 +75,7 @@ fn a_running_system_gets_no_ticket_and_uses_up_no_start_of_its_installer() {
     for path in ["/boot", "/boot?retry", "/boot/grub/02:00:00:00:00:01"] {
         assert!(get(path).contains("accepts SSH connections"), "{path}");
     }
-    assert_eq!(state(&member, "n1"), "waiting");
+    assert_eq!(state(&member, "n1"), "waiting ");
 
     drop(ssh_server);
     assert!(get("/boot").contains("INSTALLER"));

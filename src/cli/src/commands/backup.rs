@@ -166,9 +166,10 @@ fn require_no_secrets(archive: &[u8]) -> Result<(), Failure> {
     if !backup.lacks_keys() {
         return Ok(());
     }
+    // A timer may run with --quiet, which omits hints.
     let message = "the backup was written without keys, so a new collective cannot restore its secrets, such as BMC \
-         passwords";
-    let hint = "include the keys with --secrets, which needs quorum, or accept that with --no-secrets";
+         passwords; add --secrets or --no-secrets";
+    let hint = "--secrets needs quorum, and lets anyone who has the backup read the secrets";
     Err(refuse(ErrorCode::NeedsForce, message, hint))
 }
 

@@ -74,7 +74,7 @@ import a.csv --prune rack1 => write --prune=rack1
 setboot n1 network uefi => did you mean --uefi?
 wait quorum => did you mean --quorum?
 node list -o csv => for other formats: collective node export --format FORMAT
-backup -o b.tar => -o takes a format, not a file; usage: collective backup [--complete] [--verify] [--secrets] [--no-secrets] [--stale] <FILE>
+backup -o b.tar => -o takes a format, not a file; usage: collective backup [OPTIONS] <FILE>
 group rename a b --dry-run => nothing was done; this command has no preview. For its effect, see: collective help group rename
 site change north => give the complete new list with either option or both, as in: collective site change SITE --nodes 'n[1-9]'
 

@@ -171,7 +171,10 @@ impl CompleteBackup {
         let stored = cx.call(call::Profiles, MANY_TIMEOUT)?.profiles;
         let mut locked = self.locked_profiles(backup, Some(own_key))?;
         // A profile that has been stored again since is encrypted with the own key.
-        locked.retain(|saved| stored.iter().all(|it| it.name != saved.name || it.version() == saved.version()));
+        locked.retain(|saved| {
+            let present = stored.iter().find(|it| it.name == saved.name);
+            present.is_none_or(|present| present.files.get(OVERLAY_FILE) == saved.files.get(OVERLAY_FILE))
+        });
         if locked.is_empty() {
             return Ok(());
         }

@@ -17,8 +17,8 @@ pub(super) fn require_choice(args: &ExportArgs, fleet: &Fleet, folder: &Path) ->
         return Ok(());
     }
     if fleet.omits_secrets {
-        let message = "the dump would lack the secrets, such as BMC passwords; nothing was written";
-        let hint = "include them with --password-file FILE or --secrets, or omit them with --no-secrets";
+        let message = "the dump would lack the secrets, such as BMC passwords; add --secrets or --no-secrets";
+        let hint = "nothing was written; to include them encrypted, add --password-file FILE";
         return Err(refuse(ErrorCode::NeedsForce, message, hint));
     }
     // A timer may run on a new server before its dump is imported.
