@@ -4,7 +4,6 @@ use collective_api::{OLD_SSH_AUTHORITY, SSH_AUTHORITY};
 
 use super::deployments::deployable;
 use super::revisions::{ADD, image};
-use super::snapshots::{planned, planner_of};
 use super::*;
 
 const RETIRE: &str =

@@ -16,7 +16,6 @@ mod transcript;
 mod wipes;
 
 use collective_api::revision::Revision;
-use collective_protocols::facts::Facts;
 
 use super::*;
 use crate::deployments::deployable;

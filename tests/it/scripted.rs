@@ -6,7 +6,7 @@ mod membership;
 mod simulations;
 
 use collective_api::{
-    Attributes, Done, ErrorCode, MemberStatus, Members, Refusal, Request, Response, Standing, Status, Votes,
+    Attributes, ErrorCode, MemberStatus, Members, Refusal, Request, Response, Standing, Status, Votes,
 };
 use collective_daemon::admin::testing::ScriptedDaemon;
 use serde_json::{from_value, json};

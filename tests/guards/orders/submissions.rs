@@ -1,7 +1,6 @@
 //! What the submission of a job refuses, which steps it chooses, and what its preview warns of.
 
 use collective_db::internal_keys::{DEPLOYMENT, ERASE_CONSENT};
-use collective_protocols::facts::Facts;
 use collective_types::roster::testing::site;
 
 use super::*;

@@ -2,7 +2,6 @@
 
 use std::sync::Mutex;
 
-use collective_api::operation::PREFLIGHT_CAPABILITY;
 use collective_api::{ActionResult, Forecast, Health, Invited, QuorumReport, Ran, Show, TokenText};
 use collective_types::roster::Role;
 
