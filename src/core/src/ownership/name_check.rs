@@ -90,6 +90,12 @@ impl Ownership {
         self.names.is_current = false;
     }
 
+    /// Acts as if a check had covered all names, for tests of what follows it.
+    #[cfg(test)]
+    pub(crate) const fn assume_names_are_checked(&mut self) {
+        self.names.is_current = true;
+    }
+
     pub(crate) fn is_checking_names(&self) -> bool {
         self.names.running.is_some() || !self.names.waiting.is_empty()
     }

@@ -55,6 +55,11 @@ pub(super) fn bmc_host(address: &str) -> Option<&str> {
         return None;
     }
 
+    // Without a scheme, a slash does not begin a path.
+    if url.scheme.is_none() && !url.path.is_empty() {
+        return None;
+    }
+
     // The outline has the same length as the address.
     let after_scheme = url.scheme.map_or(0, |scheme| scheme.len() + "://".len());
     let start = after_scheme + outline[after_scheme..].find(url.host)?;

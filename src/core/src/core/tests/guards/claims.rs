@@ -60,8 +60,14 @@ fn write_records(core: &mut Core) -> Vec<(NodeName, FencingToken)> {
     ended.flat_map(|(then, _)| if let OnConfirmed::Act(nodes) = then { nodes } else { Vec::new() }).collect()
 }
 
-/// Claims, confirms and records all nodes for which m1 is elected.
+/// Begins to manage all nodes for which m1 is elected.
 pub(super) fn acquire(core: &mut Core) {
+    core.ownership.assume_names_are_checked();
+    record_claims(core);
+}
+
+/// Claims, confirms and records all nodes for which m1 is elected. The name check comes next.
+pub(super) fn record_claims(core: &mut Core) {
     update_claim(core);
     core.granted_by(&[1, 2, 4]);
     let records = write_records(core);

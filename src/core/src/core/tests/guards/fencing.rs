@@ -7,7 +7,9 @@ use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_M
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 
 use super::actions::{order, task};
-use super::claims::{RENEWAL, acquire, candidate, has_ceased, hear_claims, manager, store, store_record, update_claim};
+use super::claims::{
+    RENEWAL, acquire, candidate, has_ceased, hear_claims, manager, record_claims, store, store_record, update_claim,
+};
 use super::*;
 use crate::calls::encoding::{ActionRequest, Task};
 use crate::event::EVERY_HOOK;
@@ -239,7 +241,7 @@ fn checking_names() -> Core {
 
 fn take_over(core: &mut Core, name: &str) {
     store(core, name, CANDIDATES, "m1");
-    acquire(core);
+    record_claims(core);
 }
 
 /// Advances the name check, and returns the nodes for which a change of manager was announced.
@@ -290,7 +292,7 @@ fn a_token_that_is_overtaken_during_the_name_check_is_never_announced() {
     store_record(&mut core, "m2", 5);
     assert!(finish_name_check(&mut core).is_empty());
     assert_eq!(update_claim(&mut core), Some(6));
-    acquire(&mut core);
+    record_claims(&mut core);
     assert_eq!(check_names(&mut core), ["n1"]);
     core.ownership.give_up(&mut core.cx, &mut core.leases, &mut core.services, &node("n1"));
     assert_eq!(check_names(&mut core), ["n1"]);
@@ -308,7 +310,7 @@ fn a_node_that_wins_a_name_is_announced_only_with_a_token_above_that_of_the_lose
     assert!(check_names(&mut core).is_empty());
     assert!(core.ownership.awaits_token(&core.cx, &core.data, &node("web")));
     core.complete_saves();
-    acquire(&mut core);
+    record_claims(&mut core);
     assert_eq!(check_names(&mut core), ["web"]);
     assert!(core.ownership.token(&node("web")) > Some(rival));
 }

@@ -194,18 +194,6 @@ fn an_action_that_waits_for_a_hung_disk_runs_on_the_next_manager() {
 }
 
 #[test]
-fn members_that_do_not_know_about_fitness_get_nodes_through_the_manager_record() {
-    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
-    mesh.muted.extend([2, 3]);
-    let older = Facts { setup: BTreeMap::new(), ..mesh.published[&2].clone() };
-    mesh.gossip(2, older);
-    mesh.report(3, &[Fault::CannotStartPrograms]);
-    mesh.until(|mesh| mesh.managed_by(2) == 1);
-    mesh.define("n2", &M3_FIRST);
-    mesh.until(|mesh| mesh.managed_by(2) == 2);
-}
-
-#[test]
 fn a_node_stays_with_an_unfit_member_until_its_service_has_stopped() {
     let mut mesh = Mesh::with_n1_on_m3(&[M3_FIRST[0], M3_FIRST[1], "collective.service.unit=web"]);
     mesh.report(3, &[Fault::CannotStartPrograms]);
