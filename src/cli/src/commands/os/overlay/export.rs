@@ -12,7 +12,7 @@ use collective_types::count::count;
 
 use super::not_an_image;
 use crate::context::{Context, Failure, refuse};
-use crate::output_file::{exposure_warning, missing_folder};
+use crate::output_file::{missing_folder, refuse_exposure};
 
 pub(super) fn run(cx: &mut Context<'_, '_>, name: &str, version: Option<String>, dir: &Path) -> Result<u8, Failure> {
     let name = stored_name(name);
@@ -21,6 +21,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, name: &str, version: Option<String>,
         return Err(not_an_image(name));
     }
     let mut overlay = load(cx, &profile)?;
+    if overlay.has_private_files() {
+        refuse_exposure(dir)?;
+    }
     decrypt(cx, name, &mut overlay)?;
 
     let shown = dir.display();
@@ -40,7 +43,6 @@ pub(super) fn run(cx: &mut Context<'_, '_>, name: &str, version: Option<String>,
     let private = overlay.entries.values().filter(|entry| entry.is_private()).count();
     if private > 0 {
         cx.note(&format!("{shown} has {} in clear text", count(private, "private file")))?;
-        exposure_warning(dir).iter().try_for_each(|warning| cx.warn(warning))?;
     }
     let files = overlay.entries.values().filter(|entry| !matches!(entry.content, Content::Directory { .. })).count();
     cx.print_change(&Response::done(format!(
