@@ -155,7 +155,8 @@ impl Planner {
         if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
             let message =
                 "nothing was done: a firmware update with a reboot needs the built-in action firmware-install";
-            return Err(Refusal::new(ErrorCode::Usage, message, "omit --reboot, and reboot the nodes afterwards"));
+            let hint = "omit --reboot, and reboot the nodes afterwards";
+            return Err(Refusal::new(ErrorCode::VersionMismatch, message, hint));
         }
         // Nothing can be stored on the nodes of a partitioned site. They fail at their turn.
         let reachable: Vec<_> = nodes.iter().filter(|node| !self.is_unreachable(node)).cloned().collect();
