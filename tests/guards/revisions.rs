@@ -1,5 +1,6 @@
 //! Which revision a node is assigned after imports, rollouts and rollbacks, and whose private files it may get.
 
+mod addresses;
 mod checks;
 mod failed_units;
 mod holds;
