@@ -16,7 +16,16 @@ from pathlib import Path
 from confluent_api import start_bmc
 from dashboard_lab import DESKTOP, PHONE, Lab, calls, launch, url_of
 from playwright.sync_api import expect, sync_playwright
-from sandbox import TOP, attempt, create_certificate, enter, run, spawn, wait_until, write
+from sandbox import (
+    TOP,
+    attempt,
+    create_certificate,
+    enter,
+    run,
+    spawn,
+    wait_until,
+    write,
+)
 
 MARKUP = "<img src=x onerror=alert(1)><b id=injected>bold</b>"
 FITS_80_COLUMNS = """block => {
