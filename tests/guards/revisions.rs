@@ -23,7 +23,7 @@ use crate::deployments::deployable;
 
 pub(super) const ADD: &str = "add-profile";
 pub(super) const STAGE: &str = "add-profile-for-deployment";
-const TO_ALL: &str = "add-overlay-to-all-versions";
+pub(super) const TO_ALL: &str = "add-overlay-to-all-versions";
 pub(super) const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
 pub(super) const MUNGE: &str = "failed units: munge.service\nmunge.service: no key";
 

@@ -1,7 +1,6 @@
 //! Which reports of a node a job accepts as the success of its own reboot.
 
 use super::*;
-use crate::revisions::ROLL_BACK;
 
 #[test]
 fn failed_units_do_not_fail_a_reboot_that_is_no_rollout() {
@@ -43,7 +42,7 @@ fn a_canary_that_boots_another_overlay_than_that_of_its_job_fails() {
     let mut bench = running();
     bench.prepare(&[&image(STAGE, 1, 2)]);
     let job = bench.roll_out("compute");
-    bench.prepare(&[ROLL_BACK]);
+    bench.prepare(&[r#"roll-back-profile {"profile":"compute","overlay":true}"#]);
     bench.boot("n1", "");
     assert_eq!(bench.node_states(&job), "failed waiting waiting");
 }

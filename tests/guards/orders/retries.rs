@@ -4,6 +4,7 @@ use collective_db::internal_keys::REJECTED_REVISIONS;
 use collective_planner::jobs::record::CANCELLED_JOBS;
 
 use super::*;
+use crate::revisions::TO_ALL;
 
 /// Rolls the overlay 2 out until the canary n1 has failed its check. Returns the ID of the job too.
 fn failed_check(operation: &str) -> (Bench, String) {
@@ -131,11 +132,11 @@ fn nodes_that_drain_while_a_job_accepts_another_overlay_wait_for_its_new_canary(
     bench.work();
     bench.boot("n1", "");
     bench.work_with(&draining);
-    bench.prepare(&[&image(ADD, 2, 2)]);
+    bench.prepare(&[&image(TO_ALL, 2, 2)]);
     bench.work_with(&draining);
     bench.control(&job, "resume");
     assert_eq!(bench.node_states(&job), "done running waiting");
-    assert_eq!(bench.all_served(), ["system2+overlay2", "system2+overlay2", "original"]);
+    assert_eq!(bench.all_served(), ["system2+overlay2", "system2+overlay2", "overlay2"]);
 }
 
 #[test]
