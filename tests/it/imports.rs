@@ -149,7 +149,8 @@ fn fill(member: &TestMember) {
         "crypted.rootpassword=hush-1",
     ]);
     member.ok(&["node", "define", "n4", "groups=dc,db", "net.ipv4_address=192.0.2.4", "custom.none={n2}"]);
-    member.ok(&["attrib", "n1", "location.row=3", "custom.text={{n1}}", "custom.site=", "info.note=Password: tell"]);
+    member.ok(&["attrib", "n1", "location.row=3", "custom.text={{n1}}", "custom.site="]);
+    member.ok(&["attrib", "n1", "info.note=Password: tell", "--anyway"]);
     member.ok(&["attrib", "n2", "custom.dash=-", "custom.blank=n/a", "custom.padded= x ", "custom.lines=a\nb,\"c\""]);
     member.ok(&["attrib", "--group", "everything", "dns.domain=example.org", "custom.tag={{x}}"]);
 }

@@ -63,6 +63,8 @@ pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(
             continue;
         }
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
+        // The list grows by doubling, and each name is indexed too.
+        builder.memory.spend(4 * size_of::<Host<'_>>() + others.capacity() * size_of::<&str>())?;
         hosts.push(Host { line, name, address, others });
     }
 
