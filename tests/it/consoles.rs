@@ -168,6 +168,9 @@ fn a_recording_follows_a_rename_and_no_later_node_of_that_name_shows_it() {
 #[test]
 fn a_recording_that_is_named_after_its_node_is_divided_by_the_times_of_its_lines() {
     let member = member_with_consoles("n1");
+    let second = || std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs();
+    let defined = second();
+    wait_until("the second of the definition has ended", PATIENCE, || second() > defined);
     record(&member, "n1", "first machine");
     let dir = member.state_dir().join("consoles");
     let file = std::fs::read_dir(&dir).expect("it exists").flatten().next().expect("a recording").path();

@@ -4,6 +4,7 @@
 //! time of a line tells whose it is.
 
 use std::path::Path;
+use std::time::Duration;
 
 use collective_db::internal_keys::NAME;
 use collective_db::{Entity, Values};
@@ -44,6 +45,8 @@ fn named_at(values: &Values, node: &NodeName) -> Option<WallTime> {
     written_at(values, node, NAME).max(written_at(values, node, PRESENT))
 }
 
+/// Returns the end of the second in which a value was written. The database has no finer time, and the lines of that
+/// second may be those of the previous node.
 fn written_at(values: &Values, node: &NodeName, attribute: &str) -> Option<WallTime> {
-    values.author(&Entity::Node(node.clone()), attribute).map(|(_, time)| time)
+    values.author(&Entity::Node(node.clone()), attribute).map(|(_, time)| time.plus(Duration::from_secs(1)))
 }
