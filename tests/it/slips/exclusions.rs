@@ -140,7 +140,7 @@ fn the_api_refuses_a_likely_slip_without_yes() {
         ("requests", set),
         ("requests/reserve", json!({ "nodes": MISTYPED, "for_ms": 1_000, "reason": "why" })),
         ("requests/submit-job", json!({ "job": job })),
-        ("jobs", job.clone()),
+        ("jobs", job),
     ] {
         assert_eq!(post(&member, route, &body)["error"]["code"], "needs_force", "{route}");
         body["yes"] = true.into();

@@ -6,6 +6,7 @@ use collective_nodes::attributes::assigned_name;
 use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER, bmc_password};
+use collective_types::name::AttributeName;
 
 use crate::commands::hardware::{BmcpasswordArgs, bmcpassword, read_macs, store_identities};
 use crate::commands::run::trouble;
@@ -182,7 +183,7 @@ fn keep_boot_interface(
     let is_new = |name: &&str| {
         is_hwaddr(name) && value(old, name).is_none() && staying.iter().all(|kept| assigned_name(kept) != *name)
     };
-    let added: Vec<_> = node.attributes.iter().map(|(name, _)| name.as_str()).filter(is_new).collect();
+    let added: Vec<_> = node.attributes.keys().map(AttributeName::as_str).filter(is_new).collect();
     let addresses: Vec<_> = added.iter().filter_map(|name| value(&node, name)).collect();
     if addresses.is_empty() || value(&node, boot).is_some() {
         return Ok(());

@@ -108,7 +108,7 @@ impl CoreView<'_> {
 
     /// Returns a noderange of these members.
     fn folded(&self, members: impl IntoIterator<Item = MemberId>) -> String {
-        let names = self.names_of(members.into_iter());
+        let names = self.names_of(members);
         noderange::with_dashes(&noderange::fold(names.iter().map(|name| name.as_str())))
     }
 }

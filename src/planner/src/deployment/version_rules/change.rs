@@ -127,7 +127,7 @@ impl<'a> Change<'a> {
             // It ranks just ahead of the version that it replaces, and so stays behind newer systems.
             match releases.former.iter().position(|(version, _)| *version == to) {
                 Some(known) if known > place && to != releases.default => {
-                    releases.former[place..=known].rotate_right(1)
+                    releases.former[place..=known].rotate_right(1);
                 }
                 None if to != releases.newest => {
                     let stored = StoredVersion { was_staged, ..StoredVersion::new(0, profile) };
