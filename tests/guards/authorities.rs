@@ -1,6 +1,7 @@
 //! No write deletes an SSH certificate authority unnoticed while members need it to log in to a node.
 
 use collective_api::{OLD_SSH_AUTHORITY, SSH_AUTHORITY};
+use ring::signature::{Ed25519KeyPair, KeyPair};
 
 use super::deployments::deployable;
 use super::revisions::{ADD, image};
@@ -11,15 +12,30 @@ const RETIRE: &str =
 const SET_HOST_KEY: &str = r#"set-attributes {"target":{"nodes":"n1"},
     "assignments":["pubkeys.ssh=ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"]}"#;
 
-/// Returns the beginning of a private key in OpenSSH's format, up to the end of the public key.
+/// Returns a private key in OpenSSH's format; see its file PROTOCOL.key.
 fn key(number: u8) -> String {
-    let header = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01";
-    let kind = b"\0\0\0\x33\0\0\0\x0bssh-ed25519\0\0\0\x20";
-    data_encoding::BASE64.encode(&[&header[..], kind, &[number; 32]].concat())
+    let seed = [number; 32];
+    let pair = Ed25519KeyPair::from_seed_unchecked(&seed).expect("any seed is valid");
+    let point = pair.public_key().as_ref();
+    let string = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes()[..], bytes].concat();
+    let public = [string(b"ssh-ed25519"), string(point)].concat();
+    // Two equal check numbers come first, and an empty comment and the padding last.
+    let private = [vec![0; 8], public.clone(), string(&[&seed[..], point].concat()), string(b""), vec![1, 2, 3, 4, 5]];
+
+    let header = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01".to_vec();
+    let text = data_encoding::BASE64.encode(&[header, string(&public), string(&private.concat())].concat());
+    let lines = Vec::from_iter(text.as_bytes().chunks(70).map(String::from_utf8_lossy)).join("\n");
+    format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{lines}\n-----END OPENSSH PRIVATE KEY-----\n")
+}
+
+/// Returns the request that sets attributes of the group `everything` to keys.
+fn set_keys(keys: &[(&str, u8)]) -> String {
+    let assignments = Vec::from_iter(keys.iter().map(|(name, number)| format!("{name}={}", key(*number))));
+    format!("set-attributes {}", json!({"target": {"group": "everything"}, "assignments": assignments}))
 }
 
 fn rotate(old: u8, new: u8) -> String {
-    format!("set-group everything {OLD_SSH_AUTHORITY}={} {SSH_AUTHORITY}={}", key(old), key(new))
+    set_keys(&[(OLD_SSH_AUTHORITY, old), (SSH_AUTHORITY, new)])
 }
 
 fn record_sync(name: &str, number: u8) -> String {
@@ -73,7 +89,8 @@ fn a_node_without_a_host_key_needs_the_old_authority_once_its_installer_has_star
 #[test]
 fn a_node_with_its_own_or_a_blank_authority_does_not_need_the_old_one() {
     for own in [key(7), String::new()] {
-        rotating(&[SET_HOST_KEY, &format!("set n1 {SSH_AUTHORITY}={own}")]).expect(ADMIN, &[(RETIRE, OK)]);
+        let set = json!({"target": {"nodes": "n1"}, "assignments": [format!("{SSH_AUTHORITY}={own}")], "yes": true});
+        rotating(&[SET_HOST_KEY, &format!("set-attributes {set}")]).expect(ADMIN, &[(RETIRE, OK)]);
     }
 }
 
@@ -87,7 +104,7 @@ fn a_write_that_keeps_both_authorities_needs_no_confirmation() {
 
 #[test]
 fn deleting_an_authority_names_the_nodes_that_it_locks_out() {
-    let replace = |number| format!("set-group everything {SSH_AUTHORITY}={}", key(number));
+    let replace = |number| set_keys(&[(SSH_AUTHORITY, number)]);
     let mut bench = rotating(&[]);
     assert_eq!(bench.warnings(&replace(3)), "");
     bench.prepare(&[SET_HOST_KEY]);

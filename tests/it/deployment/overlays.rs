@@ -350,8 +350,9 @@ fn a_staged_overlay_reaches_only_the_nodes_of_its_rollout() {
     assert_eq!(nodes["n1"]["running"], nodes["n1"]["assigned"]);
     assert_ne!(nodes["n1"]["running"], nodes["n1"]["good"]);
     assert!(receives(&rack, 1, "staged") && receives(&rack, 2, "former"));
-    assert!(refuses(member, "os rollback compute", 107).contains("--overlay"));
-    ok(member, "os rollback compute --overlay");
+    refuses(member, "os rollback compute", 105);
+    assert!(receives(&rack, 1, "staged"), "a named overlay has its own rollback");
+    ok(member, "os rollback base");
     assert!(receives(&rack, 1, "former"));
 }
 
