@@ -89,7 +89,7 @@ fn the_core_has_only_methods_that_change_it() {
         let reading = signatures.filter(|signature| !signature.contains("&mut self"));
         readers.extend(reading.filter_map(|signature| signature.split(['(', '<']).next()).map(str::to_owned));
     }
-    assert_eq!(readers, ["start", "start_with", "parts", "view"], "what only reads is a method of CoreView");
+    assert_eq!(readers, ["start_with", "view"], "what only reads is a method of CoreView");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn a_module_can_have_its_own_log_level() {
     // The network layer reports that the seed does not answer, and the API server reports each request.
     let log = members[0].home().join("filtered.log");
     let mut command = members[0].daemon();
-    command.env("COLLECTIVE_LOG", "off,collective::net=debug,collective_client=debug").env("COLLECTIVE_SEEDS", seed);
+    command.env("COLLECTIVE_LOG", "off,collective::net=debug,collective::admin=debug").env("COLLECTIVE_SEEDS", seed);
     let _daemon = Daemon(command.stderr(File::create(&log).expect("a log file")).spawn().expect("the daemon starts"));
     let targets = || -> Vec<String> {
         let text = fs::read_to_string(&log).expect("the log file");
