@@ -173,14 +173,14 @@ fn the_dashboard_matches_the_status_and_finds_a_node() {
     let values = ["bmc=10.0.1.{n1}", "id.serial=J3{n1}X", "net.eth0.hwaddr=52:54:00:ab:cd:0{n1}", "location.rack=R7"];
     members[0].ok(&[&["attrib", "n[1-4]", "info.note=<water>"][..], &values].concat());
     for typed in ["N3", "10.0.1.3", "j33x", "52-54-00-AB-CD-03"] {
-        let page = get(&members[0], &format!("/?node={typed}"));
+        let page = get(&members[0], &format!("/?find={typed}"));
         let facts = ["<h2>n3</h2>", "rack R7", "&lt;water&gt;", "<dd>not monitored"];
         assert!(facts.iter().all(|fact| page.contains(fact)), "{typed}: {page}");
     }
-    assert!(get(&members[0], "/?node=EveryThing").contains("<h2>4 nodes</h2>"));
+    assert!(get(&members[0], "/?find=EveryThing").contains("<h2>4 nodes</h2>"));
     wait_until("the rack is drawn", PATIENCE, || get(&members[0], "/?rack=R7").contains("<h2>Rack R7</h2>"));
-    assert!(get(&members[0], "/?node=Anna").contains("<h2>Not found</h2>"), "other attributes are not searched");
-    assert!(get(&members[0], "/?node=custom.owner%3DAnna").contains("<h2>Not found</h2>"), "attributes select nothing");
+    assert!(get(&members[0], "/?find=Anna").contains("<h2>Not found</h2>"), "other attributes are not searched");
+    assert!(get(&members[0], "/?find=custom.owner%3DAnna").contains("<h2>Not found</h2>"), "attributes select nothing");
     let user = std::env::var("USER").unwrap_or_else(|_| "root@".to_owned());
     assert!(!page.contains("Anna") && !page.contains(&format!("{user}@")), "{page}");
 }
