@@ -137,7 +137,7 @@ fn the_search_finds_identifiers_but_no_other_attribute() {
         ("custom.owner%3Dphysics", "Not found"),
         ("east@(custom.owner%3Dphysics)", "Not found"),
     ] {
-        let open = page(&cluster, "", &format!("node={text}"));
+        let open = page(&cluster, "", &format!("find={text}"));
         assert!(open.contains(&format!("<h2>{title}</h2>")), "{text}: {}", part(&open, "details"));
         assert!(!open.contains("J32X") && !open.contains("10.1.0."), "{text}: {open}");
     }
