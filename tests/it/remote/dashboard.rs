@@ -176,7 +176,7 @@ esac"#;
     };
     wait_until("each row has its reasons", PATIENCE * 2, || has_reasons(&page(&cluster, &token, "filter=")));
 
-    let views = ["", "filter=", "node=c1u2", "node=c10u2", "node=everything"];
+    let views = ["", "filter=", "node=c1u2", "node=c10u2", "find=everything"];
     let secrets = ["host-c1u1", "host-c1u2", "host-c10u1", "host-c10u2", "192.0.2.9", "10.8.0.1", "10.8.0.2"];
     wait_until("a token's overview has the addresses", PATIENCE, || {
         let overview = page(&cluster, &token, "");
@@ -252,7 +252,7 @@ fn tenants_see_all_of_their_own_nodes_and_nothing_of_the_others_even_from_a_cach
     wait_until("all pages are complete", PATIENCE * 2, || {
         let mut are_complete = true;
         for (token, groups) in &viewers {
-            let overview = page(&cluster, token, "node=everything");
+            let overview = page(&cluster, token, "find=everything");
             let table = page(&cluster, token, "filter=reserved");
             for (group, node) in TENANTS.iter().flat_map(|(group, nodes)| nodes.map(|node| (group, node))) {
                 let may_see = groups.contains(group);
