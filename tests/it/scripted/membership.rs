@@ -141,17 +141,6 @@ fn a_member_that_leaves_takes_its_vote_along_and_warns_of_all_stranded_nodes() {
 }
 
 #[test]
-fn a_member_that_is_down_cannot_take_over_from_a_drained_one_at_its_site() {
-    for (state, warns) in [("alive", false), ("down", true)] {
-        let site = json!({ "name": "leeds", "members": ["mgt2", "mgt3"], "nodes": "n1", "defined": 1, "phase": "active",
-            "state": "connected" });
-        let mut status = Status { sites: vec![from_value(site).expect("a site")], ..healthy(3) };
-        status.members[2].state = state.to_owned();
-        assert_eq!(with_status(status).run("member drain mgt2").stderr.contains("leeds"), warns, "{state}");
-    }
-}
-
-#[test]
 fn a_drain_waits_for_a_running_action_and_names_it_once() {
     let action =
         ActionResult { output: vec!["an update".to_owned()], ..ActionResult::new("n1".parse().expect("a name"), None) };

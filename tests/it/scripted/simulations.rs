@@ -11,7 +11,7 @@ use crate::actions::script;
 
 /// Starts a member of a collective in which n1 has an ordered list of candidates, n2 has a manager that is no longer a
 /// candidate, and n3 has only mgt3.
-fn start(status: Status, voter_settings: Option<&'static str>) -> ScriptedMember {
+fn start(status: Status, voter_settings: &'static str) -> ScriptedMember {
     let nodes: Vec<ManagerStatus> = [
         ("n1", "mgt3", &["mgt3", "gone", "mgt2", "mgt1"][..]),
         ("n2", "mgt1", &["mgt3", "mgt2"]),
@@ -32,7 +32,7 @@ fn start(status: Status, voter_settings: Option<&'static str>) -> ScriptedMember
         Request::Attributes { .. } => {
             Some(attributes("n1", "collective.managerpolicy=ordered collective.failback=prefer"))
         }
-        Request::VoterSettings => Some(attributes("voters", voter_settings?)),
+        Request::VoterSettings => Some(attributes("voters", voter_settings)),
         Request::ListGroups { .. } => Some(Response::Groups(groups.clone())),
         _ => describe(&status, request),
     })
@@ -46,7 +46,7 @@ fn without_mgt3() -> Status {
 
 #[test]
 fn the_scenario_gives_each_node_a_live_candidate_or_leaves_it_out() {
-    let scenario = start(without_mgt3(), None).run("what-if --print-scenario").good();
+    let scenario = start(without_mgt3(), "").run("what-if --print-scenario").good();
     let shown = [
         "\"n1\"\ncandidates = [\"mgt3\", \"mgt2\", \"mgt1\"]\nmanager = \"mgt2\"\n\
          ordered = true\nfailback = \"prefer\"",
@@ -62,11 +62,10 @@ fn the_scenario_keeps_the_roles_and_does_not_count_a_standby_as_nonvoting() {
     status.members[2].role = Role::Witness;
     status.members[3] = MemberStatus { role: Role::Witness, votes: false, ..status.members[3].clone() };
     status.members[4].votes = false;
-    let output = start(status.clone(), Some("standbys=mgt5")).run("what-if --print-scenario");
+    let output = start(status, "standbys=mgt5").run("what-if --print-scenario");
     assert_shows(&output.stdout, &["witnesses = [\"mgt3\"]", "nonvoting = [\"mgt4\"]", "restored = 3"], &[]);
     assert_eq!(output.stderr, "");
-    assert_shows(&start(status, None).run("what-if --print-scenario").stderr, &["older release"], &[]);
-    assert_eq!(start(healthy(3), None).run("what-if --print-scenario").stderr, "");
+    assert_eq!(start(healthy(3), "").run("what-if --print-scenario").stderr, "");
 }
 
 #[test]
@@ -74,14 +73,14 @@ fn members_start_from_prepared_disks_if_joins_would_change_the_voters_or_take_lo
     for (members, settings, is_restored) in
         [(3, "ideal=3", false), (4, "ideal=3", true), (9, "", false), (10, "", true)]
     {
-        let scenario = start(healthy(members), Some(settings)).run("what-if --print-scenario").good();
+        let scenario = start(healthy(members), settings).run("what-if --print-scenario").good();
         assert_eq!(scenario.contains("restored ="), is_restored, "{scenario}");
     }
 }
 
 #[test]
 fn a_file_of_faults_gets_the_groups_that_it_names_and_must_not_describe_a_collective() {
-    let member = start(without_mgt3(), None);
+    let member = start(without_mgt3(), "");
     let print = |faults| {
         fs::write(member.daemon.home().join("faults"), faults).expect("our directory");
         member.run("what-if --simulate faults --print-scenario")
@@ -97,7 +96,7 @@ fn a_file_of_faults_gets_the_groups_that_it_names_and_must_not_describe_a_collec
 fn a_partition_separates_a_site_or_a_member_from_the_others() {
     let site = json!({ "name": "leeds", "members": ["mgt3"], "nodes": "n3", "defined": 1, "phase": "active",
         "state": "unreachable" });
-    let member = start(Status { sites: vec![from_value(site).expect("a site")], ..healthy(3) }, None);
+    let member = start(Status { sites: vec![from_value(site).expect("a site")], ..healthy(3) }, "");
     for (side, split) in [("leeds", r#"[["mgt3"], ["mgt1", "mgt2"]]"#), ("mgt1", r#"[["mgt1"], ["mgt2", "mgt3"]]"#)] {
         assert_shows(&member.run(&format!("what-if --cut {side} --print-scenario")).good(), &[split], &[]);
     }
@@ -110,7 +109,7 @@ fn simulate(status: Status, report: &Value) -> Output {
     let program = dir.path().join("collective");
     fs::hard_link(COLLECTIVE, &program).expect("the same file system");
     script(&dir.path().join("collective-sim"), &format!("cat >/dev/null; echo '{report}'"));
-    start(status, None).run_program(&program.to_string_lossy(), "what-if --cut mgt1")
+    start(status, "").run_program(&program.to_string_lossy(), "what-if --cut mgt1")
 }
 
 #[test]
@@ -139,7 +138,7 @@ fn the_scenario_starts_from_the_known_faults_and_warns_of_those_that_it_lacks() 
     let alert = json!({ "code": "bmc-program", "severity": "warning", "message": "mgt1 cannot run bmc", "hint": "" });
     status.health.push(from_value(alert).expect("an alert"));
     let settings = "full_disks=mgt1,mgt2 hung_disks=mgt3 slow_disks=mgt2 no_programs=mgt1 no_bmcs=mgt2 some_bmcs=mgt3";
-    let output = start(status, Some(settings)).run("what-if --print-scenario");
+    let output = start(status, settings).run("what-if --print-scenario");
     let faults = [
         "disk-full = \"mgt1\"",
         "disk-full = \"mgt2\"",
@@ -153,7 +152,7 @@ fn the_scenario_starts_from_the_known_faults_and_warns_of_those_that_it_lacks() 
     assert_shows(
         &output.stderr,
         &["not simulated: mgt3 cannot reach some BMCs", "not simulated: mgt1 cannot run bmc"],
-        &["older release"],
+        &[],
     );
 }
 
