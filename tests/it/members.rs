@@ -317,7 +317,8 @@ fn gencert_on_a_live_member_rotates_its_key_and_evicts_nobody() {
 
     wait_until("the others accept the new key only", PATIENCE, || members[0].member("mgt2")["fingerprint"] != before);
     settle(&members.iter().collect::<Vec<_>>());
-    members[1].ok(&["attrib", "n1", "custom.x=1"]);
+    // The second rotation may still interrupt the links.
+    wait_until("a write succeeds", PATIENCE, || members[1].run(&["attrib", "n1", "custom.x=1"]).code == 0);
     members[2].sees("n1", "custom.x", "1");
 
     // The new key survives a restart.

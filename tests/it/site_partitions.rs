@@ -145,6 +145,9 @@ fn a_partitioned_site_stays_operational_and_merges_its_changes_on_reconnect() {
     assert!(ok(office, "attrib fra1 bmcpass --reveal").contains("hush-new"));
     assert!(ok(office, "log fra1").contains("61002@mgt3"));
 
+    // Without the site, fra1 and hq1 are on one network, where they cannot have the same BMC address.
+    refuses(office, "site end north", 65);
+    ok(office, "attrib hq1 bmc=10.0.2.1");
     ok(office, "site end north");
     branch.kill();
     prints(office, "power fra5 on", "fra5: on");

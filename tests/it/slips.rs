@@ -110,7 +110,7 @@ fn an_ansible_import_names_the_variable_files_that_it_leaves_out() {
 
         fs::write(directory.join("web.yml"), "port: 80\n").expect("writable");
         reports(&member, &format!("{import} --strict"), 65, "ansible-inventory -i");
-        reports(&member, &format!("{import} -q"), 0, &format!("{name} (web.yml)"));
+        reports(&member, &format!("{import} -q"), 1, &format!("{name} (web.yml)"));
 
         fs::write(&hosts, r#"{"_meta": {"hostvars": {}}, "web": {"hosts": ["web1"]}}"#).expect("writable");
         succeeds_without_warning(&member, &format!("{import} --strict"));

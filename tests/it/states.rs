@@ -144,7 +144,7 @@ fn recorded_consoles_on_one_bmc_cost_one_failed_login_and_their_pause_is_reporte
     let definition = format!("script = '''#!/bin/sh\nhome={}\n{script}'''\n{rest}", member.home().display());
     std::fs::write(member.home().join("actions.d/console.toml"), definition).expect("our own directory");
     let hook_log = add_logging_hook(&member, "machine-changed", "$COLLECTIVE_SOCKET");
-    member.ok(&["group", "define", "sled", "bmc=bmc1", "bmcpass=first"]);
+    member.ok(&["group", "define", "sled", "bmc=bmc1", "hardwaremanagement.deviceid={n1}", "bmcpass=first"]);
     managed(&member, "n[1-8]", &["groups=sled"]);
     member.ok(&["attrib", "--group", "sled", "console.logging=full"]);
 

@@ -91,6 +91,11 @@ fn fit_candidates(state: &impl View, node: &NodeName) -> Vec<usize> {
         return Vec::new();
     }
 
+    // No member may manage the nodes of a lost site.
+    if state.waiting.may_wait(node) {
+        return Vec::new();
+    }
+
     let storing = |members: &[usize]| members.iter().filter(|member| can_store(state, **member)).count();
     let voters = state.voters();
     if storing(&voters) < majority(voters.len()) {

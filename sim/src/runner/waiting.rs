@@ -3,43 +3,63 @@
 //! The simulator decides by itself which nodes wait, from the rosters and the steps. It reads no stored value, so it
 //! also notices a site whose nodes were never made to wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::LostSite;
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
-use collective_types::roster::{Roster, Version};
+use collective_types::roster::{Roster, Site, Version};
 
-/// The nodes that wait, each with the first roster under which it does.
+/// The nodes that wait for their sites.
 #[derive(Debug, Default)]
-pub(crate) struct WaitingNodes(BTreeMap<NodeName, Version>);
+pub(crate) struct WaitingNodes {
+    /// Those that certainly wait, each with the first roster under which it does.
+    certain: BTreeMap<NodeName, Version>,
+    /// The sites that have ended while they still had members. The removal of a last member begins in that way.
+    ended: Vec<Site>,
+    /// The nodes of those ended sites whose members were then removed. The rosters do not tell whether they wait.
+    possible: BTreeSet<NodeName>,
+}
 
 impl WaitingNodes {
     /// Notes the roster that follows another one. A site that vanishes together with its members is lost.
     pub(super) fn on_roster(&mut self, before: &Roster, after: &Roster) {
-        self.0.retain(|node, _| after.sites().of_name(node).is_none());
+        self.certain.retain(|node, _| after.sites().of_name(node).is_none());
         for site in before.sites().iter() {
             if site.members.iter().all(|id| after.member(*id).is_none()) {
-                self.0.extend(site.nodes.iter().map(|node| (node.clone(), after.version)));
+                self.certain.extend(site.nodes.iter().map(|node| (node.clone(), after.version)));
+            } else if after.sites().iter().all(|other| other.name != site.name) {
+                self.ended.push(site.clone());
             }
         }
+
+        let deserted = self.ended.extract_if(.., |site| site.members.iter().all(|id| after.member(*id).is_none()));
+        for site in deserted {
+            self.possible.extend(site.nodes.iter().cloned());
+        }
+        self.possible.retain(|node| after.sites().of_name(node).is_none());
     }
 
     /// Notes that a site of a backup is being restored.
     pub(super) fn on_restored(&mut self, site: &LostSite, roster: Version) {
-        self.0.extend(names_in(&site.nodes).into_iter().map(|node| (node, roster)));
+        self.certain.extend(names_in(&site.nodes).into_iter().map(|node| (node, roster)));
     }
 
     /// Notes that a step sets the candidates of nodes anew. A group or a pattern may select any node.
     pub(super) fn on_new_candidates(&mut self, nodes: &str, is_known: impl Fn(&NodeName) -> bool) {
         let names = names_in(nodes);
         let is_spelled_out = !names.is_empty() && names.iter().all(is_known);
-        self.0.retain(|node, _| is_spelled_out && !names.contains(node));
+        self.certain.retain(|node, _| is_spelled_out && !names.contains(node));
     }
 
     /// Returns whether a node waits for a member with this roster. With an older one, it may still be in the site.
     pub(super) fn contains(&self, node: &NodeName, roster: &Roster) -> bool {
-        self.0.get(node).is_some_and(|since| roster.version >= *since)
+        self.certain.get(node).is_some_and(|since| roster.version >= *since)
+    }
+
+    /// Returns whether a node may rightly have no manager.
+    pub(super) fn may_wait(&self, node: &NodeName) -> bool {
+        self.certain.contains_key(node) || self.possible.contains(node)
     }
 }
 
