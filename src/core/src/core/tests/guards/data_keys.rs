@@ -215,11 +215,9 @@ fn the_leader_writes_only_missing_keys_and_retries_when_it_leads_again() {
 fn a_renewal_seals_only_secrets() {
     let mut core = with_key(six_members());
     let n1 = Entity::Node(node("n1"));
-    core.write_unchecked(vec![
-        Put::new(n1.clone(), PRESENT, Some("1".to_owned())),
-        Put::new(n1.clone(), "custom.a", Some("plain".to_owned())),
-    ]);
     core.store_old_password(&n1, "hush");
+    core.write_unchecked(vec![Put::new(n1.clone(), "custom.a", Some("plain".to_owned()))]);
+    core.confirm_writes();
     core.act_as_leader();
     assert!(has_current_key(&core, &n1));
     assert_eq!(core.data.documents.get(&n1, "custom.a"), Some("plain"));
