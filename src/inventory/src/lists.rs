@@ -10,6 +10,7 @@ use collective_nodes::schema;
 
 use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY};
+use super::footprint::RECORD_BYTES;
 use super::footprint::{self, RECORD_BYTES};
 use super::table::Table;
 use super::{InventoryError, values};
@@ -68,6 +69,8 @@ pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(
         hosts.push(Host { line, name, address, others });
     }
 
+    // The rows are built while the list still exists.
+    builder.memory.spend(hosts.len() * RECORD_BYTES)?;
     let names: BTreeSet<&str> = hosts.iter().map(|host| host.name).collect();
     let is_warewulf = text.lines().any(|line| line.starts_with('#') && line.to_lowercase().contains("warewulf"));
     let mut networks = Vec::new();
