@@ -10,7 +10,6 @@ use collective_nodes::schema;
 
 use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY};
-use super::footprint::RECORD_BYTES;
 use super::footprint::{self, RECORD_BYTES};
 use super::table::Table;
 use super::{InventoryError, values};
