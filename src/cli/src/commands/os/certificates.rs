@@ -70,4 +70,13 @@ mod tests {
         assert_eq!(certify(&authority, &key[..key.len() - 4], &claims), None);
         assert_eq!(certify(&authority, &key, &Claims { principals: &[], ..claims }), None);
     }
+
+    #[test]
+    fn an_authority_may_be_stored_on_one_line_as_by_release_0_10() {
+        let (authority, key) = new_key_pair().expect("a key");
+        let lines: Vec<_> = authority.lines().collect();
+        let [begin, body @ .., end] = &lines[..] else { panic!("the key has no armor") };
+        let claims = Claims { is_host: true, identity: "n1", principals: &["n1".to_owned()], valid_days: 1 };
+        assert!(certify(&format!("{begin}\n{}\n{end}\n", body.concat()), &key, &claims).is_some());
+    }
 }
