@@ -73,7 +73,11 @@ fn a_node_is_deployed_unless_another_node_of_its_network_has_its_bmc() {
     let deploy = |nodes: &str| {
         format!("preview submit-job {}", json!({"job": {"nodes": nodes, "deploy": {"profile": "compute"}}}))
     };
-    bench.prepare(&["set n1,n3 bmc=192.0.2.1", "set n2 bmc=192.0.2.2"]);
+    bench.prepare(&[
+        "set n1,n3 bmc=192.0.2.1",
+        "set n2 bmc=192.0.2.2",
+        "set n3 collective.managercandidates=everything",
+    ]);
     bench.expect(ADMIN, &[(&deploy("n[1-2]"), BAD_DATA), (&deploy("n2"), OK)]);
 
     partition(&mut bench);
