@@ -23,6 +23,7 @@ mod snapshots;
 mod spellings;
 mod tenants;
 mod tokens;
+mod verdicts;
 mod voters;
 mod warnings;
 
