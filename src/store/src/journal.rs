@@ -177,6 +177,28 @@ impl Journal {
     /// # Errors
     /// Returns the fault. The group is then not stored, except possibly after a failed sync.
     pub(super) fn append(&mut self, operations: &[Operation]) -> Result<(), Fault> {
+        let frame = self.next_frame(operations);
+        let written = self.storage.write(self.end as u64, &frame).and_then(|()| self.storage.sync_data());
+        written.map_err(|error| self.storage.health.fault().unwrap_or_else(|| Fault::Io(error.to_string())))?;
+        self.frames += 1;
+        self.groups_bytes += operations.iter().map(encoded_bytes).sum::<usize>();
+        self.end += frame.len();
+
+        self.seal();
+        Ok(())
+    }
+
+    /// Writes an empty frame after the last one, so that damage to that one is not taken for a torn write. The next
+    /// group overwrites it. It needs no sync to survive a killed process, and only a power failure can lose it.
+    fn seal(&self) {
+        if self.end < self.bytes {
+            // The group is stored, and the next one reports a failed disk.
+            let _ = self.storage.write(self.end as u64, &self.next_frame(&[]));
+        }
+    }
+
+    /// Encodes the frame that follows the last one, in whole pages.
+    fn next_frame(&self, operations: &[Operation]) -> Vec<u8> {
         let mut frame = vec![0; HEAD_BYTES];
         operations.iter().for_each(|operation| encode(operation, &mut frame));
         let bytes = frame.len() - HEAD_BYTES;
@@ -186,12 +208,7 @@ impl Journal {
         let sum = checksum(&frame);
         frame[24..28].copy_from_slice(&sum.to_be_bytes());
         frame.resize(frame.len().next_multiple_of(PAGE_BYTES), 0);
-        let written = self.storage.write(self.end as u64, &frame).and_then(|()| self.storage.sync_data());
-        written.map_err(|error| self.storage.health.fault().unwrap_or_else(|| Fault::Io(error.to_string())))?;
-        self.frames += 1;
-        self.groups_bytes += bytes;
-        self.end += frame.len();
-        Ok(())
+        frame
     }
 }
 

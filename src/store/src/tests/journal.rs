@@ -158,7 +158,7 @@ fn a_full_database_applies_its_journal_once_there_is_space() {
 }
 
 #[test]
-fn only_the_last_frame_may_be_damaged() {
+fn only_a_last_frame_without_a_seal_may_be_damaged() {
     let group = |number: u8| vec![Operation::Put { key: vec![number], value: vec![number; 5_000] }];
     let place = OnDisk(FaultyDisk::default());
     let mut journal = Journal::open(&place).expect("a good disk");
@@ -172,13 +172,17 @@ fn only_the_last_frame_may_be_damaged() {
     let found = |image: Vec<u8>| lacking(&OnDisk(FaultyDisk::with(image)), mark).expect("a good disk");
     let all: Vec<_> = (1..=4).flat_map(group).collect();
     assert_eq!(found(whole.clone()), Ok(all.clone()));
-    // Each frame has two pages, and the first page of the file is its header.
-    for (page, expected) in
-        [(0, Err("belongs to another database or is damaged")), (3, Err("is damaged")), (7, Ok(all[..3].to_vec()))]
-    {
+    // Each frame has two pages, and the first page of the file is its header. The seal follows the frames.
+    for (pages, expected) in [
+        (&[0][..], Err("belongs to another database or is damaged")),
+        (&[3], Err("is damaged")),
+        (&[7], Err("is damaged")),
+        (&[9], Ok(all.clone())),
+        (&[7, 9], Ok(all[..3].to_vec())),
+    ] {
         let mut damaged = whole.clone();
-        damaged[page * 4_096 + 9] ^= 1;
-        assert_eq!(found(damaged), expected, "page {page}");
+        pages.iter().for_each(|page| damaged[page * 4_096 + 9] ^= 1);
+        assert_eq!(found(damaged), expected, "pages {pages:?}");
     }
 
     // The frames of this round do not count in the next one, nor in that of a store that opens it again.
