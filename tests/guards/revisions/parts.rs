@@ -90,6 +90,18 @@ fn a_new_rollout_holds_no_node_on_a_part_that_was_rolled_back() {
 }
 
 #[test]
+fn a_later_rollout_holds_no_node_on_a_system_that_was_rolled_back_unless_that_was_released_again() {
+    play_each_after(
+        "import system2; boot n1,n2,n3; rollback",
+        &[
+            "import system3; roll-out; served => system3 original original",
+            "import overlay2; roll-out; served => overlay2 original original",
+            "import system2; import system3; roll-out; served => system3 system2 system2",
+        ],
+    );
+}
+
+#[test]
 fn only_an_image_has_both_parts() {
     play_each(&[
         "import slurm 2; rollback slurm --system => Usage; rollback slurm --overlay; served n1 => original",

@@ -4,6 +4,8 @@
 //! The assignment of a node records the number that it has seen, so the newer of the two can be determined without a
 //! clock.
 
+use std::collections::BTreeSet;
+
 use collective_api::revision::{Channel, is_same_overlay};
 use collective_api::{OsProfile, is_same_system};
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
@@ -42,6 +44,17 @@ pub(crate) struct ChangeLog {
     /// The last two systems that were last good on most nodes, the later one first; empty from release 0.7.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) production: Vec<String>,
+    /// The last rollback that has replaced the released system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) system_rollback: Option<SystemRollback>,
+}
+
+/// A rollback that has given one system to all nodes. They may run their former ones for long after it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SystemRollback {
+    pub(crate) to: String,
+    /// The other systems that were stored at that time, unless they have been released again.
+    pub(crate) left: BTreeSet<String>,
 }
 
 impl ChangeLog {
@@ -172,6 +185,16 @@ impl Releases {
         let good = older.clone().find(|(_, stored)| stored.verdict == Verdict::Good);
         let untested = older.find(|(_, stored)| stored.verdict == Verdict::Untested && !stored.was_staged);
         good.or(untested).map(|(version, _)| version)
+    }
+
+    /// Returns a version with the system that a rollback has put in place of this one's, or else this version.
+    pub(crate) fn after_system_rollback<'a>(&'a self, version: &'a String) -> Option<&'a String> {
+        match &self.log.system_rollback {
+            Some(SystemRollback { to, left }) if left.iter().any(|system| is_same_system(system, version)) => {
+                self.versions().find(|it| is_same_system(it, to) && !self.has_verdict(it, Verdict::Rejected))
+            }
+            _ => Some(version),
+        }
     }
 
     /// Makes the numbers of the former versions agree with their positions, and changes as few as possible.

@@ -124,8 +124,7 @@ impl Holder<'_> {
                 kept.set(name, overlay);
                 continue;
             }
-            let system = trusted.iter().filter_map(|it| it.version_of(name)).find(|it| may_hold(&releases, it));
-            let system = system.unwrap_or(version);
+            let system = &system_to_hold(&releases, &trusted).unwrap_or(version).clone();
             // A sync tests no system, so it holds none.
             if self.job.definition.spec.deploy.is_some() || is_same_system(system, version) {
                 kept.set(name, self.combined_version(node, releases, system, &overlay));
@@ -189,6 +188,12 @@ fn trusted_revisions(data: BootData<'_>, node: &NodeName, boot: &BootRecord) -> 
     };
     found.retain(|revision| !data.is_rejected(node, revision));
     found
+}
+
+/// Returns the version whose system a node keeps: the best trusted one, as far as no rollback has replaced it.
+fn system_to_hold<'a>(releases: &'a Releases, trusted: &'a [Revision]) -> Option<&'a String> {
+    let versions = trusted.iter().filter_map(|it| it.version_of(&releases.profile.name));
+    versions.filter_map(|it| releases.after_system_rollback(it)).find(|it| may_hold(releases, it))
 }
 
 fn may_hold(releases: &Releases, version: &str) -> bool {

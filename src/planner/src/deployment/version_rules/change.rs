@@ -9,7 +9,7 @@ use collective_types::safeguards::ROLLBACK_TO_GOOD;
 
 use super::{Part, Survey};
 use crate::deployment::profiles::{StoredVersion, Verdict};
-use crate::deployment::releases::{Releases, Substitution};
+use crate::deployment::releases::{Releases, Substitution, SystemRollback};
 
 /// How many substitutions of one profile are stored.
 const SUBSTITUTIONS_MAX: usize = 400;
@@ -235,8 +235,10 @@ impl<'a> Change<'a> {
         let could_be_good = profile.is_overlay() || (profile.artifact() == Artifact::Diskless && profile.reports());
         let is_rejected =
             self.releases.is_staged() || (could_be_good && !self.survey.boots_well(&profile.name, newest));
+        let released = self.releases.default.clone();
         self.replace_newest(target, if is_rejected { Verdict::Rejected } else { Verdict::Untested });
         self.assign_newest_to_all();
+        self.note_system_rollback(&released);
     }
 
     /// Returns one part of an image to that of a stored version. Each node keeps the other part that it is assigned, so
@@ -271,11 +273,25 @@ impl<'a> Change<'a> {
         for (_, stored) in self.releases.former.iter_mut().filter(|(version, _)| rejected.contains(version)) {
             stored.verdict = Verdict::Rejected;
         }
+        let released = self.releases.default.clone();
         self.replace_part(&left, part, target);
+        self.note_system_rollback(&released);
         if !stays_released {
             self.releases.log.part_rolled_back = self.releases.log.last;
         }
         replacements
+    }
+
+    /// Records a rollback that has replaced the system of the version `released`, so that no later rollout holds a node
+    /// on the system that it still runs.
+    fn note_system_rollback(&mut self, released: &str) {
+        let Releases { profile, default, .. } = &self.releases;
+        if profile.is_overlay() || is_same_system(released, default) {
+            return;
+        }
+        let to = system_of(default).to_owned();
+        let left = self.releases.versions().map(|version| system_of(version).to_owned()).collect();
+        self.releases.log.system_rollback = Some(SystemRollback { to, left });
     }
 
     /// Returns whether nodes come up with any stored version that has a part of the newest one.
@@ -386,6 +402,9 @@ impl<'a> Change<'a> {
         // Retain the previous system image, however many overlay versions have been added since.
         kept.extend(former.iter().map(|(version, _)| version).find(|it| !is_same_system(it, newest)).cloned());
         former.retain(|(version, _)| kept.contains(version));
+        if let Some(rollback) = &mut log.system_rollback {
+            rollback.left.remove(system_of(default));
+        }
         log.substitutions.retain(|it| it.moves_holds || it.change > log.released);
         log.substitutions.drain(..log.substitutions.len().saturating_sub(SUBSTITUTIONS_MAX));
         debug_assert!(self.releases.find(&self.releases.default).is_some(), "the default stays stored");
