@@ -50,6 +50,7 @@ impl WaitingNodes {
         let names = names_in(nodes);
         let is_spelled_out = !names.is_empty() && names.iter().all(is_known);
         self.certain.retain(|node, _| is_spelled_out && !names.contains(node));
+        self.possible.retain(|node| !names.contains(node));
     }
 
     /// Returns whether a node waits for a member with this roster. With an older one, it may still be in the site.

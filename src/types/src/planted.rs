@@ -195,6 +195,8 @@ bugs! {
     DependentCommandsShareTurn = "R17-turn",
     /// R20: members outside of a site may manage its nodes.
     OutsidersManageSite = "R20-managers",
+    /// R20: the nodes of a lost site go to the other members.
+    LostSiteHandedBack = "R20-lost",
     /// R19: a manager uses a new name of its node before it is confirmed.
     NameUnchecked = "R19-name",
     /// R19: a delayed write under a former name succeeds, although it replaces a value that was set under the new one.

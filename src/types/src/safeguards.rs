@@ -190,6 +190,8 @@ safeguards! {
     SITE_LOCK = SiteNotLocked,
     /// R20: only the members of a site manage its nodes.
     ONLY_SITE_MANAGES = OutsidersManageSite,
+    /// R20: the nodes of a lost site wait for it.
+    LOST_NODES_WAIT = LostSiteHandedBack,
     /// R21: a sole voter stops when it is shown its own statement about a roster that it does not know.
     RESTORED_STOPS = RestoredGoesOn,
     /// A failover overrules `collective.manager` only once that member has managed the node.

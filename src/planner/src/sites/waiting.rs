@@ -14,6 +14,7 @@ use collective_nodes::attributes::{Changed, Owner, PRESENT, Source, effective};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Roster, Site};
+use collective_types::safeguards::LOST_NODES_WAIT;
 use serde::{Deserialize, Serialize};
 
 use crate::lookups::some_of;
@@ -83,7 +84,8 @@ pub fn waiting_nodes(values: &Values, roster: &Roster, site: &LostSite) -> Vec<N
 /// Returns the puts that must be stored before a site of the roster is lost. There are none once they are.
 pub fn puts_for_loss(values: &Values, roster: &Roster, site: &Site) -> Vec<Put> {
     let mut puts = lost::put_record(values, &lost::record_for(values, roster, site));
-    for node in nodes_of(values, roster, site) {
+    let nodes: Vec<_> = nodes_of(values, roster, site).collect();
+    for node in LOST_NODES_WAIT.prefers(nodes, Vec::new) {
         puts.extend(puts_to_wait(values, node, &site.name, &OwnPlacement::of(values, node)));
     }
     puts
@@ -173,6 +175,23 @@ impl Planner {
         }
         self.replace_placements(plan, &waiting);
         Ok(())
+    }
+
+    /// Refuses a rename into or out of the names of a lost site. The site returns for those names, so it would leave a
+    /// waiting node behind, or take a node of another network.
+    pub(crate) fn check_rename_at_lost_site(&self, old: &NodeName, new: &NodeName) -> Result<(), Refusal> {
+        let lost_names = self.names_of_lost_sites();
+        let is_lost = |site: &&SiteName| self.roster.sites().get(site).is_none();
+        let (from, to) = (lost_names.get(old).filter(is_lost), lost_names.get(new).filter(is_lost));
+        let (message, site) = match (awaited_site(&self.values, &self.roster, old), to) {
+            (Some(site), _) if from != to => (format!("{old} waits for site {site}, which lacks the name {new}"), site),
+            (None, Some(site)) if from != to => {
+                (format!("the name {new} belongs to the lost site {site}, but {old} does not"), site.clone())
+            }
+            _ => return Ok(()),
+        };
+        let hint = format!("choose another name, or first add site {site} again as `collective status` shows");
+        Err(Refusal::new(ErrorCode::BadData, message, hint))
     }
 
     /// Returns whether a write chooses new candidates for a node, and does not only bring back earlier ones.

@@ -109,6 +109,26 @@ fn only_new_candidates_end_the_wait_of_a_node() {
 }
 
 #[test]
+fn a_node_is_renamed_neither_out_of_a_lost_site_nor_into_it() {
+    let mut mesh = Mesh::with_shared_address();
+    mesh.lose_leeds();
+    let rename = |node, to| json!({"request": "rename-node", "node": node, "to": to});
+    for (request, expected) in [
+        (rename("n1", "n5"), Err(ErrorCode::BadData)),
+        (rename("n2", "n9"), Err(ErrorCode::BadData)),
+        (rename("n2", "n3"), Ok(())),
+        (rename("n1", "n9"), Ok(())),
+    ] {
+        assert_eq!(mesh.outcome_on(1, request.clone()), expected, "{request}");
+    }
+    mesh.assert_waits("n9");
+
+    // A node that no longer waits may leave.
+    assert_eq!(mesh.outcome_on(1, set("n9", "collective.managercandidates=m1")), Ok(()));
+    assert_eq!(mesh.outcome_on(1, rename("n9", "n5")), Ok(()));
+}
+
+#[test]
 fn the_nodes_of_a_site_wait_when_its_last_member_is_deleted() {
     let mut mesh = Mesh::with_shared_address();
     assert_eq!(mesh.outcome_on(1, json!({"request": "delete", "member": "m2", "force": true})), Ok(()));
