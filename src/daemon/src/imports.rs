@@ -19,7 +19,7 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     let refuse = |error: InventoryError| {
         let hint = match error.problem {
             InventoryProblem::Memory(shortage) => return shortage.into(),
-            InventoryProblem::Misfits(_) if import.reading.strict => {
+            InventoryProblem::Misfits(_) if import.reading.strict && !import.reading.check => {
                 "nothing was changed; correct these entries, or import the file without them by omitting --strict"
             }
             _ => "nothing was changed; correct the inventory and try again",

@@ -55,7 +55,7 @@ pub(super) struct InventoryBuilder {
     pub(super) row: Option<Vec<(AttributeName, String)>>,
     /// The paths of the values within records, which a user may mean by a column.
     pub(super) paths: Vec<String>,
-    findings: Findings,
+    pub(super) findings: Findings,
     /// Each attribute name that occurs, checked once. Many nodes have the same few attributes.
     attributes: BTreeMap<String, Option<AttributeName>>,
     /// The meaning of each column or variable name, computed once.
@@ -134,8 +134,8 @@ impl InventoryBuilder {
     /// Reports a diagnostic that quotes a value. Those with the same cause are merged.
     fn report_value(&mut self, weight: Severity, place: impl Display, message: String, cause: &str, value: &str) {
         if !self.memory.is_exhausted() {
-            let value = if secrets::is_secret_value(value) { HIDDEN.to_owned() } else { cut(value) };
-            self.findings.report_value(weight, place, message, About { cause: cause.to_owned(), value });
+            let about = About { cause: cause.to_owned(), value: cut_value(value) };
+            self.findings.report_value(weight, place, message, about);
         }
     }
 
@@ -486,7 +486,7 @@ impl InventoryBuilder {
 
     /// Like [`Self::refuse_value`], in a format that has no column mapping.
     pub(super) fn report_invalid(&mut self, name: &str, value: &str, rule: &str, place: &dyn Display) {
-        let message = format!("{}: {}{:?} {rule}", cut(name), self.consequence(), cut(value));
+        let message = format!("{}: {}{:?} {rule}", cut(name), self.consequence(), cut_value(value));
         self.report_value(Severity::Dropped, place, message, &format!("{}: {rule}", cut(name)), value);
     }
 
@@ -635,6 +635,11 @@ fn naming(name: &str, error: collective_types::name::NameError) -> String {
 fn alike(groups: &BTreeSet<GroupName>) -> Vec<(&GroupName, &GroupName)> {
     let mut known: BTreeMap<String, &GroupName> = BTreeMap::new();
     groups.iter().filter_map(|group| Some((known.insert(group.as_str().to_lowercase(), group)?, group))).collect()
+}
+
+/// Shortens a value for a message, or hides it if it contains a secret.
+fn cut_value(value: &str) -> String {
+    if secrets::is_secret_value(value) { HIDDEN.to_owned() } else { cut(value) }
 }
 
 /// Shortens a text from the file for a message.

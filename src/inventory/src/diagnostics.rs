@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use collective_types::name::AttributeName;
+use collective_types::name::{AttributeName, natural_cmp};
 
 /// Maximum number of locations that are listed for one diagnostic. The others are counted.
 const PLACES_MAX: usize = 5;
@@ -99,6 +99,13 @@ impl Findings {
         if !finding.places.contains(&place) {
             finding.places.push(place);
         }
+    }
+
+    /// Orders the diagnostics by their first places, for a reader that does not pass through the file in order.
+    pub(super) fn sort_by_place(&mut self) {
+        self.found.sort_by(|one, other| natural_cmp(&one.places[0], &other.places[0]));
+        // The positions have changed.
+        self.known.clear();
     }
 
     /// Returns whether there are no diagnostics.

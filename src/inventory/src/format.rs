@@ -152,6 +152,7 @@ fn read_document(tree: &Tree<'_>, text: &str, builder: &mut InventoryBuilder) ->
     if builder.reading.part.is_some() || builder.reading.names_nodes() {
         return record_search::read(tree, builder);
     }
+    native::refuse_misspelled_mark(tree)?;
     confluent::refuse_other_files(tree)?;
     refuse_columns(tree)?;
     if !tree.is_json() && is_sources(tree) && !ansible::has_hosts(tree) {

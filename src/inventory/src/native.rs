@@ -48,6 +48,21 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
     tree.get(MARK).and_then(|value| value.text()).is_some_and(|value| is_version(&value))
 }
 
+/// Refuses a document that has the keys of this format, but a misspelled mark. Any other reader would misread it.
+pub(super) fn refuse_misspelled_mark(tree: &Tree<'_>) -> Result<(), InventoryError> {
+    if tree.get(NODES).is_none() && tree.get(GROUPS).is_none() {
+        return Ok(());
+    }
+    for (key, value) in &tree.entries() {
+        let is_similar = strsim::damerau_levenshtein(&key.to_lowercase(), MARK) <= 2;
+        if is_similar && value.text().is_some_and(|text| is_version(&text)) {
+            let cause = format!("unknown key {:?}; a Collective inventory is marked by `collective: 1`", cut(key));
+            return Err(refuse(Place::TOP.line_of(key, value).to_string(), cause));
+        }
+    }
+    Ok(())
+}
+
 fn is_version(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_digit()) && text.parse::<f32>().is_ok()
 }
@@ -88,6 +103,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     for (key, value) in top.iter().filter(|(key, _)| key == NODES) {
         reader.read_nodes(value, &Place::TOP.line_of(key, value))?;
     }
+    builder.findings.sort_by_place();
     Ok(())
 }
 

@@ -142,6 +142,21 @@ impl Planner {
         self.number_nodes(plan, source)
     }
 
+    /// Returns the context of a review that checks no rights and compares no passwords.
+    pub(crate) fn review_context(&self) -> ReviewContext<'_> {
+        ReviewContext {
+            person: None,
+            roster: &self.roster,
+            now: self.now,
+            is_undo: false,
+            is_from_past: false,
+            replay_keys: None,
+            discovered: &self.discovered,
+            addresses: &self.addresses,
+            member_addresses: &self.member_addresses,
+        }
+    }
+
     /// Authorizes the effect of a plan, and adds the warnings and the internal values that follow from it.
     pub(crate) fn review(&self, plan: &mut PlannedWrite) -> Result<(), Refusal> {
         // The right to deploy covers the values that record a deployment.
@@ -152,14 +167,10 @@ impl Planner {
         let keyring = plan.is_replay.then(|| self.sealer().keyring());
         let context = ReviewContext {
             person,
-            roster: &self.roster,
-            now: self.now,
             is_undo: plan.is_undo,
             is_from_past: plan.is_from_past,
             replay_keys: keyring.as_ref(),
-            discovered: &self.discovered,
-            addresses: &self.addresses,
-            member_addresses: &self.member_addresses,
+            ..self.review_context()
         };
         let review = review(&self.values, &plan.puts, context)?;
         plan.notes.extend(review.warnings);

@@ -10,7 +10,7 @@ use encoding_rs::{Encoding, UTF_8};
 pub struct NotText {
     /// The line of the first invalid byte, from 1.
     pub line: usize,
-    /// The encoding that the user has named, or else UTF-8.
+    /// The encoding that a byte-order mark or the user has named, or else UTF-8.
     pub expected: &'static Encoding,
 }
 
@@ -34,7 +34,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
 /// # Errors
 /// [`NotText`] if the bytes are invalid in that encoding, or contain NUL.
 pub fn decode_as<'a>(bytes: &'a [u8], expected: &'static Encoding) -> Result<Cow<'a, str>, NotText> {
-    let (text, _, is_malformed) = expected.decode(bytes);
+    let (text, expected, is_malformed) = expected.decode(bytes);
 
     // Binary data and UTF-16 without its mark can be valid UTF-8, but they contain NUL.
     let invalid = if is_malformed { text.find(['\0', char::REPLACEMENT_CHARACTER]) } else { text.find('\0') };
@@ -77,11 +77,14 @@ mod tests {
             (b"Zo\xc3\xab\nZo\xeb", 2),
             (b"a\n\x7fELF\0", 2),
             (&utf16("node\nn1", u16::to_le_bytes), 1),
-            (&cut_short, 2),
         ] {
             let error = decode(bytes).expect_err("no UTF-8");
             assert_eq!(error.to_string(), format!("line {line}: not UTF-8; save it as UTF-8"));
         }
+        assert_eq!(
+            decode(&cut_short).expect_err("half a letter").to_string(),
+            "line 2: not UTF-16LE; save it as UTF-8"
+        );
     }
 
     #[test]

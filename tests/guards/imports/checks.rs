@@ -53,3 +53,23 @@ fn a_preview_shows_the_address_that_a_renamed_node_computes() {
     let preview = bench.import(ADMIN, table, json!({"dry_run": true, "rename": true})).expect("valid");
     assert!(preview.warnings().any(|warning| warning.contains("to 10.0.0.9")), "{preview:?}");
 }
+
+#[test]
+fn an_expression_that_gives_a_node_an_invalid_value_is_a_mistake_until_that_node_has_its_own() {
+    let mut bench = Bench::with_racks();
+    let file = |nodes| format!("collective: 1\ngroups:\n  g: {{bmc: '10.0.0.{{n1}}'}}\nnodes:\n  {nodes}\n");
+    let strict = json!({"strict": true});
+    for nodes in ["z255: {groups: g}", "z256: {groups: g, bmc: 10.0.1.0}", "login: {groups: g}"] {
+        assert!(report(bench.import(ADMIN, &file(nodes), strict.clone())).dropped.is_empty(), "{nodes}");
+    }
+
+    let wrong = file("z[300-301]: {groups: g}");
+    for keys in [strict.clone(), json!({"strict": true, "check": true})] {
+        let refusal = bench.import(ADMIN, &wrong, keys).expect_err("invalid addresses");
+        assert!(refusal.code == ErrorCode::BadData && refusal.message.contains("10.0.0.300"), "{refusal:?}");
+    }
+    assert_eq!(report(bench.import(ADMIN, &wrong, json!({}))).dropped.len(), 1);
+    // A mistake that is already stored must not block the next change.
+    let changed = file("z[300-301]: {groups: g, location.row: 1}");
+    assert!(report(bench.import(ADMIN, &changed, strict)).dropped.is_empty());
+}

@@ -63,6 +63,7 @@ fn a_mistake_is_reported_with_its_line_and_the_rest_is_read() {
         ("    bmc: 10.0.0.{n1+}\n", "is not a valid expression"),
         ("    location.row: {n1}\n", "put an expression in quotes"),
         ("    location.row:\n", "the value is missing"),
+        ("    bmc: https://admin:hush@10.0.0.1\n", "contains a user name"),
         ("    bmcpass: hush\n", "secrets stay outside the file"),
         ("    custom.vpn_password: hush\n", "looks like a secret"),
         ("    groups: [rakc1]\n", "defines no group \"rakc1\""),
@@ -83,6 +84,14 @@ fn a_mistake_is_reported_with_its_line_and_the_rest_is_read() {
 }
 
 #[test]
+fn mistakes_are_listed_in_the_order_of_their_lines() {
+    let text = "collective: 1\nnodes:\n  n1: {a: 1}\n  n[2-3]: {b: 1}\n\n\n\n\ngroups:\n  g: {c: 1}\n";
+    let dropped = plan_of(text.as_bytes()).expect("valid nodes").dropped;
+    let places: Vec<_> = dropped.iter().filter_map(|line| line.split(':').next()).collect();
+    assert_eq!(places, ["line 3", "line 4", "line 10"]);
+}
+
+#[test]
 fn an_export_lists_the_values_that_only_look_like_secrets() {
     let nodes = Nodes::from([("n1".parse().expect("a name"), values(&[("custom.token", "abc")]))]);
     let text = to_yaml(None, &BTreeMap::new(), &nodes);
@@ -95,6 +104,9 @@ fn only_a_known_version_and_a_valid_noderange_are_read() {
     assert!(refusal("nodes: {n1: {}}\ncollective: 2\n").starts_with("line 2: unknown version"));
     assert!(refusal("collective: 1\nnoderange: n[1\nnodes: {n1: {}}\n").starts_with("line 2: invalid noderange"));
     assert!(refusal("collective: 1\nnodes: {n1: {}}\n---\nnodes: {n2: {}}\n").contains("one YAML document"));
+    for mark in ["colective", "Collective"] {
+        assert!(refusal(&format!("{mark}: 1\nnodes:\n  n1: {{}}\n")).starts_with("line 1: unknown key"), "{mark}");
+    }
     assert_eq!(read(r#"{"collective": 1, "nodes": {"n1": {"location.u": 3}}}"#), ["node n1: location.u=3"]);
     assert_eq!(read("collective: n[1-2]\n")[0], "group collective:");
 

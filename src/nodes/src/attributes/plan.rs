@@ -18,7 +18,7 @@ use super::{
 };
 use crate::expression::Expression;
 use crate::schema::{CANDIDATES, MANAGER};
-use crate::{noderange, schema};
+use crate::{noderange, schema, secrets};
 use derived::Derived;
 use group_nodes::Membership;
 use size::check_size;
@@ -523,7 +523,11 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 }
 
+/// Shortens an invalid value for a message, which may end in a log.
 fn excerpt(text: &str) -> String {
+    if secrets::values::is_secret_value(text) {
+        return secrets::HIDDEN.to_owned();
+    }
     text.chars().take(80).collect()
 }
 

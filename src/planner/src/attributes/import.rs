@@ -1,5 +1,6 @@
 //! Plans an inventory import. It is validated as a whole before any of it is written.
 
+mod computed;
 pub(crate) mod differences;
 mod removals;
 pub(crate) mod renames;
@@ -182,6 +183,10 @@ impl Planner {
             plan.bookkeeping.extend(scope);
         }
 
+        // Other tools keep such expressions for nodes that never use them, so their files are checked only on request.
+        if inventory.strict || inventory.is_complete() {
+            inventory.dropped.extend(computed::check_computed(&self.values, &plan.puts, inventory.strict)?);
+        }
         report.dropped = inventory.dropped;
         report.secrets_not_compared = inventory.secrets_not_compared;
         if is_check {

@@ -265,7 +265,7 @@ impl CommandUndo {
         inventory.warnings.extend(notes);
         if !nodes.is_empty() || !groups.is_empty() {
             inventory.warnings.push(format!(
-                "the change also defined {} and {}, whose removal is a separate step of `plan-undo`",
+                "the change also defined {} and {}, which are removed in a separate step",
                 count(nodes.len(), "node"),
                 count(groups.len(), "group")
             ));

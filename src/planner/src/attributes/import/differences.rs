@@ -16,7 +16,7 @@ use crate::lookups::owner_of;
 use crate::planner::capacity::check_capacity;
 use crate::planner::{Planner, footprint};
 use crate::plans::{PlannedWrite, describe};
-use crate::rights::review::{ReviewContext, review};
+use crate::rights::review::review;
 
 /// The number of examples for each attribute whose inherited or computed values change.
 const EXAMPLES_MAX: usize = 3;
@@ -50,20 +50,8 @@ impl Planner {
         self.add_differences(&plan.puts, report)?;
         check_capacity(&self.values, &plan.puts)?;
 
-        let context = ReviewContext {
-            person: None,
-            roster: &self.roster,
-            now: self.now,
-            is_undo: false,
-            is_from_past: false,
-            // The warning about replaced passwords would compare them.
-            replay_keys: None,
-            discovered: &self.discovered,
-            addresses: &self.addresses,
-            member_addresses: &self.member_addresses,
-        };
         if !plan.puts.is_empty() {
-            plan.notes.extend(review(&self.values, &plan.puts, context)?.warnings);
+            plan.notes.extend(review(&self.values, &plan.puts, self.review_context())?.warnings);
         }
         Ok(())
     }
@@ -166,7 +154,7 @@ fn effects(before: &Values, puts: &[Put], renames: &[NodeRename]) -> Vec<Attribu
 }
 
 /// Returns whether a node or one of its groups is written.
-fn is_affected(stored: &Values, node: &NodeName, written: &BTreeSet<&Entity>) -> bool {
+pub(super) fn is_affected(stored: &Values, node: &NodeName, written: &BTreeSet<&Entity>) -> bool {
     written.contains(&Entity::Node(node.clone()))
         || groups_of(stored, node).into_iter().any(|group| written.contains(&Entity::Group(group)))
 }
