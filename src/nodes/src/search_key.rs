@@ -21,7 +21,11 @@ impl SearchKey {
         let text = text.trim();
         let host = address::without_url(text);
         let with_port = || host.parse().ok().map(|both: SocketAddr| both.ip());
-        let address = address::read(&address::without_zeros(host.trim_matches(['[', ']']))).or_else(with_port);
+        // The zone of a link-local address names an interface of the member, and not the machine.
+        let bare = host.trim_matches(['[', ']']);
+        let bare =
+            bare.split_once('%').filter(|(address, _)| address.contains("::")).map_or(bare, |(address, _)| address);
+        let address = address::read(&address::without_zeros(bare)).or_else(with_port);
         let mac = || hardware_address(text).map(Self::Mac);
         address.map(Self::Address).or_else(mac).unwrap_or_else(|| Self::Text(host.to_lowercase()))
     }
@@ -79,6 +83,7 @@ mod tests {
             ("10.0.1.1:623", "10.0.1.1"),
             ("010.000.001.001", "10.0.1.1"),
             ("FD00:0::1", "ipmi://[fd00::1]"),
+            ("fe80::1", "fe80::1%eth0"),
             ("AA-BB-CC-00-00-01", "aa:bb:cc:00:00:01"),
             ("aabb.cc00.0001", "AA:BB:CC:00:00:01"),
             (" j300101x0", "J300101X0"),

@@ -127,7 +127,8 @@ fn unsuccessful_part(line: &LogLine) -> Option<usize> {
 
 fn manager_event(command: &str) -> &str {
     match command {
-        "takeover" => "Failover",
+        // The audit log does not tell a failover from a planned handover.
+        "takeover" => "Taken over",
         ChangeLine::OUTAGE => "Outage",
         ChangeLine::RECOVERY => "Recovery",
         other => other,

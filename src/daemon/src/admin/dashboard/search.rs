@@ -123,6 +123,10 @@ impl Search<'_> {
             return Ok((by, nodes));
         }
         let part = text.to_ascii_lowercase();
+        let owners = named(all, |name| part.strip_suffix("-bmc").is_some_and(|node| name.eq_ignore_ascii_case(node)));
+        if !owners.is_empty() {
+            return Ok(("name of the BMC".to_owned(), owners));
+        }
         Ok(("part of the name".to_owned(), named(all, |name| name.to_ascii_lowercase().contains(&part))))
     }
 
