@@ -28,10 +28,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::actions::script;
-use crate::jobs::{Machines, detach, interrupt, outcome};
-use crate::power::{at_terminal, in_background};
-use crate::test_member::{
+use crate::operations::jobs::{Machines, detach, interrupt, outcome};
+use crate::support::commands::{at_terminal, in_background};
+use crate::support::scripts::script;
+use crate::support::test_member::{
     COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, three_on_lan, wait_for, wait_until,
 };
 

@@ -16,7 +16,7 @@ use collective_api::{Check, ErrorCode, EventKind};
 use collective_config::{Config, KEYS, Layer};
 use collective_nodes::schema::{DEFINITIONS, Effect, Values};
 
-use super::test_member::collective;
+use crate::support::test_member::collective;
 
 #[test]
 fn the_reference_lists_all_commands() {

@@ -1,5 +1,5 @@
-# promtool test rules packaging/prometheus/alerts.test.yml
-rule_files: [alerts.yml]
+# promtool test rules tests/packages/alerts.test.yml
+rule_files: [../../packaging/prometheus/alerts.yml]
 evaluation_interval: 1m
 tests:
   - interval: 1m

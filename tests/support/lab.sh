@@ -20,6 +20,8 @@
 # Everything is removed on exit, including the test's background jobs. A failed test prints the end of every journal
 # and of $work/*.log. Set BASE to the path of a tar file to cache the base image there, and other images in BASE.d.
 
+project=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
+
 say() { echo "$0: $*, after $SECONDS s"; }
 
 fail() {
@@ -281,5 +283,5 @@ manual() {
         /^```/ { inside = !inside; if (inside && found) count++; next }
         !inside && /^#+ / { sub(/^#+ /, ""); found = $0 == heading }
         inside && found && count == wanted { print; printed = 1 }
-        END { exit !printed }' "$(dirname "${BASH_SOURCE[0]}")/../docs/$1" || fail "$1 has no code block under '$2'"
+        END { exit !printed }' "$project/docs/$1" || fail "$1 has no code block under '$2'"
 }

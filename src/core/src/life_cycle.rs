@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A sole voter that learns that it was restored becomes `Superseded`. docs/reference/membership.md has the table for
-//! users, and `tests/it/life_cycle.rs` checks it.
+//! users, and `tests/it/membership/life_cycle.rs` checks it.
 
 use collective_protocols::key_mismatch::KeyMismatch;
 use ring::hmac;

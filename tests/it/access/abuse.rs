@@ -11,7 +11,7 @@ use std::time::Duration;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::test_member::{
+use crate::support::test_member::{
     COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, collective, run, run_failing_daemon, settle, three,
     wait_until,
 };

@@ -2,7 +2,7 @@
 
 use std::thread::spawn;
 
-use crate::test_member::{PATIENCE, TestMember, three, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, three, wait_until};
 
 /// Gives all members an action, from the first one.
 fn share(members: &[TestMember], name: &str, text: &str) {
@@ -59,7 +59,7 @@ fn an_action_whose_manager_is_lost_has_an_audit_record_without_an_end() {
     let asked = (lost + 1) % 3;
     let mut command = members[asked].client();
     command.args(["run", "n1", "flash"]);
-    let asker = spawn(move || crate::test_member::run(&mut command));
+    let asker = spawn(move || crate::support::test_member::run(&mut command));
     // An action that is only listed may still wait for its audit record, and would be begun by the next manager.
     wait_until("the action has begun", PATIENCE, || begun.exists());
     assert!(members[asked].ok(&["jobs"]).contains("flash on n1"));
@@ -109,8 +109,9 @@ fn on_a_terminal_results_are_shown_while_others_take_long() {
     let words = [client.get_program(), "--socket".as_ref(), members[0].socket().as_ref()]
         .map(|word| word.to_string_lossy().into_owned());
     let line = format!("{} --color never run 'n[1-3]' nap", words.join(" "));
-    let mut script = crate::test_member::clean("script");
-    let output = crate::test_member::run(script.env("TERM", "xterm").args(["-qec", &line, "/dev/null"])).good();
+    let mut script = crate::support::test_member::clean("script");
+    let output =
+        crate::support::test_member::run(script.env("TERM", "xterm").args(["-qec", &line, "/dev/null"])).good();
     let place = |text: &str| output.find(text).unwrap_or_else(|| panic!("{text:?} is missing: {output:?}"));
     assert!(place("n2: awake") < place("2 of 3 nodes finished"), "{output:?}");
     assert!(place("2 of 3 nodes finished") < place("n3: awake"), "{output:?}");
@@ -121,7 +122,8 @@ fn on_a_terminal_results_are_shown_while_others_take_long() {
 #[test]
 fn an_action_keeps_the_state_of_its_node_and_other_files_are_noticed() {
     let members = three();
-    let state = format!("{} -q attrib \"$COLLECTIVE_NODE\" \"custom.state=$1\"", crate::test_member::COLLECTIVE);
+    let state =
+        format!("{} -q attrib \"$COLLECTIVE_NODE\" \"custom.state=$1\"", crate::support::test_member::COLLECTIVE);
     let script = format!("script = '''\n#!/bin/sh\nstate() {{ {state}; }}\nstate preparing && state in-service\n'''\n");
     share(&members, "commission", &script);
     members[0].ok(&["node", "define", "n[1-2]", "custom.state=new"]);

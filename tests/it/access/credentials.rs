@@ -1,7 +1,7 @@
 //! Tests that no restore, undo or import silently replaces a BMC password or the SSH certificate authority.
 
-use crate::rights::words;
-use crate::test_member::{Plan, TestMember};
+use crate::support::commands::words;
+use crate::support::test_member::{Plan, TestMember};
 
 const KEPT: &str = "BMC passwords that bmcpassword has changed are kept";
 

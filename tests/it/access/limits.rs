@@ -6,7 +6,7 @@ use std::fs;
 use nix::unistd::Uid;
 use serde_json::json;
 
-use crate::test_member::{COLLECTIVE, Plan, TestMember, assemble, clean, run};
+use crate::support::test_member::{COLLECTIVE, Plan, TestMember, assemble, clean, run};
 
 /// Defines an action that only reads, and gets the BMC password as `$PW`.
 fn define_action(member: &TestMember, name: &str, script: &str) {

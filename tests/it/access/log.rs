@@ -5,8 +5,10 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::Value;
 
-use crate::metrics::get;
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, assemble, clean, run, three, wait_for, wait_until};
+use crate::support::socket_http::get;
+use crate::support::test_member::{
+    COLLECTIVE, Output, PATIENCE, TestMember, assemble, clean, run, three, wait_for, wait_until,
+};
 
 /// Returns the lines of the log that begin with a command.
 fn lines(member: &TestMember, words: &[&str], command: &str) -> Vec<Value> {

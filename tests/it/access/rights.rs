@@ -7,8 +7,9 @@ use std::os::unix::process::CommandExt;
 
 use nix::unistd::{Uid, User};
 
-use crate::actions::script;
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
+use crate::support::commands::words;
+use crate::support::scripts::script;
+use crate::support::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 /// A mock `bmc` that records each call. As a console, it prints a greeting and echoes its input.
 pub(crate) const BMC: &str = r#"cd "$(dirname "$0")/.."
@@ -67,10 +68,6 @@ fn start(name: &str) -> TestMember {
     script(&member.home().join("bin/bmc"), BMC);
     script(&member.home().join("bin/ssh"), "true");
     member
-}
-
-pub(crate) fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 /// Defines two racks of two nodes, whose groups have the addresses and passwords of the BMCs.

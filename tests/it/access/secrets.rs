@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::secret_leaks::{expect_no_secret, files_with};
-use crate::test_member::{PATIENCE, TestMember, collective, three, wait_until};
+use crate::support::secret_leaks::{expect_no_secret, files_with};
+use crate::support::test_member::{PATIENCE, TestMember, collective, three, wait_until};
 
 fn revealed(member: &TestMember, node: &str) -> Option<String> {
     let found = member.run(&["attrib", node, "bmcpass", "--reveal", "-o", "json"]);

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use tempfile::TempDir;
 
-use crate::test_member::{PATIENCE, clean, run, wait_for};
+use crate::support::test_member::{PATIENCE, clean, run, wait_for};
 
 const BMC: &str = env!("CARGO_BIN_EXE_bmc");
 pub(crate) const PASSWORD: &str = "hush-ipmi";

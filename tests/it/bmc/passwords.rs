@@ -4,9 +4,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::actions::script;
-use crate::rights::words;
-use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, wait_until};
+use crate::support::commands::words;
+use crate::support::scripts::script;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, wait_until};
 
 const LOAD: &str = r#"step '{"step":"load"}'"#;
 const STORE: &str = r#"step '{"step":"store","password":"hush-new"}'"#;

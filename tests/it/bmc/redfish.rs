@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 pub(crate) use test_support::redfish::Service;
 
-use crate::test_member::{PATIENCE, Plan, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, wait_until};
 
 #[test]
 fn a_signal_closes_the_session_while_a_request_is_pending() {

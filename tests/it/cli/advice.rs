@@ -4,8 +4,9 @@ use std::os::unix::process::CommandExt;
 
 use nix::unistd::Uid;
 
-use crate::rights::{define_racks, words};
-use crate::test_member::{Plan, TestMember, assemble, clean, run};
+use crate::access::rights::define_racks;
+use crate::support::commands::words;
+use crate::support::test_member::{Plan, TestMember, assemble, clean, run};
 
 /// Runs a command that must succeed, and returns its notes.
 fn notes(member: &TestMember, line: &str) -> String {
@@ -110,14 +111,14 @@ fn a_command_that_would_strand_nodes_or_services_is_stopped() {
     assert!(mistyped.contains("did you mean the group frankfurt?"), "{mistyped}");
 
     let hook = member.home().join("web");
-    crate::actions::script(&hook, "true");
+    crate::support::scripts::script(&hook, "true");
     member.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
     member.ok(&["attrib", "--group", "frankfurt", "collective.service.web=on"]);
     assert!(member.refuses(&["hooks", "remove", "service.d/web"], 111).contains("runs a service of n1"));
     member.ok(&["attrib", "--group", "frankfurt", "--clear", "collective.service.web"]);
     member.ok(&["hooks", "remove", "service.d/web"]);
 
-    let (_, declined) = crate::power::at_terminal(&member, "drain everything", "n\n");
+    let (_, declined) = crate::support::commands::at_terminal(&member, "drain everything", "n\n");
     assert!(declined.contains("No member would be left to manage 1 node"), "{declined:?}");
     assert_eq!(member.member("mgt1")["manages"], 1);
 }
@@ -126,7 +127,7 @@ fn a_command_that_would_strand_nodes_or_services_is_stopped() {
 fn a_hook_without_its_directory_is_suggested() {
     let member = TestMember::on_loopback("mgt1");
     let hook = member.home().join("web");
-    crate::actions::script(&hook, "true");
+    crate::support::scripts::script(&hook, "true");
     member.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
     for command in ["show", "remove"] {
         for name in ["web", "batch.d/web"] {

@@ -5,8 +5,8 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::lab::Lab;
-use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, settle, three, wait_for, wait_until};
+use crate::support::lab::Lab;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, settle, three, wait_for, wait_until};
 
 #[test]
 fn requests_for_missing_objects_report_them() {
@@ -181,10 +181,10 @@ fn the_small_commands_need_no_daemon() {
         &["gen", "completions", "bash"],
         &["config", "show", "--origin"],
     ] {
-        let output = crate::test_member::collective(words);
+        let output = crate::support::test_member::collective(words);
         assert!(!output.clone().good().is_empty(), "{output:?}");
     }
-    let codes = crate::test_member::collective(&["help", "exit-codes"]).good();
+    let codes = crate::support::test_member::collective(&["help", "exit-codes"]).good();
     for code in [64, 65, 69, 70, 75, 76, 77, 78, 104, 105, 106, 107, 108, 109, 110, 124] {
         assert!(codes.contains(&code.to_string()), "{code} in {codes}");
     }
@@ -200,10 +200,10 @@ impl TestMember {
     }
 
     /// Runs a command line in a shell, as a user would.
-    fn types(&self, line: &str) -> crate::test_member::Output {
+    fn types(&self, line: &str) -> crate::support::test_member::Output {
         let words = line.strip_prefix("collective ").expect("a command of ours");
         let line = format!("{COLLECTIVE} -s {} {words}", self.socket().display());
-        crate::test_member::run(crate::test_member::clean("sh").arg("-c").arg(line))
+        crate::support::test_member::run(crate::support::test_member::clean("sh").arg("-c").arg(line))
     }
 }
 

@@ -11,7 +11,7 @@ use collective_api::{
 use collective_daemon::admin::testing::ScriptedDaemon;
 use serde_json::{from_value, json};
 
-use crate::test_member::{COLLECTIVE, Output, clean, run};
+use crate::support::test_member::{COLLECTIVE, Output, clean, run};
 
 /// A member whose responses come from a function. If that returns none, the member does not know the request.
 pub(crate) struct ScriptedMember {

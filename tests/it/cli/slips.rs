@@ -9,9 +9,9 @@ use std::os::unix::process::CommandExt;
 use nix::unistd::Uid;
 use serde_json::{Value, json};
 
-use crate::rights::words;
-use crate::socket_http;
-use crate::test_member::{Plan, TestMember, clean, collective, run};
+use crate::support::commands::words;
+use crate::support::socket_http;
+use crate::support::test_member::{Plan, TestMember, clean, collective, run};
 
 /// Starts a member with n1 and n2 in rack1, which belong to physics, and n3 in rack2.
 fn start() -> TestMember {

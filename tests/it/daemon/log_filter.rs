@@ -5,7 +5,7 @@ use std::process::Child;
 
 use serde_json::Value;
 
-use crate::test_member::{PATIENCE, TestMember, assemble, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, assemble, wait_until};
 
 /// A daemon that is killed when the test ends.
 struct Daemon(Child);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::test_member::{
+use crate::support::test_member::{
     COLLECTIVE, COLLECTIVED, PATIENCE, Plan, TestMember, assemble, clean, run, wait_for, wait_until,
 };
 

@@ -1,6 +1,6 @@
 //! Tests of the health check that compares the local setup of members.
 
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
 
 fn differences(member: &TestMember) -> Vec<String> {
     let checks = member.health_checks("setup-differs");

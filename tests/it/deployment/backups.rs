@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::images::Rack;
 use super::*;
-use crate::repair::{flip_bit, has_finding, largest_file};
+use crate::storage::repair::{flip_bit, has_finding, largest_file};
 
 /// Runs the line of a guide that begins with these words, with another directory for its backup.
 fn follow(member: &TestMember, page: &str, beginning: &str, backup: &Path) -> Output {
@@ -24,7 +24,7 @@ fn follow(member: &TestMember, page: &str, beginning: &str, backup: &Path) -> Ou
 /// Runs a command that names its backup and then fails, and returns its stderr.
 #[track_caller]
 fn fails(member: &TestMember, line: &str, code: i32) -> String {
-    let output = member.run(&crate::rights::words(line));
+    let output = member.run(&crate::support::commands::words(line));
     assert_eq!(output.code, code, "{output:?}");
     output.stderr
 }
@@ -73,7 +73,7 @@ fn heavy_after_the_loss_of_all_members_a_node_boots_its_revision_with_its_secret
     assert_ne!(before["n1"]["assigned"], before["n2"]["assigned"]);
     let safe = tempfile::tempdir().expect("writable");
     follow(member, "docs/how-to/backup.md", "$ collective backup --complete", safe.path()).good();
-    crate::secret_leaks::expect_no_secret(safe.path());
+    crate::support::secret_leaks::expect_no_secret(safe.path());
     drop((rack, others));
 
     let members = start_members(["mgt1", "mgt2", "mgt3"]);
@@ -100,7 +100,7 @@ fn heavy_after_the_loss_of_all_members_a_node_boots_its_revision_with_its_secret
     assert_eq!(revisions(&rack.member)["n1"]["running"], before["n1"]["assigned"]);
 
     wait_until("mgt3 has the old audit log", PATIENCE, || {
-        !crate::secret_leaks::files_with(&third.state_dir().join("receipts-values-copied"), "location.rack=r7")
+        !crate::support::secret_leaks::files_with(&third.state_dir().join("receipts-values-copied"), "location.rack=r7")
             .is_empty()
     });
     drop(second);
@@ -132,7 +132,7 @@ fn a_complete_backup_copies_only_new_files_and_survives_a_failed_run() {
 
     for part in ["files", "audit", "database", "."] {
         flip_bit(&largest_file(&dir.join(part)));
-        let verified = member.run(&crate::rights::words(&verify));
+        let verified = member.run(&crate::support::commands::words(&verify));
         assert!(verified.code == 65 && verified.stderr.contains("damaged"), "{part}: {verified:?}");
         ok(&member, &backup);
     }
@@ -152,7 +152,7 @@ fn a_complete_backup_copies_only_new_files_and_survives_a_failed_run() {
     let [new_server] = start_members(["mgt1"]);
     assert!(refuses(&new_server, &backup, 107).contains("another collective with 4 nodes"));
     ok(&new_server, "node define test[1-4]");
-    let warning = new_server.run(&crate::rights::words(&format!("-q {backup}"))).stderr;
+    let warning = new_server.run(&crate::support::commands::words(&format!("-q {backup}"))).stderr;
     let former = warning.split_once("it is kept in ").and_then(|(_, rest)| rest.split(' ').next()).expect(&warning);
     assert!(ok(&new_server, &format!("backup --verify {former}")).contains("4 nodes, 1 boot file"));
     assert!(new_server.run(&["restore", &dir.to_string_lossy(), "--dry-run"]).stderr.contains(former));
@@ -205,7 +205,7 @@ fn one_image_is_restored_without_changing_a_node() {
     ok(&member, "deploy n1 login --prepare");
     let assigned = || member.json(&["deploy", "--revisions"])["nodes"]["n1"]["assigned"].take();
     let before = assigned();
-    assert!(member.run(&crate::rights::words(&restore("login"))).stderr.contains("staged"));
+    assert!(member.run(&crate::support::commands::words(&restore("login"))).stderr.contains("staged"));
     assert!(file_with(&files, "login kernel").is_some() && before.is_string() && assigned() == before);
     assert_eq!(member.attribute("n1", "custom.owner").as_deref(), Some("later"));
 
@@ -247,7 +247,8 @@ fn a_restored_image_keeps_its_present_overlay_and_an_older_one_returns_with_a_wa
     store_key("hush-1");
     ok(member, &format!("backup --complete --no-secrets {home}/backup"));
     let warns = |options: &str| {
-        let output = member.run(&crate::rights::words(&format!("-q restore {home}/backup --profile {options}")));
+        let output =
+            member.run(&crate::support::commands::words(&format!("-q restore {home}/backup --profile {options}")));
         assert_eq!(output.code, 0, "{output:?}");
         output.stderr.contains("any secret that was replaced since")
     };
@@ -296,7 +297,8 @@ fn keys_are_verified_and_never_dropped_silently() {
     let [member, other] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
     ok(&member, "node define n1 bmcpass=hush-bmc");
     let [file, dir] = ["backup.tar", "backup"].map(|name| member.home().join(name).display().to_string());
-    let warnings = |member: &TestMember, line: &str| member.run(&crate::rights::words(&format!("-q {line}"))).stderr;
+    let warnings =
+        |member: &TestMember, line: &str| member.run(&crate::support::commands::words(&format!("-q {line}"))).stderr;
     for target in [file.clone(), format!("--complete {dir}")] {
         for options in ["--no-secrets ", "--secrets ", "--secrets "] {
             assert_eq!(warnings(&member, &format!("backup {options}{target}")), "");

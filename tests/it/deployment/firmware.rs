@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::redfish;
+use crate::bmc::redfish;
 
 /// How a BMC installs a BIOS.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

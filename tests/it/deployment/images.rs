@@ -1,5 +1,5 @@
 //! Tests images and their secrets with a root that cannot boot, and an `ssh` that records what it would send.
-//! `packaging/test-image` boots a real one.
+//! `tests/packages/image` boots a real one.
 
 use data_encoding::BASE64;
 

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::routes::post;
 use super::*;
-use crate::scripted::ScriptedMember;
+use crate::cli::scripted::ScriptedMember;
 
 /// Returns a proxy of a member that fails one kind of request.
 fn failing(member: &TestMember, kind: &'static str, code: ErrorCode) -> ScriptedMember {

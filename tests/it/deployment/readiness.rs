@@ -3,7 +3,7 @@
 use super::images::Rack;
 use super::states::phase;
 use super::*;
-use crate::repair::has_finding;
+use crate::storage::repair::has_finding;
 
 impl Rack {
     /// Imports the root again, and returns the result.

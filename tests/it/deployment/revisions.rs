@@ -4,7 +4,7 @@ use data_encoding::BASE64;
 
 use super::images::Rack;
 use super::*;
-use crate::test_member::three;
+use crate::support::test_member::three;
 
 /// The user ID of a tenant.
 const TENANT: u32 = 61_001;

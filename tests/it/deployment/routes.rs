@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::images::Rack;
 use super::*;
-use crate::jobs::last_job;
+use crate::operations::jobs::last_job;
 
 #[derive(Clone, Copy, Debug)]
 enum Route {
@@ -140,7 +140,7 @@ fn every_route_refuses_a_deployment_that_a_node_could_not_boot() {
 #[test]
 fn every_route_stops_bad_firmware_at_a_canary() {
     test_support::require!("curl");
-    let (member, machines) = crate::jobs::one_member();
+    let (member, machines) = crate::operations::jobs::one_member();
     let bin = member.home().join("bin");
     fs::rename(bin.join("bmc"), bin.join("machine")).expect("our directory");
     script(&bin.join("collective"), &format!("exec {}/machine update", bin.display()));
@@ -168,7 +168,7 @@ fn every_route_stops_bad_firmware_at_a_canary() {
 #[test]
 fn the_request_run_reboots_cleanly_and_returns_the_results_of_its_job() {
     test_support::require!("curl");
-    let (member, machines) = crate::jobs::one_member();
+    let (member, machines) = crate::operations::jobs::one_member();
     let (id, text) = start_job(&member, &Forms::action("power", "reboot"), Direct);
     let ran: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!([&ran["results"][0]["output"][0], &ran["results"][1]["output"][0]], ["rebooted"; 2], "{ran}");
@@ -180,7 +180,7 @@ fn the_request_run_reboots_cleanly_and_returns_the_results_of_its_job() {
 #[test]
 fn every_route_runs_a_power_cycle_as_a_job() {
     test_support::require!("curl");
-    let (member, machines) = crate::jobs::one_member();
+    let (member, machines) = crate::operations::jobs::one_member();
     let mut cycle = Forms::action("power", "cycle");
     for route in [Cli, Request, Resource, Direct] {
         assert_eq!(outcome(&member, &start_job(&member, &cycle, route).0), "done: done done", "{route:?}");
@@ -197,7 +197,7 @@ fn every_route_runs_a_power_cycle_as_a_job() {
 #[test]
 fn every_route_refuses_to_pace_a_reboot_in_the_command_of_one_node() {
     test_support::require!("curl");
-    let (member, _machines) = crate::jobs::one_member();
+    let (member, _machines) = crate::operations::jobs::one_member();
     ok(&member, "attrib n[1-2] custom.command=true");
     for (command, code) in [("reboot", 64), ("uptime", 0)] {
         ok(&member, &format!("attrib n2 custom.command={command}"));
@@ -239,7 +239,7 @@ fn let_n1_differ(member: &TestMember) {
 #[test]
 fn every_route_reboots_only_the_nodes_whose_bios_settings_differ() {
     test_support::require!("curl");
-    let (member, machines) = crate::jobs::one_member();
+    let (member, machines) = crate::operations::jobs::one_member();
     let_n1_differ(&member);
     let apply = Forms { command: "bios n[1-2] --apply".to_owned(), ..Forms::action("bios-apply", "reboot") };
     for route in [Cli, Request, Resource, Direct] {
@@ -254,7 +254,7 @@ fn every_route_reboots_only_the_nodes_whose_bios_settings_differ() {
 #[test]
 fn the_step_of_an_action_passes_a_job_but_not_its_firmware_update() {
     test_support::require!("curl");
-    let (member, machines) = crate::jobs::one_member();
+    let (member, machines) = crate::operations::jobs::one_member();
     let_n1_differ(&member);
     machines.set("hold n1 before");
     machines.set("hold n1 update");
@@ -316,7 +316,7 @@ fn the_command_and_the_request_give_the_same_warnings() {
 #[test]
 fn every_client_learns_which_nodes_a_drain_leaves_without_a_manager() {
     test_support::require!("curl");
-    let (members, _machines) = crate::jobs::three_members();
+    let (members, _machines) = crate::operations::jobs::three_members();
     let drain = |name| json!({ "request": "drain", "member": name, "drain": true });
     assert_eq!(request(&members[0], &drain("mgt2"))["notes"], json!([]));
     let note = "3 nodes get no manager because mgt2 is draining";
@@ -356,7 +356,7 @@ fn no_client_deletes_the_old_authority_before_all_nodes_have_the_new_one() {
 #[test]
 fn the_request_undo_reports_that_it_removes_no_nodes() {
     test_support::require!("curl");
-    let (member, _machines) = crate::jobs::one_member();
+    let (member, _machines) = crate::operations::jobs::one_member();
     let defined = request(&member, &json!({ "request": "define-nodes", "nodes": "y[1-5]" }));
     let undone = request(&member, &json!({ "request": "undo", "change": defined["change"] }));
     assert!(undone["changed"] == false && undone["notes"].to_string().contains("defined 5 nodes"), "{undone}");
@@ -440,7 +440,7 @@ fn the_checks_show_a_tenant_nothing_of_private_files_or_other_nodes() {
 #[test]
 fn a_power_cycle_that_its_client_follows_by_number_stays_a_direct_call() {
     test_support::require!("curl");
-    let (member, _machines) = crate::jobs::one_member();
+    let (member, _machines) = crate::operations::jobs::one_member();
     let mut call = Forms::action("power", "cycle").direct;
     call["number"] = json!(7);
     assert_eq!(request(&member, &call)["results"][0]["status"], 0);

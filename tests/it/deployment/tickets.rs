@@ -56,7 +56,7 @@ fn a_ticket_opens_the_templates_and_reports_of_its_own_installation_until_that_e
 #[test]
 fn a_running_system_gets_no_ticket_and_uses_up_no_start_of_its_installer() {
     test_support::require!("curl", "ip");
-    if !crate::namespaces::is_isolated() {
+    if !crate::support::namespaces::is_isolated() {
         return;
     }
     let address = "192.0.2.1";

@@ -10,9 +10,10 @@ use std::os::unix::net::UnixListener;
 use serde_json::{Value, json};
 
 use self::clients::{Http, Socket};
-use crate::actions::script;
-use crate::rights::{BMC, define_racks, words};
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
+use crate::access::rights::{BMC, define_racks};
+use crate::support::commands::words;
+use crate::support::scripts::script;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 fn plan(name: &str) -> Plan {
     let plan = Plan::new(name).wan().with_variable("COLLECTIVE_CONFLUENT_SOCKET", "true");
@@ -318,7 +319,7 @@ fn without_quorum_nothing_is_changed() {
 fn the_package_links_the_socket_if_the_path_is_free_and_removes_only_its_own_link() {
     let root = tempfile::tempdir().expect("a directory");
     let run_hook = |key: &str| {
-        let unit = include_str!("../../packaging/collectived.service");
+        let unit = include_str!("../../../packaging/collectived.service");
         let line = unit.lines().find_map(|line| line.strip_prefix(&format!("{key}=-+"))).expect(key);
         let line = line.replace("$$", "$").replace("/run/", &format!("{}/", root.path().display()));
         run(clean("sh").args(["-c", &line]));

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::actions::script;
-use crate::test_member::{Output, Plan, TestMember, clean, run};
+use crate::support::scripts::script;
+use crate::support::test_member::{Output, Plan, TestMember, clean, run};
 
 fn start() -> TestMember {
     let member = Plan::new("mgt1").wan().start();

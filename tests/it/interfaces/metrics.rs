@@ -4,15 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use crate::socket_http;
-use crate::test_member::{PATIENCE, TestMember, assemble, run, three, wait_until};
-
-/// Returns the body of the answer to a GET request on the socket that anybody may read.
-pub(crate) fn get(member: &TestMember, path: &str) -> String {
-    let response = socket_http::send(&member.status_socket(), &format!("GET {path}"), "").expect("the daemon answers");
-    assert_eq!(response.status, 200, "{path}: {response:?}");
-    response.body
-}
+use crate::support::socket_http::get;
+use crate::support::test_member::{PATIENCE, TestMember, assemble, run, three, wait_until};
 
 fn packaged(file: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/prometheus").join(file);

@@ -15,9 +15,12 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 
 use serde_json::Value;
 
-use crate::actions::script;
-use crate::rights::{BMC, COMMANDS, PEOPLE, define_racks, words};
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until};
+use crate::access::rights::{BMC, COMMANDS, PEOPLE, define_racks};
+use crate::support::commands::words;
+use crate::support::scripts::script;
+use crate::support::test_member::{
+    COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until,
+};
 
 /// Members with the HTTPS API.
 struct Cluster {
@@ -143,7 +146,7 @@ fn the_status_and_a_metric_tell_when_a_token_expires() {
     let check = member.run(&["check"]);
     assert_eq!(check.code, 0, "a new token needs no replacement: {check:?}");
     assert!(member.ok(&["status"]).contains("1 API token will expire within 14 days"));
-    let metrics = crate::metrics::get(&member, "/metrics");
+    let metrics = crate::support::socket_http::get(&member, "/metrics");
     assert!(metrics.contains(&format!("collective_token_expiry_timestamp_seconds {}", expires_ms / 1e3)), "{metrics}");
 }
 
@@ -389,8 +392,8 @@ fn the_job_of_a_token_pauses_when_the_token_is_revoked() {
     let cluster = Cluster::start(1, Plan::wan);
     let (member, gate) = (&cluster.members[0], cluster.file("gate"));
     let hold = format!("touch {gate}.$COLLECTIVE_NODE; until [ -e {gate} ]; do sleep 0.05; done");
-    crate::actions::action(&cluster.members, "flash", &hold, "");
-    crate::power::managed(member, "n[1-2]", &[]);
+    crate::support::scripts::action(&cluster.members, "flash", &hold, "");
+    crate::support::nodes::managed(member, "n[1-2]", &[]);
     let token = cluster.token("ci all");
     let id = cluster.run(0, &token, "run --at-once 1 --detach -o names n[1-2] flash").good();
     wait_until("n1 has begun", PATIENCE, || Path::new(&format!("{gate}.n1")).exists());
@@ -398,6 +401,6 @@ fn the_job_of_a_token_pauses_when_the_token_is_revoked() {
     // A new token of the same name is another owner.
     cluster.token("ci all");
     std::fs::write(&gate, "").expect("our own directory");
-    assert_eq!(crate::jobs::outcome(member, id.trim()), "paused: done waiting");
+    assert_eq!(crate::operations::jobs::outcome(member, id.trim()), "paused: done waiting");
     assert!(member.run(&["jobs", "show", id.trim()]).stderr.contains("was revoked or has expired"));
 }

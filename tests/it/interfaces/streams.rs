@@ -8,7 +8,7 @@ use std::process::Stdio;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, collective, three_on_lan, wait_until};
+use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, collective, three_on_lan, wait_until};
 
 pub(crate) fn posted(request: &Value) -> String {
     let body = request.to_string();

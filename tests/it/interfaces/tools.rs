@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::actions::script;
-use crate::test_member::{COLLECTIVE, TestMember, clean, run, three};
+use crate::support::scripts::script;
+use crate::support::test_member::{COLLECTIVE, TestMember, clean, run, three};
 
 #[test]
 fn clustershell_knows_the_groups() {

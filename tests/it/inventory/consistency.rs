@@ -1,8 +1,9 @@
 //! Tests of compare-and-set, of concurrent read-modify-write commands, and of what stays with a renamed node.
 
-use crate::actions::{action, manager};
-use crate::names::at_once;
-use crate::test_member::{PATIENCE, Plan, TestMember, three, three_on_lan, wait_for, wait_until};
+use crate::inventory::names::at_once;
+use crate::support::nodes::manager;
+use crate::support::scripts::action;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, three, three_on_lan, wait_for, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

@@ -1,6 +1,9 @@
 //! Tests of nodes, groups and attributes that are written on one member and read on another.
 
-use crate::test_member::{PATIENCE, TestMember, settle, three, three_on_lan, wait_for, wait_until};
+use crate::support::commands::words;
+use crate::support::test_member::{
+    COLLECTIVE, PATIENCE, TestMember, clean, run, settle, three, three_on_lan, wait_for, wait_until,
+};
 
 /// Output of `ansible-inventory --list`. The demo imports the same file.
 const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/src/demo/inventory.json");
@@ -412,4 +415,17 @@ fn a_node_that_is_removed_and_comes_back_gets_a_higher_token() {
     wait_until("it comes back", PATIENCE, || member.run(&["attrib", "undo", "n1"]).code == 0);
     let after = token(&member);
     assert!(after > before, "{after:?} after {before:?}");
+}
+
+#[test]
+fn options_and_values_that_would_be_ignored_are_refused() {
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
+    member.refuses(&words("attrib n1 --literal custom.list,={n1}"), 64);
+    member.refuses(&words("claim n9 collective.manager=mgt2"), 64);
+    let nodelist = member.home().join("nodelist");
+    std::os::unix::fs::symlink(COLLECTIVE, &nodelist).expect("our own directory");
+    let mut command = clean(&nodelist.to_string_lossy());
+    run(command.env("COLLECTIVE_SOCKET", member.socket()).args(["n1", "custom.x=1"])).refused(64);
+    assert_eq!(member.attribute("n1", "custom.x"), None);
 }

@@ -1,8 +1,9 @@
 //! Tests of duplicate addresses: the warnings and questions, the health check, and virtual IPs that two nodes have.
 
-use crate::actions::{action, script};
-use crate::power::{at_terminal, lines_of, managed};
-use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
+use crate::support::commands::at_terminal;
+use crate::support::nodes::managed;
+use crate::support::scripts::{action, lines_of, script};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -110,9 +111,9 @@ fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_ac
     let document = export.replace("192.0.2.{n1}", "--version");
     let restore = serde_json::json!({ "format": "confluent", "replace": "all", "document": document });
     std::fs::write(&file, restore.to_string()).expect("our own directory");
-    let mut curl = crate::test_member::clean("curl");
+    let mut curl = crate::support::test_member::clean("curl");
     curl.args(["-sf", "--noproxy", "*", "--data-binary", &format!("@{}", file.display()), "--unix-socket"]);
-    crate::test_member::run(curl.arg(member.socket()).arg("http://localhost/v1/requests/import")).good();
+    crate::support::test_member::run(curl.arg(member.socket()).arg("http://localhost/v1/requests/import")).good();
     assert_eq!(member.attribute("n1", "hardwaremanagement.manager").as_deref(), Some("--version"));
 
     let definition = "command = [\"/bin/echo\", \"got\", \"{bmc}\"]\nchanges = false\n";

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
-use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, settle, three, wait_until};
 
 /// Nodes with expressions, values that need escaping, and all kinds of groups.
 const SETUP: [&[&str]; 8] = [

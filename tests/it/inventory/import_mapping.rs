@@ -1,6 +1,6 @@
 //! Tests that an import shows its column mapping, accepts corrections, and is safe to repeat.
 
-use crate::test_member::{Output, TestMember};
+use crate::support::test_member::{Output, TestMember};
 
 const GUESTS: &[u8] = b"VM,Host,Kommentar,Passwort,Cabinet\nweb,hv1,old,hush-1,7\ndb,hv1,new,hush-2,8\n";
 

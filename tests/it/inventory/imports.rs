@@ -1,6 +1,6 @@
 //! Tests of inventory import in the supported formats, and of round trips through export.
 
-use crate::test_member::{Output, TestMember, clean, run};
+use crate::support::test_member::{Output, TestMember, clean, run};
 
 impl TestMember {
     /// Writes a file and imports it.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::names::at_once;
-use crate::test_member::{TestMember, three_on_lan};
+use crate::inventory::names::at_once;
+use crate::support::test_member::{TestMember, three_on_lan};
 
 #[track_caller]
 fn ok(member: &TestMember, line: &str) -> String {

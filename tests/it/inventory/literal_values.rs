@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::test_member::{Plan, TestMember};
+use crate::support::test_member::{Plan, TestMember};
 
 const TEXTS: [&str; 12] = [
     "{n1}",

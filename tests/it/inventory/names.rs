@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::test_member::{PATIENCE, TestMember, three_on_lan, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, three_on_lan, wait_until};
 
 /// Runs one command on each member at once, and returns their exit codes.
 pub(crate) fn at_once(members: &[TestMember; 3], commands: [String; 3]) -> [i32; 3] {

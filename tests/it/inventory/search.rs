@@ -1,7 +1,7 @@
 //! Tests of node search, and of hints that lead users to the node, value or file that they meant.
 
-use crate::actions::script;
-use crate::test_member::{TestMember, collective, three};
+use crate::support::scripts::script;
+use crate::support::test_member::{TestMember, collective, three};
 
 #[test]
 fn a_node_is_found_by_its_identifiers_and_errors_suggest_the_search() {

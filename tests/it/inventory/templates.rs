@@ -4,8 +4,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::actions::script;
-use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, run, three, wait_until};
+use crate::support::scripts::script;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, run, three, wait_until};
 
 fn shipped(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/templates").join(name)
@@ -301,7 +301,7 @@ fn an_unrelated_file_is_not_replaced_unasked() {
     std::fs::write(&file, "my notes").expect("our directory");
     let path = file.to_string_lossy();
     assert!(member.refuses(&["backup", &path], 107).contains("content of another kind"));
-    assert_eq!(crate::power::at_terminal(&member, &format!("node export --to {path}"), "n\n").0, Some(107));
+    assert_eq!(crate::support::commands::at_terminal(&member, &format!("node export --to {path}"), "n\n").0, Some(107));
     assert_eq!(std::fs::read_to_string(&file).expect("it is there"), "my notes");
     std::fs::remove_file(&file).expect("our file");
     member.ok(&["backup", &path]);

@@ -10,8 +10,8 @@ use std::process::{Child, Command, Stdio};
 use serde_json::json;
 use test_support::redfish::Service;
 
-use crate::actions::script;
-use crate::test_member::clean;
+use crate::support::scripts::script;
+use crate::support::test_member::clean;
 
 /// The password of the user `admin`.
 pub(crate) const PASSWORD: &str = "hush-manual";

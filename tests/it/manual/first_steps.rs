@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
 use super::{blocks, read};
-use crate::test_member::{
+use crate::support::test_member::{
     COLLECTIVE, COLLECTIVED, PATIENCE, Plan, TestMember, clean, run, run_failing_daemon, wait_for,
 };
 
@@ -123,7 +123,12 @@ fn a_daemon_that_cannot_start_names_the_option_that_helps() {
 #[test]
 fn an_action_finds_the_socket_in_a_relative_runtime_directory() {
     let member = Plan::new("mgt1").prepare();
-    crate::actions::action(std::slice::from_ref(&member), "find", "test -S \"$COLLECTIVE_SOCKET\" && echo found", "");
+    crate::support::scripts::action(
+        std::slice::from_ref(&member),
+        "find",
+        "test -S \"$COLLECTIVE_SOCKET\" && echo found",
+        "",
+    );
     let mut daemon = clean(COLLECTIVED);
     daemon.args(["--name", "mgt1", "--listen", "127.0.0.1:0", "--state-dir", "state", "--runtime-dir", "run"]);
     daemon.arg("--actions-dir").arg(member.home().join("actions.d"));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::blocks::{Block, Example, matches, parse};
 use super::testbed::Testbed;
 use super::{is_updating, pages, read, root};
-use crate::test_member::{COLLECTIVE, PATIENCE, collective};
+use crate::support::test_member::{COLLECTIVE, PATIENCE, collective};
 
 /// How many guides run at a time, at most. They mostly wait for leases.
 const PARALLEL: usize = 6;

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 use super::bmcs::{Bmcs, PASSWORD};
-use crate::actions::script;
-use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
+use crate::support::scripts::script;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 pub(super) struct Testbed {
     members: Vec<TestMember>,
@@ -29,7 +29,7 @@ impl Testbed {
         let directory = TempDir::with_prefix("collective-manual-").expect("a temporary directory");
         let bin = directory.path().join("bin");
         std::fs::create_dir(&bin).expect("it is fresh");
-        crate::trusted_programs::link(COLLECTIVE, &bin.join("collective"));
+        crate::support::trusted_programs::link(COLLECTIVE, &bin.join("collective"));
         symlink(format!("{COLLECTIVE}-sim"), bin.join("collective-sim")).expect("it is fresh");
         let bmcs = Bmcs::start(&bin);
 

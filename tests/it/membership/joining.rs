@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use collective_types::invite_token::InviteToken;
 
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, collective, run, settle, three, wait_until};
+use crate::support::test_member::{
+    PATIENCE, Plan, TestMember, assemble, clean, collective, run, settle, three, wait_until,
+};
 
 #[test]
 fn the_man_page_command_joins_three_members_that_list_each_other() {
@@ -307,8 +309,9 @@ fn an_unreachable_daemon_is_reported_with_the_socket_path() {
         assert!(text.contains("admin.sock"), "{text}");
     }
     // The same with a socket from the environment variable.
-    let output =
-        run(clean(crate::test_member::COLLECTIVE).arg("show").env("COLLECTIVE_SOCKET", "/nonexistent/admin.sock"));
+    let output = run(clean(crate::support::test_member::COLLECTIVE)
+        .arg("show")
+        .env("COLLECTIVE_SOCKET", "/nonexistent/admin.sock"));
     assert!(output.refused(69).contains("/nonexistent/admin.sock"));
     assert_eq!(collective(&["frobnicate"]).refused(64).lines().count(), 2);
 }

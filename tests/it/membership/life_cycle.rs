@@ -14,9 +14,11 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, settle, three, wait_for, wait_until};
+use crate::support::test_member::{
+    PATIENCE, Plan, TestMember, assemble, clean, run, settle, three, wait_for, wait_until,
+};
 
-const MANUAL: &str = include_str!("../../docs/reference/membership.md");
+const MANUAL: &str = include_str!("../../../docs/reference/membership.md");
 const READ_ONLY_ACTION: &str = "command = [\"/bin/true\"]\nchanges = false\n";
 
 /// The rows of the manual's table that have not been checked yet.

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::nodes::{define_nodes, managers, manages, taken_over};
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
+use crate::support::nodes::{define_nodes, managers, manages, taken_over};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
 
 #[test]
 fn a_member_deleted_while_offline_stops_and_reports_its_removal_on_return() {

@@ -1,11 +1,11 @@
 //! Tests of disaster recovery. After most voters are permanently lost, the others continue and returning members are
 //! fenced. Also tests a member that returns with a rolled-back disk.
 
-use crate::test_member::{Output, PATIENCE, TestMember, clean, run, settle, three, wait_until};
+use crate::support::test_member::{Output, PATIENCE, TestMember, clean, run, settle, three, wait_until};
 
 /// Runs `collective recover` on a member's state directory.
 fn recover(member: &TestMember, words: &str) -> Output {
-    let mut command = clean(crate::test_member::COLLECTIVE);
+    let mut command = clean(crate::support::test_member::COLLECTIVE);
     run(command.arg("recover").args(words.split(' ')).arg("--state-dir").arg(member.state_dir()))
 }
 

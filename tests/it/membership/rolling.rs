@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use crate::actions::{action, script};
-use crate::nodes::{NODES, define_nodes, managers, manages};
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, clean, run, three, three_on_lan, wait_until};
-use crate::watch::Writer;
+use crate::support::nodes::{NODES, define_nodes, managers, manages};
+use crate::support::scripts::{action, script};
+use crate::support::test_member::{
+    COLLECTIVE, Output, PATIENCE, TestMember, clean, run, three, three_on_lan, wait_until,
+};
+use crate::support::watch::Writer;
 
 /// How long the loop may take for three members, on a busy machine.
 const LOOP_WITHIN: Duration = Duration::from_secs(150);

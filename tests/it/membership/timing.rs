@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::test_member::{PATIENCE, Plan, TestMember, settle, three_on_lan, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, settle, three_on_lan, wait_until};
 
 fn await_profile(member: &TestMember, profile: &str) {
     let what = format!("{} uses {profile}", member.name());

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use crate::metrics::get;
-use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, clean, run, three, wait_until};
+use crate::support::socket_http::get;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, clean, run, three, wait_until};
 
 /// Starts two sites with two servers and their own nodes each, and a fifth server.
 fn two_members() -> [TestMember; 5] {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::lab::Lab;
-use crate::test_member::{PATIENCE, TestMember, assemble, wait_until};
+use crate::support::lab::Lab;
+use crate::support::test_member::{PATIENCE, TestMember, assemble, wait_until};
 
 /// The manager of each node that has one.
 type Managers = BTreeMap<String, String>;

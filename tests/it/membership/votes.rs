@@ -1,6 +1,6 @@
 //! Tests that voter commands report the resulting votes, and that a new vote does not endanger the collective.
 
-use crate::test_member::{PATIENCE, TestMember, assemble, three, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, assemble, three, wait_until};
 
 #[test]
 fn voter_commands_report_the_resulting_votes() {

@@ -6,9 +6,9 @@ use std::path::Path;
 use collective_nodes::noderange;
 use serde_json::Value;
 
-use crate::lab::Lab;
-use crate::rights::words;
-use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, run, wait_until};
+use crate::support::commands::words;
+use crate::support::lab::Lab;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, run, wait_until};
 
 /// The nodes. Each has other candidates, or belongs to the site.
 const NODES: [&str; 4] = ["any", "only1", "either", "branch"];
@@ -189,7 +189,7 @@ fn the_printed_scenario_has_the_real_names_and_settings_and_runs() {
     if !simulator_is_built() {
         return;
     }
-    let members = crate::test_member::three();
+    let members = crate::support::test_member::three();
     for line in [
         "group define front collective.managercandidates=mgt2,mgt1 collective.managerpolicy=ordered",
         "node define web[1-3] groups=front",

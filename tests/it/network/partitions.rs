@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::lab::Lab;
-use crate::nodes::{define_nodes, managers, taken_over};
-use crate::test_member::{PATIENCE, TestMember, settle, wait_until};
-use crate::watch::{ActingWatch, Write, Writer, longest_gap};
+use crate::support::lab::Lab;
+use crate::support::nodes::{define_nodes, managers, taken_over};
+use crate::support::test_member::{PATIENCE, TestMember, settle, wait_until};
+use crate::support::watch::{ActingWatch, Write, Writer, longest_gap};
 
 /// The time limit for an isolated member to lose quorum. T of the `lan` profile is 2 s.
 const LOCK_DOWN: Duration = Duration::from_secs(3);

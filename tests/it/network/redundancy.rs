@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::test_member::{PATIENCE, TestMember, assemble, clean, run, wait_for, wait_until};
+use crate::support::lab::Lab;
+use crate::support::test_member::{PATIENCE, TestMember, assemble, clean, run, wait_for, wait_until};
 
 /// How long it may take until a dead network is reported: 20 s of silence, and a busy machine.
 const REPORTED_WITHIN: Duration = Duration::from_secs(60);

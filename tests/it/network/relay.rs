@@ -1,9 +1,10 @@
 //! Tests of remote calls between network segments that only a third member connects.
 
-use crate::actions::{action, manager};
-use crate::consoles::{ConsoleUser, share_machine};
-use crate::lab::Lab;
-use crate::test_member::{PATIENCE, wait_until};
+use crate::operations::consoles::{ConsoleUser, share_machine};
+use crate::support::lab::Lab;
+use crate::support::nodes::manager;
+use crate::support::scripts::action;
+use crate::support::test_member::{PATIENCE, wait_until};
 
 #[test]
 fn actions_consoles_and_the_audit_log_reach_another_segment() {

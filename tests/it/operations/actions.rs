@@ -1,42 +1,14 @@
 //! Tests of node actions and hooks: only the node's manager runs them, whichever member receives the request.
 
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::lab::Lab;
-use crate::nodes::{NODES, define_nodes, manages, taken_over};
-use crate::test_member::{PATIENCE, TestMember, settle, three, three_on_lan, wait_until};
-use crate::watch::Runs;
-
-/// Creates an executable `/bin/sh` script.
-///
-/// Another process writes it. Otherwise a child that this process starts at the same time would briefly inherit the
-/// file open for writing, and such a file cannot be executed.
-pub(crate) fn script(path: &Path, text: &str) {
-    let install = Command::new("install").args(["-m", "700", "/dev/stdin"]).arg(path).stdin(Stdio::piped()).spawn();
-    let mut install = install.expect("coreutils");
-    let mut text_of = install.stdin.take().expect("piped");
-    write!(text_of, "#!/bin/sh\n{text}\n").expect("it reads on");
-    drop(text_of);
-    assert!(install.wait().expect("our own child").success());
-}
-
-/// Defines an action on every member.
-pub(crate) fn action(members: &[TestMember], name: &str, text: &str, more: &str) {
-    for member in members {
-        let program = member.home().join(name);
-        script(&program, text);
-        let definition = format!("command = [\"{}\"{more}]\n", program.display());
-        std::fs::write(member.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
-    }
-}
-
-pub(crate) fn manager(member: &TestMember, node: &str) -> Option<String> {
-    let document = member.request(&serde_json::json!({"request": "managers", "nodes": node}));
-    document["nodes"][0]["manager"].as_str().map(str::to_owned)
-}
+use crate::support::lab::Lab;
+use crate::support::nodes::{NODES, define_nodes, manager, manages, taken_over};
+use crate::support::scripts::{action, script};
+use crate::support::test_member::{PATIENCE, TestMember, settle, three, three_on_lan, wait_until};
+use crate::support::watch::Runs;
 
 #[test]
 fn an_action_runs_on_the_acting_manager_wherever_it_is_asked_for() {
@@ -240,7 +212,7 @@ fn a_hanging_action_of_a_stopped_manager_is_ended() {
     wait_until("the node is managed", PATIENCE, || manager(&members[0], "n1").is_some());
     let mut client = members[0].client();
     client.args(["run", "n1", "hang"]);
-    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
+    let asking = std::thread::spawn(move || crate::support::test_member::run(&mut client));
     let started = || std::fs::read_to_string(&marks).unwrap_or_default();
     wait_until("the action runs", PATIENCE, || started().lines().count() == 1);
     let process = format!("/proc/{}", started().trim());
@@ -284,7 +256,7 @@ fn a_running_action_goes_on_while_the_second_member_gets_its_vote() {
     let before = token();
     let mut client = members[0].client();
     client.args(["run", "n1", "wait"]);
-    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
+    let asking = std::thread::spawn(move || crate::support::test_member::run(&mut client));
     wait_until("the action runs", PATIENCE, || marks.exists());
 
     members[1].join(&members[0]);
@@ -312,7 +284,7 @@ fn an_action_does_not_outlive_the_right_to_act(end: impl Fn(&mut TestMember)) {
     wait_until("the node is managed", PATIENCE, || manager(&members[0], "n1").is_some());
     let mut client = members[0].client();
     client.args(["run", "n1", "tick"]);
-    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
+    let asking = std::thread::spawn(move || crate::support::test_member::run(&mut client));
     let ticks = || std::fs::read_to_string(&marks).unwrap_or_default();
     wait_until("the action runs", PATIENCE, || ticks().lines().count() > 5 || asking.is_finished());
     assert!(!asking.is_finished(), "it ended: {:?}", asking.join());

@@ -9,8 +9,8 @@ use std::thread::spawn;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::json;
 
-use crate::streams::posted;
-use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
+use crate::interfaces::streams::posted;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
 
 /// A mock console that prints the name of the connected member, and answers each line.
 const MACHINE: &str = "script = '''\n#!/bin/sh\necho \"$COLLECTIVE_MEMBER is connected\"\n\

@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use nix::unistd::Uid;
 use serde_json::{Value, json};
 
-use crate::test_member::{Output, PATIENCE, Plan, TestMember, clean, run, three, wait_until};
+use crate::support::test_member::{Output, PATIENCE, Plan, TestMember, clean, run, three, wait_until};
 
 const UUID: &str = "4c4c4544-0042-3510-8052-b4c04f4e3232";
 
@@ -141,7 +141,7 @@ fn only_a_permissive_policy_adopts_without_a_command() {
 fn nodediscover_lists_and_assigns() {
     let member = start();
     let program = member.home().join("nodediscover");
-    std::os::unix::fs::symlink(crate::test_member::COLLECTIVE, &program).expect("our directory");
+    std::os::unix::fs::symlink(crate::support::test_member::COLLECTIVE, &program).expect("our directory");
     let nodediscover =
         |line: &str| run(clean(&program.to_string_lossy()).env("COLLECTIVE_SOCKET", member.socket()).args(words(line)));
     saw(&member, 1, &format!("--uuid {UUID}"));

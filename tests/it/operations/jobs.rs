@@ -8,11 +8,11 @@ use std::process::Child;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::actions::{action, script};
-use crate::metrics::get;
-use crate::power::{at_terminal, in_background, lines_of, managed};
-use crate::rights::words;
-use crate::test_member::{PATIENCE, TestMember, clean, run, three, wait_for, wait_until};
+use crate::support::commands::{at_terminal, in_background, words};
+use crate::support::nodes::managed;
+use crate::support::scripts::{action, lines_of, script};
+use crate::support::socket_http::get;
+use crate::support::test_member::{PATIENCE, TestMember, clean, run, three, wait_for, wait_until};
 
 /// The BMCs of all nodes, and the actions `before`, `check` and `after`. They note each call, and wait or fail on
 /// demand. After a reset or power-on, a node answers once more with its old boot ID, and then has a new one unless it

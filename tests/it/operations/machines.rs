@@ -7,9 +7,9 @@ use std::process::{Child, Stdio};
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
 
-use crate::actions::{action, script};
-use crate::power::at_terminal;
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, wait_until};
+use crate::support::commands::at_terminal;
+use crate::support::scripts::{action, script};
+use crate::support::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, wait_until};
 
 /// A mock `bmc` that records each call, waits while its gate is closed, and prints the file `NODE.COMMAND`, or else its
 /// last word.

@@ -1,23 +1,13 @@
 //! Tests of actions that change many nodes, such as power control: confirmation prompts, reservations and failover.
 
-use std::io::{Read as _, Write as _};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::path::PathBuf;
 
-use crate::actions::{action, manager};
-use crate::lab::Lab;
-use crate::metrics::get;
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, clean, run, three, wait_until};
-
-/// Defines nodes, and waits until all are managed.
-pub(crate) fn managed(member: &TestMember, nodes: &str, assignments: &[&str]) {
-    member.ok(&[&["node", "define", nodes], assignments].concat());
-    member.ok(&["wait", "--managed", "--converged", "--timeout", "60s"]);
-}
-
-pub(crate) fn lines_of(file: &Path) -> Vec<String> {
-    std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
-}
+use crate::support::commands::{answer, at_terminal, begin_at_terminal, in_background, until_asked};
+use crate::support::lab::Lab;
+use crate::support::nodes::{managed, manager};
+use crate::support::scripts::{action, lines_of};
+use crate::support::socket_http::get;
+use crate::support::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, run, three, wait_until};
 
 /// Defines the action `work`, which logs its node and member, and exits once a gate file exists. Returns both files.
 fn work(members: &[TestMember]) -> (PathBuf, PathBuf) {
@@ -34,43 +24,9 @@ fn fails(member: &TestMember, words: &[&str], code: i32) -> String {
     output.stderr
 }
 
-pub(crate) fn in_background(member: &TestMember, words: &[&str]) -> Child {
-    let mut client = member.client();
-    client.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts")
-}
-
 /// Runs a command as if a user had invoked it with sudo. Returns `None` if the tests do not run as root.
 fn with_sudo(member: &TestMember, person: &str, words: &[&str]) -> Option<Output> {
     rustix::process::geteuid().is_root().then(|| run(member.client().env("SUDO_USER", person).args(words)))
-}
-
-/// Runs a command line on a terminal with the given input. Returns its exit code and its output.
-pub(crate) fn at_terminal(member: &TestMember, line: &str, typed: &str) -> (Option<i32>, String) {
-    answer(begin_at_terminal(member, line), typed)
-}
-
-fn begin_at_terminal(member: &TestMember, line: &str) -> Child {
-    let line = format!("{COLLECTIVE} --socket {} {line}", member.socket().display());
-    let mut script = clean("script");
-    script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux")
-}
-
-/// Starts a command line on a terminal, and returns the process and its output once it prompts.
-fn until_asked(member: &TestMember, line: &str) -> (Child, String) {
-    let (mut asking, mut screen) = (begin_at_terminal(member, line), Vec::new());
-    while !screen.ends_with(b"[y/N]") {
-        let mut letter = [0];
-        asking.stdout.as_mut().expect("piped").read_exact(&mut letter).expect("it asks");
-        screen.extend(letter);
-    }
-    (asking, String::from_utf8_lossy(&screen).into_owned())
-}
-
-fn answer(mut script: Child, typed: &str) -> (Option<i32>, String) {
-    let mut keyboard = script.stdin.take().expect("piped");
-    keyboard.write_all(typed.as_bytes()).expect("it reads on");
-    let output = script.wait_with_output().expect("our own child");
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).replace('\r', ""))
 }
 
 #[test]
@@ -245,7 +201,7 @@ fn no_further_batch_starts_after_the_requesting_member_crashes() {
 
     std::fs::write(gate, "").expect("our own directory");
     let id = members[1].ok(&["jobs", "list", "-o", "names"]);
-    let outcome = crate::jobs::outcome(&members[1], id.trim());
+    let outcome = crate::operations::jobs::outcome(&members[1], id.trim());
     assert!(outcome.starts_with("paused: ") && outcome.ends_with(" waiting"), "{outcome}");
     assert_eq!(lines_of(&begun), ["n1 mgt2"]);
 }

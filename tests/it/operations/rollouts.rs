@@ -6,11 +6,11 @@ use std::os::unix::process::CommandExt;
 
 use serde_json::{Value, json};
 
-use crate::jobs::{detach, last_job, one_member, outcome, three_members};
-use crate::metrics::get;
-use crate::power::{in_background, managed};
-use crate::rights::words;
-use crate::test_member::{PATIENCE, TestMember, clean, run, wait_until};
+use crate::operations::jobs::{detach, last_job, one_member, outcome, three_members};
+use crate::support::commands::{in_background, words};
+use crate::support::nodes::managed;
+use crate::support::socket_http::get;
+use crate::support::test_member::{PATIENCE, TestMember, clean, run, wait_until};
 
 /// Adds or replaces a shared action.
 fn share(member: &TestMember, name: &str, definition: &str) {
@@ -58,7 +58,7 @@ fn a_check_is_told_about_the_reboot_also_after_a_failover_and_a_retry() {
     let (mut members, _machines) = three_members();
     let log = members[0].home().join("told.log");
     let program = format!("echo $COLLECTIVE_REBOOTED $COLLECTIVE_REBOOT_TIME >>{}; exit 1", log.display());
-    crate::actions::action(&members, "told", &program, "");
+    crate::support::scripts::action(&members, "told", &program, "");
     members[0].run(&words("run -y n1 told"));
     outcome(&members[0], &detach(&members[0], "power n2 on --check told"));
     let id = detach(&members[0], "power n1 reboot --check told");
@@ -83,7 +83,8 @@ fn a_pace_without_a_check_causes_a_warning() {
 #[test]
 fn a_canary_without_a_login_must_answer_ping_before_and_after_its_reboot() {
     let (member, machines) = one_member();
-    let replace = |program: &str, text: &str| crate::actions::script(&member.home().join("bin").join(program), text);
+    let replace =
+        |program: &str, text: &str| crate::support::scripts::script(&member.home().join("bin").join(program), text);
     replace("ssh", "exit 255");
     replace("ping", "exit 1");
     let id = detach(&member, "power n[1-3] reboot --canary 1 --boot-timeout 3s");

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use crate::actions::script;
-use crate::namespaces::is_isolated;
-use crate::test_member::{Plan, TestMember, clean, run};
+use crate::support::namespaces::is_isolated;
+use crate::support::scripts::script;
+use crate::support::test_member::{Plan, TestMember, clean, run};
 
 const SSHD: &str = "/usr/sbin/sshd";
 

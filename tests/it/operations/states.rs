@@ -1,9 +1,9 @@
 //! Tests of monitors: the last known states of nodes, and the events and hooks for state changes.
 
-use crate::actions::{manager, script};
-use crate::metrics::get;
-use crate::power::{lines_of, managed};
-use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
+use crate::support::nodes::{managed, manager};
+use crate::support::scripts::{lines_of, script};
+use crate::support::socket_http::get;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
 
 /// Shares a hook that appends a line to a file for one kind of event.
 fn add_logging_hook(member: &TestMember, kind: &str, line: &str) -> std::path::PathBuf {

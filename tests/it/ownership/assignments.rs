@@ -1,8 +1,8 @@
 //! Tests that setting `collective.manager` moves nodes, whatever has happened to them or to the member before.
 
-use crate::actions::manager;
-use crate::lab::Lab;
-use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
+use crate::support::lab::Lab;
+use crate::support::nodes::manager;
+use crate::support::test_member::{PATIENCE, TestMember, settle, three, wait_until};
 
 #[track_caller]
 fn await_manager(member: &TestMember, node: &str, expected: &str) {

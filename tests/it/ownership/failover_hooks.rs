@@ -1,7 +1,7 @@
 //! Tests that hooks which run on a failover get the new manager's lease expiry as their deadline.
 
-use crate::actions::script;
-use crate::test_member::{PATIENCE, TestMember, clean, run, wait_for, wait_until};
+use crate::support::scripts::script;
+use crate::support::test_member::{PATIENCE, TestMember, clean, run, wait_for, wait_until};
 
 #[test]
 fn a_failover_hook_has_the_deadline_of_the_lease() {

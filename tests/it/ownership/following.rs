@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::actions::{manager, script};
-use crate::lab::Lab;
-use crate::power::{lines_of, managed};
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until};
+use crate::support::lab::Lab;
+use crate::support::nodes::{managed, manager};
+use crate::support::scripts::{lines_of, script};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until};
 
 const ADDRESS: &str = "192.0.2.50";
 const ADDRESS_HOOK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples/service.d/address");

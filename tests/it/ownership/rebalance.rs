@@ -1,8 +1,8 @@
 //! Tests of rebalancing nodes across members.
 
-use crate::actions::action;
-use crate::nodes::{managers, manages};
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_for, wait_until};
+use crate::support::nodes::{managers, manages};
+use crate::support::scripts::action;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_for, wait_until};
 
 const MEMBERS: [&str; 3] = ["mgt1", "mgt2", "mgt3"];
 
@@ -37,7 +37,7 @@ fn rebalancing_is_stable_and_interrupts_no_action() {
     let before = managers(&members[0]);
     let mut client = members[0].client();
     client.args(["run", &busy, "wait"]);
-    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
+    let asking = std::thread::spawn(move || crate::support::test_member::run(&mut client));
     wait_until("the action runs", PATIENCE, || marks.exists());
 
     let done = members[2].json(&["rebalance", "--at-a-time", "2", "--timeout", "5s"]);

@@ -1,8 +1,8 @@
 //! Tests that members ask each other about BMCs and nodes that do not answer them.
 
-use crate::actions::{manager, script};
-use crate::power::{lines_of, managed};
-use crate::test_member::{PATIENCE, three, wait_until};
+use crate::support::nodes::{managed, manager};
+use crate::support::scripts::{lines_of, script};
+use crate::support::test_member::{PATIENCE, three, wait_until};
 
 #[test]
 fn a_node_moves_to_a_candidate_that_reaches_its_bmc_and_not_back_at_once() {

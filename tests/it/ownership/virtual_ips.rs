@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

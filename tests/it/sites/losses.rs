@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use crate::actions::manager;
-use crate::rights::words;
-use crate::test_member::{PATIENCE, Plan, TestMember, collective, wait_until};
+use crate::support::commands::words;
+use crate::support::nodes::manager;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, collective, wait_until};
 
 #[track_caller]
 fn ok(member: &TestMember, line: &str) -> String {

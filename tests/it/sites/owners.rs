@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use crate::lab::Lab;
-use crate::rights::words;
-use crate::test_member::{PATIENCE, TestMember, assemble, wait_until};
+use crate::support::commands::words;
+use crate::support::lab::Lab;
+use crate::support::test_member::{PATIENCE, TestMember, assemble, wait_until};
 
 #[track_caller]
 fn ok(member: &TestMember, line: &str) -> String {

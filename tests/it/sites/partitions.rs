@@ -7,14 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use crate::actions::{action, manager, script};
-use crate::consoles::{ConsoleUser, share_machine};
-use crate::lab::Lab;
+use crate::access::rights::BMC;
 use crate::manual::bmcs::{self, Bmcs};
-use crate::metrics::get;
-use crate::power::lines_of;
-use crate::rights::{BMC, words};
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
+use crate::operations::consoles::{ConsoleUser, share_machine};
+use crate::support::commands::words;
+use crate::support::lab::Lab;
+use crate::support::nodes::manager;
+use crate::support::scripts::{action, lines_of, script};
+use crate::support::socket_http::get;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 #[track_caller]
 fn ok(member: &TestMember, line: &str) -> String {
@@ -319,7 +320,7 @@ fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
         // Somebody keeps trying on every member.
         scope.spawn(|| {
             for socket in sockets.iter().cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                run(clean(crate::test_member::COLLECTIVE)
+                run(clean(crate::support::test_member::COLLECTIVE)
                     .arg("-s")
                     .arg(socket)
                     .args(words("power one,two,three on --timeout 1s")));

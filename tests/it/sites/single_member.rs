@@ -1,7 +1,7 @@
 //! Tests of a site with a single member: accepting its risk, its outage in the audit log, and the resync afterwards.
 
-use crate::metrics::get;
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
+use crate::support::socket_http::get;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
 
 /// Starts three members in one subnet, two of which listen on several addresses, and one member in another subnet.
 fn head_office_and_branch() -> [TestMember; 4] {
@@ -85,7 +85,7 @@ fn draining_the_last_member_outside_a_site_asks_for_confirmation() {
     wait_until("each has its nodes", PATIENCE, || {
         members[0].member("mgt1")["manages"] == 2 && members[0].member("leeds1")["manages"] == 1
     });
-    let (_, declined) = crate::power::at_terminal(&members[0], "drain mgt1", "n\n");
+    let (_, declined) = crate::support::commands::at_terminal(&members[0], "drain mgt1", "n\n");
     assert!(declined.contains("No member would be left to manage 2 nodes"), "{declined:?}");
 }
 

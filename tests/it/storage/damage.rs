@@ -10,8 +10,10 @@ use std::time::{Duration, Instant};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::repair::has_finding;
-use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until};
+use crate::storage::repair::has_finding;
+use crate::support::test_member::{
+    COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until,
+};
 
 /// Flips one bit in each page that holds records, where it must be detected.
 fn flip_a_byte(database: &Path, seed: u64) {

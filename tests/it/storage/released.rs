@@ -8,8 +8,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::lab::Lab;
-use crate::test_member::{TestMember, settle};
+use crate::support::lab::Lab;
+use crate::support::test_member::{TestMember, settle};
 
 const PASSWORD: &str = "secret.hardwaremanagementpassword";
 

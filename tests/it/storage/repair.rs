@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::power::at_terminal;
-use crate::rights::words;
-use crate::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_until};
+use crate::support::commands::{at_terminal, words};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_until};
 
 const FINDINGS: [&str; 2] = ["history-damaged", "audit-log-damaged"];
 
@@ -116,6 +115,7 @@ fn a_returning_voter_copies_the_records_that_it_has_missed() {
     members[0].ok(&words("node define n1 info.note=meanwhile"));
     members[2].start();
     wait_until("the original record is copied", PATIENCE, || {
-        !crate::secret_leaks::files_with(&members[2].state_dir().join("receipts-copied"), "1 node defined").is_empty()
+        !crate::support::secret_leaks::files_with(&members[2].state_dir().join("receipts-copied"), "1 node defined")
+            .is_empty()
     });
 }

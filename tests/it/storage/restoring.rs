@@ -1,9 +1,9 @@
 //! Tests that a restore brings back actions, hooks and secrets, and of the confirmation prompts before destructive
 //! commands.
 
-use crate::actions::script;
-use crate::power::at_terminal;
-use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
+use crate::support::commands::at_terminal;
+use crate::support::scripts::script;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
 fn share_fans(member: &TestMember, word: &str) {
     let file = member.home().join("fans.toml");

@@ -2,11 +2,11 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::test_member::{Plan, TestMember, assemble};
+use crate::support::test_member::{Plan, TestMember, assemble};
 use namespaces::{Cuts, apply, listen, listen_everywhere};
 
 /// The simulator's network of real packets.
-#[path = "../../sim/src/netns/lab.rs"]
+#[path = "../../../sim/src/netns/lab.rs"]
 mod namespaces;
 
 /// The network of one test. Members are counted from 1, machines from 0.

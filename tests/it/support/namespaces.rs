@@ -1,6 +1,6 @@
 //! Runs a test in a namespace of its own, where it can use standard ports or replace system files.
 
-use crate::test_member::{clean, run};
+use crate::support::test_member::{clean, run};
 
 const ISOLATED: &str = "TEST_IS_ISOLATED";
 

@@ -4,12 +4,24 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::test_member::{PATIENCE, TestMember, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, wait_until};
 
 /// The nodes of [`define_nodes`].
 pub(crate) const NODES: &str = "n[1-12]";
 /// The number of these nodes.
 const COUNT: usize = 12;
+
+/// Returns the manager of a node, as a member sees it.
+pub(crate) fn manager(member: &TestMember, node: &str) -> Option<String> {
+    let document = member.request(&serde_json::json!({"request": "managers", "nodes": node}));
+    document["nodes"][0]["manager"].as_str().map(str::to_owned)
+}
+
+/// Defines nodes, and waits until all are managed.
+pub(crate) fn managed(member: &TestMember, nodes: &str, assignments: &[&str]) {
+    member.ok(&[&["node", "define", nodes], assignments].concat());
+    member.ok(&["wait", "--managed", "--converged", "--timeout", "60s"]);
+}
 
 /// Defines nodes that `mgt1` to `mgt3` may manage, and waits until all members see each of the three manage its four
 /// nodes.
@@ -53,17 +65,4 @@ pub(crate) fn taken_over(member: &TestMember, from: &str, since: Instant) -> Dur
             && managers.iter().all(|(_, manager)| manager.as_deref().is_some_and(|name| name != from))
     });
     since.elapsed()
-}
-
-#[test]
-fn options_and_values_that_would_be_ignored_are_refused() {
-    let member = TestMember::on_loopback("mgt1");
-    member.ok(&["node", "define", "n1"]);
-    member.refuses(&crate::rights::words("attrib n1 --literal custom.list,={n1}"), 64);
-    member.refuses(&crate::rights::words("claim n9 collective.manager=mgt2"), 64);
-    let nodelist = member.home().join("nodelist");
-    std::os::unix::fs::symlink(crate::test_member::COLLECTIVE, &nodelist).expect("our own directory");
-    let mut command = crate::test_member::clean(&nodelist.to_string_lossy());
-    crate::test_member::run(command.env("COLLECTIVE_SOCKET", member.socket()).args(["n1", "custom.x=1"])).refused(64);
-    assert_eq!(member.attribute("n1", "custom.x"), None);
 }

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::test_member::TestMember;
+use crate::support::test_member::TestMember;
 
 /// The beginning of every secret.
 const SECRET: &str = "hush-";

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::test_member::PATIENCE;
+use crate::support::test_member::{PATIENCE, TestMember};
 
 #[derive(Debug)]
 pub(crate) struct HttpResponse {
@@ -33,4 +33,11 @@ pub(crate) fn send(socket: &Path, method_and_path: &str, body: &str) -> Option<H
     let response = String::from_utf8(response).expect("a text");
     let (head, body) = response.split_once("\r\n\r\n")?;
     Some(HttpResponse { status: head[9..12].parse().expect("a status code"), body: body.to_owned() })
+}
+
+/// Returns the body of the answer to a GET request on the socket that anybody may read.
+pub(crate) fn get(member: &TestMember, path: &str) -> String {
+    let response = send(&member.status_socket(), &format!("GET {path}"), "").expect("the daemon answers");
+    assert_eq!(response.status, 200, "{path}: {response:?}");
+    response.body
 }

@@ -12,8 +12,8 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::secret_leaks::expect_no_secret;
-use crate::socket_http;
+use crate::support::secret_leaks::expect_no_secret;
+use crate::support::socket_http;
 
 /// The client, as built for these tests.
 pub(crate) const COLLECTIVE: &str = env!("CARGO_BIN_EXE_collective");
@@ -224,7 +224,7 @@ impl Plan {
         for name in ["hooks.d", "actions.d", "run"] {
             std::fs::create_dir(home.path().join(name)).expect("a directory in a fresh one");
         }
-        crate::trusted_programs::install_missing(&home.path().join("built"));
+        crate::support::trusted_programs::install_missing(&home.path().join("built"));
         TestMember { plan: self, home: Some(home), child: None }
     }
 }

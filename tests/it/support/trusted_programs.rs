@@ -6,8 +6,8 @@
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 
-use crate::actions::script;
-use crate::test_member::COLLECTIVE;
+use crate::support::scripts::script;
+use crate::support::test_member::COLLECTIVE;
 
 const BMC: &str = env!("CARGO_BIN_EXE_bmc");
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::test_member::{Output, TestMember, run};
+use crate::support::test_member::{Output, TestMember, run};
 
 /// Repeats a closure in a thread until it is stopped, and collects the results.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Writer {
         Self(Loop::start(move |round| {
             let attribute = format!("custom.{name}-{round}");
             let asked = Instant::now();
-            let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
+            let mut client = crate::support::test_member::clean(crate::support::test_member::COLLECTIVE);
             client.arg("-s").arg(&socket).args(["attrib", &node, &format!("{attribute}={round}")]);
             let output = run(&mut client);
             if output.code != 0 {
@@ -122,7 +122,7 @@ impl ActingWatch {
             let me = name.clone();
             let poll = Loop::start(move |_| {
                 let asked = Instant::now();
-                let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
+                let mut client = crate::support::test_member::clean(crate::support::test_member::COLLECTIVE);
                 let output = run(client.arg("-s").arg(&socket).args(["managers", "-o", "json", "--timeout", "1s"]));
                 let answered = Instant::now();
                 std::thread::sleep(Duration::from_millis(30));
@@ -182,7 +182,7 @@ impl Runs {
     pub(crate) fn start(member: &TestMember, nodes: &str, action: &str) -> Self {
         let (socket, nodes, action) = (member.socket(), nodes.to_owned(), action.to_owned());
         Self(Loop::start(move |_| {
-            let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
+            let mut client = crate::support::test_member::clean(crate::support::test_member::COLLECTIVE);
             let output = run(client.arg("-s").arg(&socket).args(["run", &nodes, &action, "--timeout", "3s"]));
             std::thread::sleep(Duration::from_millis(50));
             output

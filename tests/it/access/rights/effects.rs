@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::random_commands::end_second;
 use super::{Limited, me, words};
-use crate::actions::action;
-use crate::test_member::{PATIENCE, run, wait_until};
+use crate::support::scripts::action;
+use crate::support::test_member::{PATIENCE, run, wait_until};
 
 impl Limited {
     #[track_caller]

@@ -10,7 +10,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::{Limited, me, start, words};
-use crate::test_member::{PATIENCE, wait_until};
+use crate::support::test_member::{PATIENCE, wait_until};
 
 /// The number of commands in one run.
 const STEPS: usize = 250;

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::Stdio;
 
 use super::{BMC, PASSWORD, Simulator};
-use crate::actions::{manager, script};
-use crate::test_member::{PATIENCE, Plan, TestMember, clean, run, three, wait_for, wait_until};
+use crate::support::nodes::manager;
+use crate::support::scripts::script;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, clean, run, three, wait_for, wait_until};
 
 const NEXT: &str = "secret.hardwaremanagementnextpassword";
 

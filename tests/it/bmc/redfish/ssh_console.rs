@@ -7,8 +7,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::Service;
-use crate::consoles::ConsoleUser;
-use crate::test_member::{PATIENCE, Plan, clean, run, wait_until};
+use crate::operations::consoles::ConsoleUser;
+use crate::support::test_member::{PATIENCE, Plan, clean, run, wait_until};
 
 const SSHD: &str = "/usr/sbin/sshd";
 const PASSWORD: &str = "hush-ssh";

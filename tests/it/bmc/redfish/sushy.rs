@@ -3,7 +3,7 @@
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 
-use crate::test_member::{PATIENCE, Plan, clean, run, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, clean, run, wait_until};
 
 /// A server that ends when it is dropped.
 struct Server {

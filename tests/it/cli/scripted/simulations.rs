@@ -7,7 +7,7 @@ use collective_types::roster::Role;
 use serde_json::Value;
 
 use super::*;
-use crate::actions::script;
+use crate::support::scripts::script;
 
 /// Starts a member of a collective in which n1 has an ordered list of candidates, n2 has a manager that is no longer a
 /// candidate, and n3 has only mgt3.

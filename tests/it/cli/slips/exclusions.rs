@@ -6,11 +6,11 @@ use std::os::unix::process::CommandExt;
 use serde_json::{Value, json};
 
 use super::{reports, selected, start, succeeds_without_warning};
-use crate::actions::script;
-use crate::power::at_terminal;
-use crate::rights::{BMC, words};
-use crate::socket_http;
-use crate::test_member::{COLLECTIVE, TestMember, clean, run};
+use crate::access::rights::BMC;
+use crate::support::commands::{at_terminal, words};
+use crate::support::scripts::script;
+use crate::support::socket_http;
+use crate::support::test_member::{COLLECTIVE, TestMember, clean, run};
 
 const WRONG_CASE: &str = "everything,-custom.owner=physics";
 const UNMATCHED: &str = "n3,-custom.broken=yes";

@@ -1,8 +1,8 @@
 //! Tests `undo` with a noderange, and runs the commands that the hints of `undo` and `restore` propose.
 
 use super::{reports, selected, start};
-use crate::rights::words;
-use crate::test_member::{COLLECTIVE, TestMember, clean, run};
+use crate::support::commands::words;
+use crate::support::test_member::{COLLECTIVE, TestMember, clean, run};
 
 /// Runs the command that follows `lead` in a message, as if it were pasted into a shell. Returns its stdout.
 #[track_caller]

@@ -1,7 +1,7 @@
 //! Tests backups and restores that lack a member, a right, a key or a file.
 
 use super::*;
-use crate::rights::words;
+use crate::support::commands::words;
 
 fn audit_files_of(member: &str, backup: &Path) -> usize {
     let manifest: serde_json::Value =

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::rights::words;
+use crate::support::commands::words;
 
 fn start(name: &str) -> TestMember {
     Plan::new(name).wan().start()

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use crate::test_member::{PATIENCE, TestMember};
+use crate::support::test_member::{PATIENCE, TestMember};
 
 /// A connection to the socket.
 pub(super) struct Socket(UnixStream);

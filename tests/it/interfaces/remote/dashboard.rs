@@ -3,10 +3,10 @@
 use nix::unistd::{Uid, User};
 
 use super::Cluster;
-use crate::actions::script;
-use crate::metrics::get;
-use crate::rights::words;
-use crate::test_member::{COLLECTIVE, PATIENCE, Plan, clean, run, wait_until};
+use crate::support::commands::words;
+use crate::support::scripts::script;
+use crate::support::socket_http::get;
+use crate::support::test_member::{COLLECTIVE, PATIENCE, Plan, clean, run, wait_until};
 
 /// Starts a member with two nodes in each of the racks c1 and c10, which have the groups east and west.
 fn start() -> Cluster {

@@ -11,9 +11,9 @@ use collective_planner::lookups::unserved;
 use serde_json::{Value, json};
 
 use super::Cluster;
-use crate::rights::words;
-use crate::socket_http;
-use crate::test_member::{PATIENCE, Plan, TestMember, clean, run, three_on_lan, wait_until};
+use crate::support::commands::words;
+use crate::support::socket_http;
+use crate::support::test_member::{PATIENCE, Plan, TestMember, clean, run, three_on_lan, wait_until};
 
 struct Example {
     body: Value,
@@ -31,7 +31,7 @@ impl Example {
 }
 
 fn examples() -> Vec<Example> {
-    let lines = include_str!("../../../src/api/src/testdata/requests.jsonl").lines();
+    let lines = include_str!("../../../../src/api/src/testdata/requests.jsonl").lines();
     let description = collective_api::openapi();
     let mut examples = Vec::new();
     // The effects of one example on the next must not depend on where a new one is added.

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 
 use super::*;
-use crate::namespaces::is_isolated;
+use crate::support::namespaces::is_isolated;
 
 const ANN: u32 = 61_001;
 const ROOT: [&str; 2] = ["root:x:0:0::/:/bin/sh\n", "root:x:0:\n"];

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::Cluster;
-use crate::rights::words;
-use crate::test_member::{PATIENCE, Plan, clean, run, wait_until};
+use crate::support::commands::words;
+use crate::support::test_member::{PATIENCE, Plan, clean, run, wait_until};
 
 #[derive(Debug)]
 struct Reply {

@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::power::in_background;
+use crate::support::commands::in_background;
 
 /// A join through a server that accepts connections and never answers. It is retried until the test ends it.
 struct StalledJoin {

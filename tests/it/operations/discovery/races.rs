@@ -3,8 +3,8 @@
 use std::thread;
 
 use super::{mac, saw};
-use crate::lab::Lab;
-use crate::test_member::{PATIENCE, TestMember, settle, three_on_lan, wait_until};
+use crate::support::lab::Lab;
+use crate::support::test_member::{PATIENCE, TestMember, settle, three_on_lan, wait_until};
 
 /// Races for one machine while `disturb` runs. Returns the nodes whose adoption was acknowledged.
 fn race(members: &[TestMember; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {

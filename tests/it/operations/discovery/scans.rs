@@ -5,10 +5,10 @@ use std::net::UdpSocket;
 use serde_json::json;
 
 use super::{mac, rows, start, words};
-use crate::ipmi::{PASSWORD, Simulator};
-use crate::namespaces::is_isolated;
-use crate::redfish::Service;
-use crate::test_member::TestMember;
+use crate::bmc::ipmi::{PASSWORD, Simulator};
+use crate::bmc::redfish::Service;
+use crate::support::namespaces::is_isolated;
+use crate::support::test_member::TestMember;
 
 fn redfish(address: &str, root: String) -> Service {
     Service::serve_at(&format!("{address}:443"), move |request| {

@@ -1,0 +1,6 @@
+//! Tests of what the command line prints, asks and refuses.
+
+mod advice;
+mod answers;
+pub(crate) mod scripted;
+mod slips;

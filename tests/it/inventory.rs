@@ -1,0 +1,13 @@
+//! Tests of nodes, groups and attributes: writes, history, import and export.
+
+mod consistency;
+mod data;
+mod duplicate_addresses;
+mod history;
+mod import_mapping;
+mod imports;
+mod indexes;
+mod literal_values;
+mod names;
+mod search;
+mod templates;
