@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use collective_api::{FileFormat, Import, Request};
+use collective_api::{FileFormat, Import, Request, call};
 
 use crate::fleet::{Daemon, Fleet, client_program};
 use crate::support::{Samples, Table, bytes, time};
@@ -68,7 +68,9 @@ pub(crate) async fn output(table: &Table) -> anyhow::Result<()> {
     let mut fleet = Fleet::start(1).await?;
     let member = &mut fleet.members[0];
     let definition = Some(format!("command = ['/bin/cat', '{}']\nchanges = false", file.path().display()));
-    member.ask(&Request::ShareAction { action: "log".to_owned(), definition, dry_run: false }).await?;
+    member
+        .ask(&Request::ShareAction(call::ShareAction { action: "log".to_owned(), definition, dry_run: false }))
+        .await?;
     member.ask(&Request::DefineNodes { nodes: format!("n[1-{NODES}]"), assignments: Vec::new() }).await?;
     run(member, &["wait", "--managed"])?;
 

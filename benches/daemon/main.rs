@@ -19,7 +19,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use collective_api::{FileFormat, Import, Request, Target, Wait};
+use collective_api::{FileFormat, Import, Request, Target, Wait, call};
 use collective_types::name::GroupName;
 
 use fleet::{Daemon, Fleet, client_program, pause_after, sent_on_loopback};
@@ -172,7 +172,14 @@ fn set(node: &str, value: usize, wait: Wait) -> Request {
 
 fn set_many(nodes: &str, assignments: Vec<String>, wait: Wait) -> Request {
     let target = Target::Nodes(nodes.to_owned());
-    Request::SetAttributes { target, assignments, clear: Vec::new(), wait, dry_run: false, yes: true }
+    Request::SetAttributes(call::SetAttributes {
+        target,
+        assignments,
+        clear: Vec::new(),
+        wait,
+        dry_run: false,
+        yes: true,
+    })
 }
 
 async fn writes(table: &Table, fleet: &mut Fleet) -> anyhow::Result<()> {
@@ -324,10 +331,10 @@ async fn large(table: &Table, fleet: &mut Fleet) -> anyhow::Result<()> {
         table.row(&format!("one attribute on {nodes} nodes, p50 / max of 5"), Samples::new(measured).p50_p99(), goal);
     }
     let requests = [
-        ("expand n[1-10000]", Request::Expand { expression: "n[1-10000]".into(), stale: false }),
-        ("list every node", Request::ListNodes { nodes: None, stale: false }),
+        ("expand n[1-10000]", Request::Expand(call::Expand { expression: "n[1-10000]".into(), stale: false })),
+        ("list every node", Request::ListNodes(call::ListNodes { nodes: None, stale: false })),
         ("every attribute of every node", attributes_of("n[1-10000]")),
-        ("managers of every node", Request::Managers { nodes: None, why: false }),
+        ("managers of every node", Request::Managers(call::Managers { nodes: None, why: false })),
         ("status", Request::Status),
     ];
     for (what, request) in requests {
@@ -344,14 +351,14 @@ async fn large(table: &Table, fleet: &mut Fleet) -> anyhow::Result<()> {
 
     table.section("large, managed: every node has three candidates");
     let start = Instant::now();
-    let request = Request::SetAttributes {
+    let request = Request::SetAttributes(call::SetAttributes {
         target: Target::Group(GroupName::new("everything")?),
         assignments: vec!["collective.managercandidates=mgt1,mgt2,mgt3".into()],
         clear: Vec::new(),
         wait: Wait::Majority,
         dry_run: false,
         yes: true,
-    };
+    });
     fleet.members[0].ask(&request).await?;
     loop {
         let asked = Instant::now();

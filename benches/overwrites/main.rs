@@ -17,7 +17,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use collective_api::{Request, Response, Target, Wait};
+use collective_api::{Request, Response, Target, Wait, call};
 use collective_client::Client;
 use futures_util::future::try_join_all;
 
@@ -77,7 +77,7 @@ async fn measure() -> anyhow::Result<()> {
     }
     println!("every member has every value that was acknowledged last");
     let target = Target::Nodes("n1".to_owned());
-    let history = Request::History { target, names: Vec::new(), stale: false };
+    let history = Request::History(call::History { target, names: Vec::new(), stale: false });
     let began = Instant::now();
     let Response::History(history) = fleet.members[0].ask(&history).await? else { anyhow::bail!("no history") };
     println!("n1 has a history of {} changes, read in {}", history.written.len(), time(began.elapsed()));
@@ -120,14 +120,14 @@ async fn write(fleet: &Fleet, numbers: std::ops::Range<usize>, last: &mut [usize
         for number in numbers.clone().filter(|number| number % CLIENTS == first) {
             // Steps of a prime number, so that neighbours are written at different times.
             let node = (number / CLIENTS * 7919 % (NODES / CLIENTS)) * CLIENTS + first + 1;
-            let request = Request::SetAttributes {
+            let request = Request::SetAttributes(call::SetAttributes {
                 target: Target::Nodes(format!("n{node}")),
                 assignments: vec![format!("custom.bench={}", number + 1)],
                 clear: Vec::new(),
                 wait: Wait::Majority,
                 dry_run: false,
                 yes: true,
-            };
+            });
             fleet::ask(&mut client, &request).await?;
             written.push((node, number + 1));
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use collective_api::{Request, Target, Wait};
+use collective_api::{Request, Target, Wait, call};
 use collective_client::Client;
 use collective_client::remote::Remote;
 use futures_util::future::try_join_all;
@@ -56,7 +56,11 @@ pub(crate) async fn compare_and_set_rate(side: &impl Side, members: &[usize], ma
 /// Prints the rate of each kind of command, and its ratio to that of plain writes.
 pub(crate) async fn print_rates(side: &Collective, nodes: usize) -> anyhow::Result<()> {
     let mut kinds = vec![Kind::Plain, Kind::Reserve, Kind::SetMac, Kind::JoinGroup, Kind::Define];
-    side.administer(&Request::DefineGroups { groups: format!("g[0-{GROUPS}]"), assignments: Vec::new() }).await?;
+    side.administer(&Request::DefineGroups(call::DefineGroups {
+        groups: format!("g[0-{GROUPS}]"),
+        assignments: Vec::new(),
+    }))
+    .await?;
     let mut rack = Vec::new();
     if fleet::uses_tls() {
         rack = rack_remotes(side).await?;
@@ -87,7 +91,7 @@ pub(crate) async fn print_rates(side: &Collective, nodes: usize) -> anyhow::Resu
 /// Puts one node for each client into a group, and returns each member's HTTPS API with a token for that group.
 async fn rack_remotes(side: &Collective) -> anyhow::Result<Vec<Remote>> {
     let assignments = vec![format!("nodes=n[1-{CLIENTS}]")];
-    side.administer(&Request::DefineGroups { groups: "rack".into(), assignments }).await?;
+    side.administer(&Request::DefineGroups(call::DefineGroups { groups: "rack".into(), assignments })).await?;
     side.remotes_for("rack", Some("rack")).await
 }
 
@@ -110,17 +114,19 @@ async fn rate(clients: Vec<Client>, kind: Kind, nodes: usize, round: usize) -> a
 fn request(kind: Kind, node: String, serial: usize) -> Request {
     let assignment = match kind {
         Kind::Define => return Request::DefineNodes { nodes: format!("new{serial}"), assignments: Vec::new() },
-        Kind::Reserve => return Request::Reserve { nodes: node, for_ms: 1_000, reason: format!("test {serial}") },
+        Kind::Reserve => {
+            return Request::Reserve(call::Reserve { nodes: node, for_ms: 1_000, reason: format!("test {serial}") });
+        }
         Kind::SetMac => format!("net.hwaddr=5254{serial:08x}"),
         Kind::JoinGroup => format!("groups=g{}", serial % GROUPS),
         Kind::Plain | Kind::RackToken => format!("custom.rate={kind:?}{serial}"),
     };
-    Request::SetAttributes {
+    Request::SetAttributes(call::SetAttributes {
         target: Target::Nodes(node),
         assignments: vec![assignment],
         clear: Vec::new(),
         wait: Wait::Majority,
         dry_run: false,
         yes: true,
-    }
+    })
 }

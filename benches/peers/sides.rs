@@ -78,7 +78,12 @@ impl Collective {
     /// Creates a token that may edit some nodes or all, and returns the HTTPS API of each member with it.
     pub(crate) async fn remotes_for(&self, name: &str, nodes: Option<&str>) -> anyhow::Result<Vec<Remote>> {
         let nodes = nodes.map(str::to_owned);
-        let create = Request::CreateToken { name: name.into(), rights: vec![Right::Edit], nodes, ttl_ms: 86_400_000 };
+        let create = Request::CreateToken(call::CreateToken {
+            name: name.into(),
+            rights: vec![Right::Edit],
+            nodes,
+            ttl_ms: 86_400_000,
+        });
         let token = call::CreateToken::parse(self.administer(&create).await?)?.token;
         let mut remotes = Vec::new();
         for endpoint in &self.endpoints {
@@ -96,14 +101,14 @@ impl Collective {
 }
 
 fn set(nodes: String, value: &str) -> Request {
-    Request::SetAttributes {
+    Request::SetAttributes(call::SetAttributes {
         target: Target::Nodes(nodes),
         assignments: vec![format!("custom.bench={value}")],
         clear: Vec::new(),
         wait: Wait::Majority,
         dry_run: false,
         yes: true,
-    }
+    })
 }
 
 impl Side for Collective {
@@ -145,7 +150,7 @@ impl Connection for Client {
     }
 
     async fn compare_and_set(&mut self, node: usize, expected: &str, value: &str) -> anyhow::Result<()> {
-        let request = Request::SetAttributesIf {
+        let request = Request::SetAttributesIf(call::SetAttributesIf {
             conditions: vec![format!("custom.bench={expected}")],
             target: Target::Nodes(format!("n{node}")),
             assignments: vec![format!("custom.bench={value}")],
@@ -153,7 +158,7 @@ impl Connection for Client {
             wait: Wait::Majority,
             dry_run: false,
             yes: true,
-        };
+        });
         fleet::ask(self, &request).await.map(drop)
     }
 

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use collective_api::{Request, Response, Standing, Status, Target};
+use collective_api::{Request, Response, Standing, Status, Target, call};
 use collective_client::Client;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_types::name::MemberName;
@@ -51,10 +51,11 @@ impl Fleet {
         let mut member = Daemon::start(&self.program, name).await?;
         if let Some(founder) = self.members.first_mut() {
             let server = founder.address().await?;
-            let request = Request::Invite { name: member.name.clone(), role: Role::Voter, ttl_ms: 60_000, uses: 1 };
+            let request =
+                Request::Invite(call::Invite { name: member.name.clone(), role: Role::Voter, ttl_ms: 60_000, uses: 1 });
             let Response::Invited(invited) = founder.ask(&request).await? else { bail!("no invitation") };
             let token = invited.token.clone();
-            let request = Request::Join { server: Some(server), token, replace: false, wait_ms: 30_000 };
+            let request = Request::Join(call::Join { server: Some(server), token, replace: false, wait_ms: 30_000 });
             member.ask(&request).await?;
         }
         self.members.push(member);
@@ -163,7 +164,7 @@ impl Daemon {
     ) -> anyhow::Result<(MemberName, String)> {
         let start = Instant::now();
         loop {
-            let request = Request::Managers { nodes: Some(node.to_owned()), why: true };
+            let request = Request::Managers(call::Managers { nodes: Some(node.to_owned()), why: true });
             let Response::Managers(found) = self.ask(&request).await? else { bail!("no managers") };
             let found = found.nodes.into_iter().next().context("no such node")?;
             if let (Some(manager), Some(token)) = (&found.manager, &found.token)

@@ -2,7 +2,7 @@
 //!
 //! There are two sites. Their members vary from one request to the next, and each owns every third round of commands.
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_types::name::SiteName;
 
 use crate::member::name;
@@ -20,7 +20,7 @@ pub(crate) fn draw(mix: Mix, members: usize, nodes: [&str; 2], rounds: impl Iter
     let which = mix.range(Purpose::Branch, 1, 0, 2) / 2;
     let site = SiteName::new(SITES[which as usize]).ok()?;
     if mix.chance(Purpose::Branch, 2, 300) {
-        return Some(Request::EndSite { site, is_gone: false, dry_run: false });
+        return Some(Request::EndSite(call::EndSite { site, is_gone: false, dry_run: false }));
     }
     // The first site has the last one to three members, and the second one has the first member.
     let size = (mix.range(Purpose::Branch, 3, 1, 3) as usize).min(members - 1);
@@ -30,12 +30,12 @@ pub(crate) fn draw(mix: Mix, members: usize, nodes: [&str; 2], rounds: impl Iter
     nodes.extend(rounds.flat_map(|round| ['a', 'b', 'c', 'd'].map(|letter| format!("c{round}{letter}"))));
     let members = members.map(name).collect::<Vec<_>>().join(",");
     if mix.chance(Purpose::Branch, 4, 300) {
-        return Some(Request::ChangeSite {
+        return Some(Request::ChangeSite(call::ChangeSite {
             site,
             members: Some(members),
             nodes: Some(nodes.join(",")),
             dry_run: false,
-        });
+        }));
     }
-    Some(Request::AddSite { site, members, nodes: nodes.join(","), dry_run: false })
+    Some(Request::AddSite(call::AddSite { site, members, nodes: nodes.join(","), dry_run: false }))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{Person, Request, Response};
+use collective_api::{Person, Request, Response, call};
 use collective_client::{Client, ClientError};
 use collective_db::{Precondition, Requester};
 
@@ -27,7 +27,7 @@ impl ClientRequest {
     pub(crate) fn requester(&self) -> Option<Requester> {
         let precondition = self.precondition.as_deref().and_then(Precondition::parse).map(Arc::new);
         let (user, limited) = match &self.request {
-            Request::Run { arguments, .. } => {
+            Request::Run(call::Run { arguments, .. }) => {
                 let user = arguments.last()?.strip_prefix("user:")?;
                 (user, Some(Arc::new(Person { user: user.to_owned(), ..Person::default() })))
             }

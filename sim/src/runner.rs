@@ -50,7 +50,7 @@ use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response, TokenText};
+use collective_api::{ErrorCode, Request, Response, TokenText, call};
 use collective_types::name::MemberName;
 
 use crate::check::Rule;
@@ -325,7 +325,7 @@ impl<P: Platform> Runner<P> {
     async fn request_invitation(&self, joiner: usize, via: usize) -> Option<Response> {
         let name = MemberName::new(&name(joiner)).ok()?;
         let role = self.lock().roles[joiner];
-        let invite = Request::Invite { name, role, ttl_ms: 3_600_000, uses: 1 };
+        let invite = Request::Invite(call::Invite { name, role, ttl_ms: 3_600_000, uses: 1 });
         self.request(via, invite, WITHIN).await
     }
 
@@ -361,7 +361,7 @@ impl<P: Platform> Runner<P> {
     ) -> Result<(), String> {
         // A new daemon has no data yet. A simulated one may have some, which is discarded.
         let (token, wait_ms) = (TokenText(token), JOIN_WITHIN.as_millis() as u64);
-        let request = Request::Join { server, token, replace: !P::IS_REAL, wait_ms };
+        let request = Request::Join(call::Join { server, token, replace: !P::IS_REAL, wait_ms });
         match self.request(joiner, request, JOIN_WITHIN).await {
             Some(Response::Done(_)) => {
                 self.lock().count("enrolled");

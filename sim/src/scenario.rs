@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_config::Profile;
 use collective_types::name::{GroupName, SiteName};
 use collective_types::planted::PlantedBug;
@@ -181,12 +181,12 @@ pub(crate) struct MeshSite {
 impl MeshSite {
     /// Returns the request that adds it.
     pub(crate) fn request(&self) -> Request {
-        Request::AddSite {
+        Request::AddSite(call::AddSite {
             site: self.name.clone(),
             members: named(&self.members),
             nodes: self.nodes.clone(),
             dry_run: false,
-        }
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use collective_api::{ErrorCode, FileFormat, Import, Request, Response, Target, Wait};
+use collective_api::{ErrorCode, FileFormat, Import, Request, Response, Target, Wait, call};
 use collective_config::Profile;
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::noderange;
@@ -370,43 +370,64 @@ impl What {
             | Self::Remove { .. }
             | Self::Restore { .. } => return None,
             Self::Define { node, candidates } => define(node, candidates),
-            Self::Delete { member } => Request::Delete { member: named(*member)?, force: true, dry_run: false },
+            Self::Delete { member } => {
+                Request::Delete(call::Delete { member: named(*member)?, force: true, dry_run: false })
+            }
             Self::Set { nodes, assignment } => set(nodes, assignment),
             Self::Clear { nodes, attribute } => clear(nodes, attribute),
             Self::DefineGroups { groups } => define_groups(groups),
-            Self::Rename { node, to } => Request::RenameNode { node: node.parse().ok()?, to: to.parse().ok()? },
-            Self::RenameGroup { group, to } => {
-                Request::RenameGroup { group: GroupName::new(group).ok()?, to: GroupName::new(to).ok()? }
+            Self::Rename { node, to } => {
+                Request::RenameNode(call::RenameNode { node: node.parse().ok()?, to: to.parse().ok()? })
             }
+            Self::RenameGroup { group, to } => Request::RenameGroup(call::RenameGroup {
+                group: GroupName::new(group).ok()?,
+                to: GroupName::new(to).ok()?,
+            }),
             Self::Import { nodes, attributes } => {
                 let names = noderange::expand_names(&noderange::parse(nodes).ok()?).ok()?;
                 let columns: Vec<_> = (0..*attributes).map(|number| format!("custom.imported{number}")).collect();
                 import(&names, &columns, "1")
             }
             Self::VotersWanted { ideal, replace_after_ms } => {
-                Request::Voters { ideal: Some(*ideal), replace_after_ms: Some(*replace_after_ms) }
+                Request::Voters(call::Voters { ideal: Some(*ideal), replace_after_ms: Some(*replace_after_ms) })
             }
             Self::Leave {} => Request::Leave,
-            Self::Role { member, role } => Request::SetRole { member: named(*member)?, role: *role },
+            Self::Role { member, role } => Request::SetRole(call::SetRole { member: named(*member)?, role: *role }),
             Self::Timing { profile } => set_timing(*profile),
             Self::AddSite { site, members, nodes } => {
                 let members = self::named(members);
-                Request::AddSite { site: site.parse().ok()?, members, nodes: nodes.clone(), dry_run: false }
+                Request::AddSite(call::AddSite {
+                    site: site.parse().ok()?,
+                    members,
+                    nodes: nodes.clone(),
+                    dry_run: false,
+                })
             }
             Self::ChangeSite { site, members, nodes } => {
                 let members = Some(self::named(members));
-                Request::ChangeSite { site: site.parse().ok()?, members, nodes: Some(nodes.clone()), dry_run: false }
+                Request::ChangeSite(call::ChangeSite {
+                    site: site.parse().ok()?,
+                    members,
+                    nodes: Some(nodes.clone()),
+                    dry_run: false,
+                })
             }
             Self::EndSite { site, is_gone } => {
-                Request::EndSite { site: site.parse().ok()?, is_gone: *is_gone, dry_run: false }
+                Request::EndSite(call::EndSite { site: site.parse().ok()?, is_gone: *is_gone, dry_run: false })
             }
-            Self::Move { node, to } => Request::Move { nodes: node.clone(), to: named(*to)?, dry_run: false },
-            Self::Drain { member, drain } => Request::Drain { member: named(*member)?, drain: *drain, now: false },
+            Self::Move { node, to } => {
+                Request::Move(call::Move { nodes: node.clone(), to: named(*to)?, dry_run: false })
+            }
+            Self::Drain { member, drain } => {
+                Request::Drain(call::Drain { member: named(*member)?, drain: *drain, now: false })
+            }
             Self::Run { nodes } => run_action(nodes),
-            Self::Reserve { nodes, for_ms } => {
-                Request::Reserve { nodes: nodes.clone(), for_ms: *for_ms, reason: "a scenario says so".to_owned() }
-            }
-            Self::Release { nodes } => Request::Release { nodes: nodes.clone(), anyway: false },
+            Self::Reserve { nodes, for_ms } => Request::Reserve(call::Reserve {
+                nodes: nodes.clone(),
+                for_ms: *for_ms,
+                reason: "a scenario says so".to_owned(),
+            }),
+            Self::Release { nodes } => Request::Release(call::Release { nodes: nodes.clone(), anyway: false }),
         })
     }
 
@@ -480,7 +501,7 @@ impl fmt::Display for Answer {
 /// Returns a request that reveals all secrets.
 pub(crate) fn reveal() -> Request {
     let (target, names) = (Target::Nodes("everything".to_owned()), ["secret.*", "custom.nodesecret.*"]);
-    Request::Reveal { target, names: names.map(str::to_owned).into(), blame: false, stale: false }
+    Request::Reveal(call::Reveal { target, names: names.map(str::to_owned).into(), blame: false, stale: false })
 }
 
 /// Returns whether the answer to [`reveal`] has at least one secret, and all are open.
@@ -503,12 +524,12 @@ pub(crate) fn define(node: &str, candidates: &str) -> Request {
 
 /// Returns a request that changes the timing.
 pub(crate) fn set_timing(profile: Profile) -> Request {
-    Request::SetTiming { profile: profile.to_string(), force: false }
+    Request::SetTiming(call::SetTiming { profile: profile.to_string(), force: false })
 }
 
 /// Returns a request that defines groups.
 pub(crate) fn define_groups(groups: &str) -> Request {
-    Request::DefineGroups { groups: groups.to_owned(), assignments: Vec::new() }
+    Request::DefineGroups(call::DefineGroups { groups: groups.to_owned(), assignments: Vec::new() })
 }
 
 /// Returns a request that sets one attribute of nodes.
@@ -523,7 +544,14 @@ pub(crate) fn clear(nodes: &str, attribute: &str) -> Request {
 
 /// Returns a request that sets and clears attributes without asking for confirmation.
 pub(crate) fn edit(target: Target, assignments: Vec<String>, clear: Vec<String>) -> Request {
-    Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true }
+    Request::SetAttributes(call::SetAttributes {
+        target,
+        assignments,
+        clear,
+        wait: Wait::Majority,
+        dry_run: false,
+        yes: true,
+    })
 }
 
 /// Returns a request that imports nodes from a table, with the same value in all columns.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_db::ChangeId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Role;
@@ -48,15 +48,15 @@ impl Turn {
             0 => set(name.as_str(), &format!("collective.manager={}", named(candidates[draw(3) % candidates.len()])?)),
             1 => {
                 let to = named(candidates[draw(3).checked_rem(candidates.len())?])?;
-                Request::Move { nodes: name.to_string(), to, dry_run: false }
+                Request::Move(call::Move { nodes: name.to_string(), to, dry_run: false })
             }
             2 => {
                 let member = named(draw(3) % members)?;
-                Request::Drain { member, drain: draw(4).is_multiple_of(2), now: false }
+                Request::Drain(call::Drain { member, drain: draw(4).is_multiple_of(2), now: false })
             }
             3 if load.churn => change_of_members(mix, members)?,
             3 => Request::Status,
-            4 => Request::Managers { nodes: None, why: true },
+            4 => Request::Managers(call::Managers { nodes: None, why: true }),
             _ => return Some(Self::Write { at, node }),
         };
         Some(Self::Ask { at, request })
@@ -67,7 +67,7 @@ impl Turn {
         let draw = |index, of: usize| (mix.bits(Purpose::Job, index) as usize).checked_rem(of);
         let (at, (node, _)) = (*awake.get(draw(0, awake.len())?)?, nodes.get(draw(1, nodes.len())?)?);
         let mut request = crate::step::run_action(node.as_str());
-        if let (Request::Run { anyway, arguments, .. }, Some(0)) = (&mut request, draw(2, ANYWAY_ONE_IN)) {
+        if let (Request::Run(call::Run { anyway, arguments, .. }), Some(0)) = (&mut request, draw(2, ANYWAY_ONE_IN)) {
             (*anyway, *arguments) = (true, vec![ANYWAY.to_owned()]);
         }
         Some((at, request))
@@ -233,11 +233,11 @@ fn change_of_members(mix: Mix, members: usize) -> Option<Request> {
     let draw = |index: u64| mix.bits(Purpose::Workload, 100 + index) as usize;
     let member = named(draw(0) % members)?;
     Some(match draw(1) % 5 {
-        0 | 1 => Request::Delete { member, force: true, dry_run: false },
+        0 | 1 => Request::Delete(call::Delete { member, force: true, dry_run: false }),
         2 => Request::Leave,
         _ => {
             let role = [Role::Voter, Role::Nonvoting, Role::Voter, Role::Witness][draw(2) % 4];
-            Request::SetRole { member, role }
+            Request::SetRole(call::SetRole { member, role })
         }
     })
 }

@@ -1,5 +1,6 @@
 //! Tests that a write warns if it costs a node its DHCP lease, or gives it an address that is in use.
 
+use collective_api::internal;
 use collective_inventory::FileFormat;
 
 use super::*;
@@ -27,7 +28,7 @@ impl Bench {
         let request = match line.strip_prefix("import ") {
             Some(table) => {
                 let inventory = collective_inventory::parse(FileFormat::Csv, table).expect("an inventory");
-                Request::ImportParsed { inventory: Box::new(inventory), dry_run: false }
+                Request::from(internal::ImportParsed { inventory: Box::new(inventory), dry_run: false })
             }
             None => request(line),
         };

@@ -1,5 +1,6 @@
 //! What the audit log shows of the requests that change the revisions of nodes.
 
+use collective_api::internal;
 use collective_api::revision::JobWrite;
 use collective_planner::audit_text;
 
@@ -35,7 +36,8 @@ fn the_records_of_a_job_distinguish_arming_from_disarming_and_the_result_of_a_ch
         (JobWrite::Promote, "n1 (passed check)"),
     ] {
         let profile = Some("os".to_owned());
-        let request = Request::ArmForJob { nodes: "n1".to_owned(), job: "j1".to_owned(), profile, write };
+        let request =
+            Request::from(internal::ArmForJob { nodes: "n1".to_owned(), job: "j1".to_owned(), profile, write });
         assert_eq!(recorded(&request), expected);
     }
 }

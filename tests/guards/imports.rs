@@ -4,7 +4,7 @@ mod checks;
 mod observed;
 mod pruning;
 
-use collective_api::{Done, Import, ImportReport, Reading};
+use collective_api::{Done, Import, ImportReport, Reading, call, internal};
 use collective_inventory::{Inventory, Replace};
 use collective_nodes::schema::CANDIDATES;
 
@@ -26,7 +26,7 @@ impl Bench {
         let reading = Reading { file: Some("inventory".to_owned()), ..options(keys) };
         let import = Import { dry_run, ..Import::new(reading, text.to_owned()) };
         let inventory = Box::new(collective_inventory::read(&import).expect("an inventory"));
-        self.send(user, Request::ImportParsed { inventory, dry_run }).and_then(Done::try_from)
+        self.send(user, Request::from(internal::ImportParsed { inventory, dry_run })).and_then(Done::try_from)
     }
 
     /// Returns the lines of `import --check --prune`.
@@ -37,7 +37,8 @@ impl Bench {
 
     /// Returns the native export.
     fn export(&mut self, noderange: Option<&str>) -> String {
-        let request = Request::DeclaredInventory { nodes: noderange.map(str::to_owned), stale: false };
+        let request =
+            Request::DeclaredInventory(call::DeclaredInventory { nodes: noderange.map(str::to_owned), stale: false });
         let Ok(Response::DeclaredInventory(found)) = self.send(ADMIN, request) else { panic!("no export") };
         collective_inventory::to_yaml(noderange, &found.groups, &found.nodes)
     }
@@ -75,7 +76,9 @@ fn an_import_that_replaces_many_values_says_how_to_list_them() {
     bench.prepare(&["define n[1-11] custom.a=old"]);
     for dry_run in [true, false] {
         let inventory = Box::new(read("name,custom.a\nn[1-11],new"));
-        let notes = json!(bench.send(ADMIN, Request::ImportParsed { inventory, dry_run }).expect("valid")).to_string();
+        let notes =
+            json!(bench.send(ADMIN, Request::from(internal::ImportParsed { inventory, dry_run })).expect("valid"))
+                .to_string();
         assert!(notes.contains("and 1 more"), "{notes}");
         assert_eq!(notes.contains("to list all previous values"), !dry_run, "{notes}");
     }
@@ -94,7 +97,7 @@ fn import_dump(bench: &mut Bench, rack1: &str, n2: &str, adjust: fn(&mut Invento
     });
     let mut inventory = collective_inventory::parse(FileFormat::Confluent, &dump.to_string()).expect("a dump");
     adjust(&mut inventory);
-    let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run: false };
+    let request = Request::from(internal::ImportParsed { inventory: Box::new(inventory), dry_run: false });
     json!(bench.send(ADMIN, request).expect("valid")).to_string()
 }
 
@@ -140,6 +143,6 @@ fn candidates_that_select_a_member_are_imported_and_so_are_all_from_other_source
     assert_eq!(candidates(&bench), [Some("cf1"), None, Some("cf2")]);
 
     let inventory = Box::new(read("name,collective.managercandidates\nn2,cf3"));
-    bench.send(ADMIN, Request::ImportParsed { inventory, dry_run: false }).expect("valid");
+    bench.send(ADMIN, Request::from(internal::ImportParsed { inventory, dry_run: false })).expect("valid");
     assert_eq!(bench.value("n2", CANDIDATES), Some("cf3"));
 }

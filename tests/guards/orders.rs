@@ -9,7 +9,7 @@ mod retries;
 mod submissions;
 mod updates;
 
-use collective_api::{ActionDescription, ActionResult, JobSpec};
+use collective_api::{ActionDescription, ActionResult, JobSpec, internal};
 
 use super::*;
 use crate::deployments::deployable;
@@ -145,7 +145,11 @@ fn described(job: Value, built_in: &[&str]) -> Request {
         is_built_in: true,
         ..ActionDescription::default()
     };
-    Request::SubmitDescribedJob { job, idempotency_key: None, actions: built_in.iter().map(describe).collect() }
+    Request::from(internal::SubmitDescribedJob {
+        job,
+        idempotency_key: None,
+        actions: built_in.iter().map(describe).collect(),
+    })
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! What assignments, drains, renames and forecasts make of the state of the other members.
 
-use collective_api::{Standing, Votes};
+use collective_api::{Standing, Votes, call};
 use collective_planner::lookups::snapshot::ReadSnapshot;
 use collective_planner::placement::managers::KnownManagers;
 use collective_planner::placement::reach::RemainingVotes;
@@ -125,7 +125,7 @@ fn forecast(planner: &Planner, lost: &[u8], without_quorum: &[u8]) -> String {
         votes_then: Some(RemainingVotes { fewest: Votes::default(), most: Votes::default(), without_quorum }),
         live: planner.roster.ids().collect(),
     };
-    let response = snapshot.answer(&Request::WhatIf { lose: lost.iter().copied().map(name).collect() });
+    let response = snapshot.answer(&Request::WhatIf(call::WhatIf { lose: lost.iter().copied().map(name).collect() }));
     let Response::Forecast(found) = response else { panic!("{response:?}") };
     let moves = found.moves.iter().map(|it| format!("{} moves to {}", it.folded, it.to));
     let stranded = found.stranded.iter().map(|it| format!("{} depends on {}", it.folded, it.allowed));

@@ -1,7 +1,7 @@
 //! A restore adds what is missing, and replaces nothing that nodes or users depend on. Each test restores several
 //! items at once, of which the guard concerns only some, and checks what is stored afterwards.
 
-use collective_api::{OLD_SSH_AUTHORITY, OVERLAY_KEY, SSH_AUTHORITY};
+use collective_api::{OLD_SSH_AUTHORITY, OVERLAY_KEY, SSH_AUTHORITY, internal};
 use collective_db::internal_keys::{ASSIGNED_REVISION, DEPLOYMENT, GOOD_REVISION, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_inventory::{FileFormat, Replace};
@@ -42,7 +42,7 @@ impl Bench {
         let format = FileFormat::Confluent;
         let mut inventory = Box::new(collective_inventory::parse(format, &dump.to_string()).expect("a dump"));
         inventory.replace = Replace::All;
-        match self.send(ADMIN, Request::ImportParsed { inventory, dry_run: false }) {
+        match self.send(ADMIN, Request::from(internal::ImportParsed { inventory, dry_run: false })) {
             Ok(Response::Done(done)) => done.notes.join("\n"),
             other => panic!("{other:?}"),
         }

@@ -1,5 +1,7 @@
 //! Which right each request needs, whom a grant applies to, and what responses hide.
 
+use collective_api::internal;
+
 use super::*;
 
 /// Each user with their grant. A name that ends with 1 has its right for rack1 only.
@@ -274,7 +276,7 @@ fn an_import_that_names_a_secret_needs_the_right_even_if_it_changes_nothing() {
         ("nobody", "node,custom.a\nn1,1\n", DENIED),
     ] {
         let inventory = Box::new(collective_inventory::parse(FileFormat::Csv, table).expect("an inventory"));
-        let refusal = bench.send(user, Request::ImportParsed { inventory, dry_run: false }).err();
+        let refusal = bench.send(user, Request::from(internal::ImportParsed { inventory, dry_run: false })).err();
         assert_eq!(refusal.map(|refusal| refusal.code), expected, "{user}: {table}");
     }
 }

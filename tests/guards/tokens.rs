@@ -1,6 +1,6 @@
 //! Who may create, use, see and revoke API tokens.
 
-use collective_api::{ApiToken, TokenOwner, TokenText, token_user};
+use collective_api::{ApiToken, TokenOwner, TokenText, internal, token_user};
 
 use super::*;
 
@@ -14,7 +14,7 @@ impl Bench {
     }
 
     fn check_token(&mut self, text: &str) -> Result<ApiToken, Refusal> {
-        match self.send(ADMIN, Request::CheckToken(TokenText(text.to_owned())))? {
+        match self.send(ADMIN, Request::from(internal::CheckToken(TokenText(text.to_owned()))))? {
             Response::Tokens(mut found) if found.tokens.len() == 1 => Ok(found.tokens.remove(0)),
             other => panic!("{other:?}"),
         }
@@ -41,7 +41,8 @@ impl Bench {
     /// Reports the state of the owner of a token, as the daemon does after a lookup.
     #[track_caller]
     fn update_owner(&mut self, token: &ApiToken, owner: TokenOwner) {
-        let request = Request::UpdateTokenOwner { name: token.name.clone(), expires_ms: token.expires_ms, owner };
+        let request =
+            Request::from(internal::UpdateTokenOwner { name: token.name.clone(), expires_ms: token.expires_ms, owner });
         self.send(ADMIN, request).expect("it is stored");
     }
 

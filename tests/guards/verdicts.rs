@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 
 use collective_api::revision::JobWrite;
-use collective_api::{BOOT_USER, JobSpec, ResourceSelection, TokenOwner, TokenText};
+use collective_api::{BOOT_USER, JobSpec, ResourceSelection, TokenOwner, TokenText, internal};
 use collective_planner::audit_text;
 
 use super::*;
@@ -59,7 +59,7 @@ fn internal_requests() -> Vec<(String, Request)> {
     let import = |table: &str, is_check| {
         let mut inventory = Box::new(collective_inventory::parse(FileFormat::Csv, table).expect("an inventory"));
         inventory.is_check = is_check;
-        Request::ImportParsed { inventory, dry_run: is_check }
+        Request::from(internal::ImportParsed { inventory, dry_run: is_check })
     };
     let spec = json!({"nodes": "n1", "run": {"action": "power", "arguments": ["off"]}});
     let job: Box<JobSpec> = serde_json::from_value(spec).expect("a job");
@@ -67,20 +67,32 @@ fn internal_requests() -> Vec<(String, Request)> {
     let owner = TokenOwner::default();
 
     let mut requests = vec![
-        ("overview", Request::Overview),
-        ("resources", Request::Resources { selection, effective: false, stale: false }),
-        ("catch-up", Request::CatchUp),
+        ("overview", Request::from(internal::Overview)),
+        ("resources", Request::from(internal::Resources { selection, effective: false, stale: false })),
+        ("catch-up", Request::from(internal::CatchUp)),
         ("parsed import", import("name,custom.a\nn1,b", false)),
         ("parsed import of a secret", import("name,bmcpass\nn1,b", false)),
         ("parsed check", import("name,bmcpass\nn1,b", true)),
-        ("described job", Request::SubmitDescribedJob { job, idempotency_key: None, actions: Vec::new() }),
-        ("monitor", Request::Monitor { action: "power".to_owned(), nodes: vec![node("n1")], is_off: false }),
-        ("check-token", Request::CheckToken(TokenText("x".to_owned()))),
-        ("update-token-owner", Request::UpdateTokenOwner { name: "ci".to_owned(), expires_ms: 1, owner }),
+        (
+            "described job",
+            Request::from(internal::SubmitDescribedJob { job, idempotency_key: None, actions: Vec::new() }),
+        ),
+        (
+            "monitor",
+            Request::from(internal::Monitor { action: "power".to_owned(), nodes: vec![node("n1")], is_off: false }),
+        ),
+        ("check-token", Request::from(internal::CheckToken(TokenText("x".to_owned())))),
+        (
+            "update-token-owner",
+            Request::from(internal::UpdateTokenOwner { name: "ci".to_owned(), expires_ms: 1, owner }),
+        ),
     ];
     for write in [JobWrite::Arm, JobWrite::Disarm, JobWrite::Reject, JobWrite::Promote] {
         let profile = Some("os".to_owned());
-        requests.push(("arm", Request::ArmForJob { nodes: "n1".to_owned(), job: "j1".to_owned(), profile, write }));
+        requests.push((
+            "arm",
+            Request::from(internal::ArmForJob { nodes: "n1".to_owned(), job: "j1".to_owned(), profile, write }),
+        ));
     }
     requests.into_iter().map(|(label, request)| (format!("internal: {label}"), request)).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use collective_api::{ErrorCode, Grantee, Request, Response, Right, Target, UndoPlan, Wait};
+use collective_api::{ErrorCode, Grantee, Request, Response, Right, Target, UndoPlan, Wait, call};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::schema::CANDIDATES;
 use collective_types::name::{GroupName, NodeName};
@@ -170,7 +170,7 @@ fn set_or_clear(nodes: &str, attribute: &str, value: Option<&str>) -> Request {
 }
 
 fn compare_and_set(node: &str, expected: &str, value: &str) -> Request {
-    Request::SetAttributesIf {
+    Request::SetAttributesIf(call::SetAttributesIf {
         conditions: vec![format!("{VALUE}={expected}")],
         target: Target::Nodes(node.to_owned()),
         assignments: vec![format!("{VALUE}={value}")],
@@ -178,7 +178,7 @@ fn compare_and_set(node: &str, expected: &str, value: &str) -> Request {
         wait: Wait::Majority,
         dry_run: false,
         yes: false,
-    }
+    })
 }
 
 impl Reply {
@@ -213,7 +213,7 @@ impl Command {
     /// Returns the command that carries out a plan to undo the last change of [`NOTE`].
     pub(super) fn of_undo_plan(plan: UndoPlan) -> Option<Self> {
         let value_in = |assignment: &str| Some(Text::from(assignment.split_once('=')?.1));
-        let [Request::SetAttributes { assignments, .. }] = &plan.requests[..] else { return None };
+        let [Request::SetAttributes(call::SetAttributes { assignments, .. })] = &plan.requests[..] else { return None };
         Some(Self::Undo {
             node: plan.node.into(),
             undone: value_in(&plan.undone?.what),
@@ -232,17 +232,18 @@ impl Command {
             }
             Self::DefineGroup { group } => define_groups(group),
             Self::Remove { kind: Kind::Node, name } => {
-                Request::RemoveNodes { nodes: name.to_string(), dry_run: false, yes: true }
+                Request::RemoveNodes(call::RemoveNodes { nodes: name.to_string(), dry_run: false, yes: true })
             }
             Self::Remove { kind: Kind::Group, name } => {
-                Request::RemoveGroups { groups: name.to_string(), dry_run: false }
+                Request::RemoveGroups(call::RemoveGroups { groups: name.to_string(), dry_run: false })
             }
             Self::Rename { kind: Kind::Node, from, to } => {
-                Request::RenameNode { node: NodeName::new(from).ok()?, to: NodeName::new(to).ok()? }
+                Request::RenameNode(call::RenameNode { node: NodeName::new(from).ok()?, to: NodeName::new(to).ok()? })
             }
-            Self::Rename { kind: Kind::Group, from, to } => {
-                Request::RenameGroup { group: GroupName::new(from).ok()?, to: GroupName::new(to).ok()? }
-            }
+            Self::Rename { kind: Kind::Group, from, to } => Request::RenameGroup(call::RenameGroup {
+                group: GroupName::new(from).ok()?,
+                to: GroupName::new(to).ok()?,
+            }),
             Self::Set { nodes, attribute, value } => set_or_clear(&nodes.to_string(), attribute, value.as_deref()),
             Self::Undo { node, restored, precondition, .. } => {
                 let request = set_or_clear(node, NOTE, restored.as_deref());
@@ -261,14 +262,16 @@ impl Command {
                 let rights = vec![Right::Run(ACTION.to_owned())];
                 let nodes = Some(noderange.to_string());
                 match edit {
-                    Edit::Add => Request::Grant { to: user, rights, nodes },
-                    Edit::Remove => Request::Revoke { from: user, rights, nodes },
+                    Edit::Add => Request::Grant(call::Grant { to: user, rights, nodes }),
+                    Edit::Remove => Request::Revoke(call::Revoke { from: user, rights, nodes }),
                 }
             }
-            Self::Reserve { node, reason } => {
-                Request::Reserve { nodes: node.to_string(), for_ms: RESERVED_FOR_MS, reason: reason.to_string() }
-            }
-            Self::Release { node } => Request::Release { nodes: node.to_string(), anyway: true },
+            Self::Reserve { node, reason } => Request::Reserve(call::Reserve {
+                nodes: node.to_string(),
+                for_ms: RESERVED_FOR_MS,
+                reason: reason.to_string(),
+            }),
+            Self::Release { node } => Request::Release(call::Release { nodes: node.to_string(), anyway: true }),
         };
         Some(request.into())
     }

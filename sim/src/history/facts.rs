@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use collective_api::{EntityAttributes, Grantee, Request, Response, Target};
+use collective_api::{EntityAttributes, Grantee, Request, Response, Target, call};
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 
 use super::command::TAGS;
@@ -37,9 +37,9 @@ pub(crate) async fn read_facts(cluster: &impl Cluster, member: usize) -> Option<
     let names = vec!["custom.*".to_owned(), GROUPS.to_owned()];
     let requests = [
         Request::Attributes { target: Target::Nodes(EVERYTHING.to_owned()), names, blame: false, stale: false },
-        Request::ListGroups { stale: false },
-        Request::Machines { nodes: None, each: true },
-        Request::Rights { person: None, right: None, nodes: None },
+        Request::ListGroups(call::ListGroups { stale: false }),
+        Request::Machines(call::Machines { nodes: None, each: true }),
+        Request::Rights(call::Rights { person: None, right: None, nodes: None }),
     ];
     let mut facts = Facts::default();
     for request in requests {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Request, Target};
+use collective_api::{Request, Target, call};
 use collective_nodes::attributes::{Assignment, GROUPS, parse_assignment, sets_secret};
 use collective_nodes::noderange;
 
@@ -70,7 +70,8 @@ pub(super) fn written_by<'a>(
     request: &Request,
     known: impl Iterator<Item = &'a Scope> + Clone,
 ) -> Vec<(Scope, Command)> {
-    let Request::SetAttributes { target: Target::Nodes(nodes), assignments, clear, .. } = request else {
+    let Request::SetAttributes(call::SetAttributes { target: Target::Nodes(nodes), assignments, clear, .. }) = request
+    else {
         return Vec::new();
     };
     // Members store secrets in another form.

@@ -6,7 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{Request, Response, Target};
+use collective_api::{Request, Response, Target, call};
 use collective_types::name::MemberName;
 
 use super::command::{Command, Edit, Kind, NOTE, Selection, VALUE};
@@ -129,8 +129,8 @@ pub(crate) fn cleanup(facts: &Facts) -> [Request; 2] {
         names.collect::<Vec<_>>().join(",")
     };
     [
-        Request::RemoveNodes { nodes: names(&NODES), dry_run: false, yes: true },
-        Request::RemoveGroups { groups: names(&GROUPS), dry_run: false },
+        Request::RemoveNodes(call::RemoveNodes { nodes: names(&NODES), dry_run: false, yes: true }),
+        Request::RemoveGroups(call::RemoveGroups { groups: names(&GROUPS), dry_run: false }),
     ]
 }
 
@@ -218,7 +218,9 @@ impl<C: Cluster> Round<'_, C> {
             self.issue(&mut member, command).await;
             // A move claims the new name at once, while a partitioned manager may still act for the old one.
             if let (Some(node), Ok(to)) = (renamed, MemberName::new(&name(member))) {
-                self.cluster.send(member, Request::Move { nodes: node.to_string(), to, dry_run: false }.into()).await;
+                self.cluster
+                    .send(member, Request::Move(call::Move { nodes: node.to_string(), to, dry_run: false }).into())
+                    .await;
             }
         }
     }
@@ -226,7 +228,7 @@ impl<C: Cluster> Round<'_, C> {
     /// Fetches the plan to undo the last change of a node's [`NOTE`], and takes a moment to confirm it.
     async fn plan_undo(&self, member: usize, mix: Mix) -> Option<Command> {
         let target = Target::Nodes(self.pick(mix, 0, &NODES, true).to_string());
-        let request = Request::PlanUndo { target, names: vec![NOTE.to_owned()], change: None };
+        let request = Request::PlanUndo(call::PlanUndo { target, names: vec![NOTE.to_owned()], change: None });
         let Answer::Response(response) = self.cluster.send(member, request.into()).await else { return None };
         let Response::UndoPlan(plan) = *response else { return None };
         self.cluster.delay(Duration::from_millis(mix.range(Purpose::Client, 7, 0, 50))).await;
@@ -243,7 +245,7 @@ impl<C: Cluster> Round<'_, C> {
         let is_of_node = !self.has_groups || mix.chance(Purpose::Job, 2, 500);
         let nodes = self.pick(mix, 1, if is_of_node { &NODES } else { &GROUPS }, true);
         let mut request = Request::run(&*nodes, ACTION, Vec::new());
-        if let Request::Run { arguments, anyway, .. } = &mut request {
+        if let Request::Run(call::Run { arguments, anyway, .. }) = &mut request {
             if self.families.contains(&Family::Rights) {
                 arguments.push(format!("user:{}", self.name('u')));
             } else if mix.chance(Purpose::Job, 4, 300) {

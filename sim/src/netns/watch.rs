@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{EventKind, Request, Response};
+use collective_api::{EventKind, Request, Response, call};
 use collective_client::Client;
 use tokio::time::{sleep, timeout};
 
@@ -62,7 +62,9 @@ impl Watcher<'_> {
             }
             let me = status.me.clone();
             if self.cluster.lock().on_status(self.at, Answer { asked, answered, said: *status }) {
-                let Some(answer) = self.ask(client, Request::Managers { nodes: None, why: false }).await else {
+                let Some(answer) =
+                    self.ask(client, Request::Managers(call::Managers { nodes: None, why: false })).await
+                else {
                     return;
                 };
                 if let Answer { said: Response::Managers(managers), asked, answered } = answer {
@@ -89,7 +91,7 @@ impl Watcher<'_> {
     }
 
     async fn events(&self, client: &mut Client, after: &mut u64) -> bool {
-        let request = Request::Events { after: Some(*after), kinds: Vec::new(), limit: None };
+        let request = Request::Events(call::Events { after: Some(*after), kinds: Vec::new(), limit: None });
         let Some(Answer { said: Response::Events(events), .. }) = self.ask(client, request).await else { return false };
         let mut state = self.cluster.lock();
         for event in events.events {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, Response, call};
 use collective_net::{Identity, Net, NetEvent, Peer};
 use collective_protocols::message::{Channel, Delivery};
 use collective_types::invite_token::InviteToken;
@@ -250,7 +250,7 @@ async fn deleted_is_told(runner: Runner<Simulated>) -> Result<(), String> {
     let member = MemberName::new(&name(2)).map_err(|error| error.to_string())?;
     runner.schedule(vec![Fault::new(0, 8_000, Kind::Isolate(2))]);
     sleep(Duration::from_secs(3)).await;
-    let delete = Request::Delete { member, force: true, dry_run: false };
+    let delete = Request::Delete(call::Delete { member, force: true, dry_run: false });
     let answer = runner.request(0, delete, WITHIN * 4).await;
     expect(matches!(answer, Some(Response::Done(_))), format!("not deleted: {answer:?}"))?;
     expect(!runner.cluster.lock().coverage.contains_key("expelled"), "it was told through a cut")?;
@@ -293,7 +293,7 @@ async fn refused(
     why: ErrorCode,
 ) -> Result<(), String> {
     let token = collective_api::TokenText(token);
-    let join = Request::Join { server, token, replace: false, wait_ms: 20_000 };
+    let join = Request::Join(call::Join { server, token, replace: false, wait_ms: 20_000 });
     match runner.request(2, join, WITHIN * 5).await {
         Some(Response::Error(refused)) if refused.error.code == why => Ok(()),
         other => Err(format!("not refused for {why:?}: {other:?}")),

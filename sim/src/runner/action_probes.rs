@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::text::fold_for_people;
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, Response, call};
 use collective_types::name::NodeName;
 
 use super::probes::{Cause, Probe};
@@ -48,7 +48,7 @@ pub(super) fn is_probe(action: &str) -> bool {
 /// Returns the request for a probe. It overrides reservations, which are no outage.
 pub(super) fn probe_request(nodes: &str, action: &str) -> Request {
     let mut request = Request::run(nodes, action, Vec::new());
-    if let Request::Run { anyway, .. } = &mut request {
+    if let Request::Run(call::Run { anyway, .. }) = &mut request {
         *anyway = true;
     }
     request

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{Request, Response, Target};
+use collective_api::{Request, Response, Target, call};
 use collective_core::view::CoreView;
 use collective_db::Entity;
 use collective_nodes::schema::MANAGER;
@@ -40,8 +40,13 @@ impl Assignments {
     /// Notes a request. Returns a number if it assigns one node.
     pub(crate) fn on_request(&mut self, request: &Request) -> Option<u64> {
         let (nodes, member) = match request {
-            Request::Move { nodes, to, dry_run: false } => (nodes, to.clone()),
-            Request::SetAttributes { target: Target::Nodes(nodes), assignments, dry_run: false, .. } => {
+            Request::Move(call::Move { nodes, to, dry_run: false }) => (nodes, to.clone()),
+            Request::SetAttributes(call::SetAttributes {
+                target: Target::Nodes(nodes),
+                assignments,
+                dry_run: false,
+                ..
+            }) => {
                 let value = assignments.iter().find_map(|text| text.strip_prefix(MANAGER)?.strip_prefix('='))?;
                 (nodes, MemberName::new(value).ok()?)
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
+use collective_api::{ErrorCode, Refusal, Refused, Request, Response, call};
 use collective_cli::Failure;
 use collective_cli::backup::{Backup, BackupOptions, restore_sites, save};
 use collective_nodes::noderange;
@@ -125,10 +125,11 @@ impl Command {
                     Backup::read(&archive).map(|backup| self.backup = Some(Arc::new(backup))).map_err(bad)
                 })
             }
-            What::Remove { nodes } => {
-                ask(&Request::RemoveNodes { nodes: nodes.clone(), dry_run: false, yes: true }, Default::default())
-                    .map(drop)
-            }
+            What::Remove { nodes } => ask(
+                &Request::RemoveNodes(call::RemoveNodes { nodes: nodes.clone(), dry_run: false, yes: true }),
+                Default::default(),
+            )
+            .map(drop),
             What::Restore { nodes, sites } => match &self.backup {
                 Some(backup) => backup.restore(nodes.as_deref(), false).and_then(|request| {
                     if *sites {

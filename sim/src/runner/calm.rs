@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{Forecast, Request, Response};
+use collective_api::{Forecast, Request, Response, call};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 
@@ -88,7 +88,8 @@ impl<P: Platform> Runner<P> {
             let members: Vec<_> = self.lock().ours().map(|(member, ..)| member).collect();
             for member in members {
                 let lose = vec![MemberName::new(&name(member)).expect("the name of a member")];
-                let Some(Response::Forecast(forecast)) = self.request(member, Request::WhatIf { lose }, WITHIN).await
+                let Some(Response::Forecast(forecast)) =
+                    self.request(member, Request::WhatIf(call::WhatIf { lose }), WITHIN).await
                 else {
                     continue;
                 };

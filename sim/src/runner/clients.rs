@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective_api::{Request, Target};
+use collective_api::{Request, Target, call};
 
 use super::{Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS};
@@ -170,7 +170,7 @@ impl<P: Platform> Runner<P> {
 /// Describes what a request writes, for `--story`.
 fn words(request: &Request) -> String {
     match request {
-        Request::SetAttributes { target: Target::Nodes(nodes), assignments, clear, .. } => {
+        Request::SetAttributes(call::SetAttributes { target: Target::Nodes(nodes), assignments, clear, .. }) => {
             let cleared = clear.iter().map(|name| format!("no {name}"));
             let all: Vec<_> = assignments.iter().cloned().chain(cleared).collect();
             format!("{} of {nodes}", all.join(" "))

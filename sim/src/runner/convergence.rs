@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;
 
@@ -150,7 +150,7 @@ impl<P: Platform> Runner<P> {
             return;
         }
         for member in core {
-            for request in [Request::Managers { nodes: None, why: true }, Request::Status] {
+            for request in [Request::Managers(call::Managers { nodes: None, why: true }), Request::Status] {
                 let response = self.request(*member, request, WITHIN).await;
                 self.lock().tell(|| format!("{} says {response:?}", name(*member)));
             }

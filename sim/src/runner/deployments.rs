@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use collective_api::{
-    BOOT_SCRIPT, BootClient, ErrorCode, InstallerReport, OsProfile, ProfileKind, Request, Response, TokenText,
+    BOOT_SCRIPT, BootClient, ErrorCode, InstallerReport, OsProfile, ProfileKind, Request, Response, TokenText, call,
 };
 use collective_types::name::NodeName;
 
@@ -79,14 +79,22 @@ impl<P: Platform> Runner<P> {
         let (ending, what) = match draw(5) % 4 {
             0 if turn > 1 && self.gets_installer(draw(6) % members, &machine, "first").await => {
                 let (node, ticket) = (machine.node.clone(), TokenText("first".to_owned()));
-                (Request::ReportInstallation { node, ticket, report: InstallerReport::Done }, "installation done")
+                (
+                    Request::ReportInstallation(call::ReportInstallation {
+                        node,
+                        ticket,
+                        report: InstallerReport::Done,
+                    }),
+                    "installation done",
+                )
             }
             1 => (set(&nodes, "deployment.lock=locked"), "deployment locked"),
             2 => {
-                let reserve = Request::Reserve { nodes, for_ms: RESERVED_FOR_MS, reason: "in use".to_owned() };
+                let reserve =
+                    Request::Reserve(call::Reserve { nodes, for_ms: RESERVED_FOR_MS, reason: "in use".to_owned() });
                 (reserve, "deployed node reserved")
             }
-            _ => (Request::CancelDeployment { nodes }, "deployment cancelled"),
+            _ => (Request::CancelDeployment(call::CancelDeployment { nodes }), "deployment cancelled"),
         };
         self.end_and_boot(draw(7), machine, &ending, what, end).await
     }
@@ -99,7 +107,7 @@ impl<P: Platform> Runner<P> {
         let machine = self.define_machine(turn, member, at).await?;
         self.sleep_until(at.saturating_sub(lead_ms * MS)).await;
         self.deploy(member, &machine).await;
-        let cancel = Request::CancelDeployment { nodes: machine.node.to_string() };
+        let cancel = Request::CancelDeployment(call::CancelDeployment { nodes: machine.node.to_string() });
         self.end_and_boot(member + 1, machine, &cancel, "deployment cancelled", end).await
     }
 
@@ -111,7 +119,7 @@ impl<P: Platform> Runner<P> {
         let templates = [(BOOT_SCRIPT.to_owned(), "#!ipxe".to_owned())].into();
         let profile =
             OsProfile { name: PROFILE.to_owned(), kind: ProfileKind::Install, files: Default::default(), templates };
-        self.until_acknowledged(first, &Request::AddProfile { profile }, end).await?;
+        self.until_acknowledged(first, &Request::AddProfile(call::AddProfile { profile }), end).await?;
         // Only candidates serve an installer.
         let candidates: Vec<_> = (0..self.lock().members()).map(name).collect();
         let assignments = vec![
@@ -127,7 +135,7 @@ impl<P: Platform> Runner<P> {
     /// either.
     async fn deploy(&self, member: usize, machine: &Machine) {
         let (nodes, profile) = (machine.node.to_string(), PROFILE.to_owned());
-        let deploy = Request::Deploy { nodes, profile, anyway: false, dry_run: false };
+        let deploy = Request::Deploy(call::Deploy { nodes, profile, anyway: false, dry_run: false });
         while !self.is_over() {
             match self.exchange(member, deploy.clone().into()).await {
                 // A paused member executes the request when it resumes, and that would be a new deployment.
@@ -179,11 +187,14 @@ impl<P: Platform> Runner<P> {
     async fn gets_installer(&self, member: usize, machine: &Machine, ticket: &str) -> bool {
         let (node, ticket) = (machine.node.clone(), TokenText(ticket.to_owned()));
         let client = BootClient { address: machine.address, hwaddr: None };
-        let start = Request::StartInstallation { node: node.clone(), client, ticket: ticket.clone() };
+        let start =
+            Request::StartInstallation(call::StartInstallation { node: node.clone(), client, ticket: ticket.clone() });
         if !matches!(self.request(member, start, WITHIN).await, Some(Response::Done(_))) {
             return false;
         }
-        let settings = self.request(member, Request::BootSettings { node, ticket: Some(ticket) }, WITHIN).await;
+        let settings = self
+            .request(member, Request::BootSettings(call::BootSettings { node, ticket: Some(ticket) }), WITHIN)
+            .await;
         matches!(settings, Some(Response::BootSettings(found)) if found.profile.is_some())
     }
 

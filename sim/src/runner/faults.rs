@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use tokio::task::JoinHandle;
 
 use super::fates::Loss;
@@ -102,7 +102,9 @@ impl<P: Platform> Runner<P> {
             }
             Kind::DiskFull(member) | Kind::FsyncError(member) => self.update_disk(*member),
             Kind::WallClock { member, by_ms } => self.set_wall_clock(*member, *by_ms),
-            Kind::Rotate(member) => self.request_for_fault(number, *member, Request::Gencert { rotate: true }),
+            Kind::Rotate(member) => {
+                self.request_for_fault(number, *member, Request::Gencert(call::Gencert { rotate: true }));
+            }
             Kind::Timing { via, profile } => self.request_for_fault(number, *via, set_timing(*profile)),
             Kind::Clone { member, on } => self.start_clone(*member, *on, number),
             Kind::JoinCrash { joiner, via, step } => {

@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, JobAction, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Request, Response};
+use collective_api::{
+    ErrorCode, JobAction, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Request, Response, call,
+};
 use collective_core::event::Work;
 use collective_types::name::NodeName;
 
@@ -184,12 +186,13 @@ impl<P: Platform> Runner<P> {
         let was_at_site = ending::share_a_site(&*self.lock(), nodes);
         let tracked = TrackedJob { at_once, max_failures, targets: nodes.to_vec(), was_at_site, ..Default::default() };
         self.lock().jobs.insert(turn, tracked);
-        let submit = Request::SubmitJob { job: Box::new(job), idempotency_key: Some(format!("turn {turn}")) };
+        let submit =
+            Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: Some(format!("turn {turn}")) });
         let id = self.ask_about_job(draw(5, 64), &submit, end).await?.id;
         self.lock().jobs.get_mut(&turn)?.id = Some(id.clone());
         self.lock().count("job submitted");
         self.sleep(Duration::from_millis(draw(6, 8_000) as u64)).await;
-        let order = |order| Request::ControlJob { job: id.clone(), order };
+        let order = |order| Request::ControlJob(call::ControlJob { job: id.clone(), order });
         match draw(7, 4) {
             0 => {
                 self.ask_about_job(draw(8, 64), &order(JobOrder::Cancel), end).await?;
@@ -256,5 +259,5 @@ impl<P: Platform> Runner<P> {
 }
 
 pub(super) fn report_request(id: &str) -> Request {
-    Request::Jobs { job: Some(id.to_owned()), nodes: true, stale: false }
+    Request::Jobs(call::Jobs { job: Some(id.to_owned()), nodes: true, stale: false })
 }

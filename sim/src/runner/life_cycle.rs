@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response, TokenText};
+use collective_api::{ErrorCode, Request, Response, TokenText, call};
 use collective_types::identity::ClusterId;
 use collective_types::name::MemberName;
 
@@ -97,7 +97,7 @@ impl<P: Platform> Lives<P> {
 
     async fn write(&self, server: usize) {
         let group = format!("g{}", self.draws.fetch_add(1, Ordering::Relaxed));
-        let request = Request::DefineGroups { groups: group.clone(), assignments: Vec::new() };
+        let request = Request::DefineGroups(call::DefineGroups { groups: group.clone(), assignments: Vec::new() });
         if let Some(Response::Done(_)) = self.runner.request(server, request, WITHIN).await {
             let mut state = self.runner.lock();
             state.count("acknowledged");
@@ -147,7 +147,8 @@ impl<P: Platform> Lives<P> {
         let mut replace = false;
         let mut response = None;
         for _ in 0..PATIENCE {
-            let request = Request::Join { server: None, token: TokenText(token.clone()), replace, wait_ms: 0 };
+            let request =
+                Request::Join(call::Join { server: None, token: TokenText(token.clone()), replace, wait_ms: 0 });
             let join = async {
                 self.pause(20).await;
                 self.runner.request(server, request, Duration::from_secs(PATIENCE)).await
@@ -174,7 +175,7 @@ impl<P: Platform> Lives<P> {
     async fn delete_and_admit(&self, server: usize, inviter: usize) -> Result<(), String> {
         self.runner.die(server, Death::Killed);
         let member = MemberName::new(&name(server)).map_err(|error| error.to_string())?;
-        self.insist(inviter, Request::Delete { member, force: true, dry_run: false }).await?;
+        self.insist(inviter, Request::Delete(call::Delete { member, force: true, dry_run: false })).await?;
         self.admit(server, inviter).await
     }
 
@@ -213,7 +214,9 @@ impl<P: Platform> Lives<P> {
         }
         for server in 0..SERVERS {
             self.insist(server, Request::Converge).await?;
-            let Response::Groups(found) = self.insist(server, Request::ListGroups { stale: false }).await? else {
+            let Response::Groups(found) =
+                self.insist(server, Request::ListGroups(call::ListGroups { stale: false })).await?
+            else {
                 return Err("the groups cannot be listed".to_owned());
             };
             for write in self.ledger().iter() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, Response, call};
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
@@ -123,7 +123,7 @@ impl<P: Platform> Runner<P> {
     /// Asks a member what happens if others are lost, and records the managers that it predicts.
     async fn foresee(&self, via: usize, lose: &[usize]) -> Outcome {
         let lose = lose.iter().filter_map(|member| MemberName::new(&name(*member)).ok()).collect();
-        match self.request(via, Request::WhatIf { lose }, WITHIN).await {
+        match self.request(via, Request::WhatIf(call::WhatIf { lose }), WITHIN).await {
             Some(Response::Forecast(forecast)) => {
                 self.lock().foresee(&forecast);
                 Outcome::Done
@@ -154,7 +154,8 @@ impl<P: Platform> Runner<P> {
         joiners.iter().for_each(|joiner| self.boot(*joiner));
         self.sleep(LOOK).await;
         let Ok(name) = MemberName::new("spare") else { return Outcome::Unknown };
-        let invite = Request::Invite { name, role: Role::Voter, ttl_ms: 3_600_000, uses: joiners.len() as u32 };
+        let invite =
+            Request::Invite(call::Invite { name, role: Role::Voter, ttl_ms: 3_600_000, uses: joiners.len() as u32 });
         let Some(Response::Invited(invited)) = self.request(via, invite, WITHIN).await else {
             return Outcome::Unknown;
         };
@@ -188,7 +189,8 @@ impl<P: Platform> Runner<P> {
         self.sleep(LOOK).await;
         for member in told {
             let Ok(named) = MemberName::new(&name(*member)) else { continue };
-            let request = Request::SetAddresses { member: named, addresses: vec![self.address(*member)] };
+            let request =
+                Request::SetAddresses(call::SetAddresses { member: named, addresses: vec![self.address(*member)] });
             if !matches!(self.request(via, request, WITHIN).await, Some(Response::Done(_))) {
                 return Outcome::Refused(ErrorCode::Failure);
             }

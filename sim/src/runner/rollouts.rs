@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use collective_api::{
     ActionDescription, BOOT_SCRIPT, JobAction, JobDeployment, JobNodeState, JobOrder, JobReport, JobSpec, OsProfile,
-    ProfileKind, Request, Response,
+    ProfileKind, Request, Response, call, internal,
 };
 use collective_types::name::NodeName;
 
@@ -180,7 +180,7 @@ impl Plan {
         let is_built_in = self.mix.chance(Purpose::Client, 12, 750);
         let power = ActionDescription { call: JobAction::new("power", &[]), is_built_in, ..Default::default() };
         let idempotency_key = Some(format!("rollout {}", self.turn));
-        Request::SubmitDescribedJob { job: Box::new(self.job()), idempotency_key, actions: vec![power] }
+        Request::from(internal::SubmitDescribedJob { job: Box::new(self.job()), idempotency_key, actions: vec![power] })
     }
 
     fn job(&self) -> JobSpec {
@@ -331,8 +331,10 @@ impl<P: Platform> Runner<P> {
             }
             let profile = plan.profile(release);
             let request = match release {
-                Release::Deployed if plan.is_staged => Request::AddProfileForDeployment { profile },
-                _ => Request::AddProfile { profile },
+                Release::Deployed if plan.is_staged => {
+                    Request::AddProfileForDeployment(call::AddProfileForDeployment { profile })
+                }
+                _ => Request::AddProfile(call::AddProfile { profile }),
             };
             if self.lock().is_awake(member) && matches!(self.request(member, request, WITHIN).await?, Response::Done(_))
             {
@@ -367,7 +369,7 @@ impl<P: Platform> Runner<P> {
 
     /// Lets machines reboot by themselves once all members have the job. Any other member serves the current version.
     async fn reboot_once_known(&self, plan: &Plan, id: &str) -> Option<()> {
-        let request = Request::Jobs { job: Some(id.to_owned()), nodes: false, stale: true };
+        let request = Request::Jobs(call::Jobs { job: Some(id.to_owned()), nodes: false, stale: true });
         let members = self.lock().members();
         for member in 0..members {
             while !matches!(self.request(member, request.clone(), WITHIN).await, Some(Response::Jobs(_))) {
@@ -413,7 +415,7 @@ impl<P: Platform> Runner<P> {
     }
 
     async fn stop_rollout(&self, plan: &Plan, id: &str, order: JobOrder) -> Option<()> {
-        let request = Request::ControlJob { job: id.to_owned(), order };
+        let request = Request::ControlJob(call::ControlJob { job: id.to_owned(), order });
         let (member, _) = self.first_answer_about_job(plan.member + 1, &request, plan.end).await?;
         // Like the command line, it waits on the same member. Another one shows no pending order before it has received
         // it.
@@ -440,7 +442,7 @@ impl<P: Platform> Runner<P> {
         self.sleep(AFTERMATH).await;
         self.lock().fleets.get_mut(&plan.turn)?.is_stopped = false;
         // A second order might arrive after a failure, so this one is not repeated.
-        let resume = Request::ControlJob { job: id.to_owned(), order: JobOrder::Resume };
+        let resume = Request::ControlJob(call::ControlJob { job: id.to_owned(), order: JobOrder::Resume });
         let member = plan.member % self.lock().members();
         if let Response::Jobs(_) = self.request(member, resume, WITHIN).await? {
             self.lock().count("rollout resumed");

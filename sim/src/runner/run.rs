@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_types::identity::{ClusterId, MemberId};
 use collective_types::name::NodeName;
 use collective_types::planted::Planted;
@@ -309,7 +309,7 @@ impl Write {
 
     /// Returns the number of the write that a request asks for.
     pub(crate) fn number_in(request: &Request) -> Option<usize> {
-        let Request::SetAttributes { assignments, .. } = request else { return None };
+        let Request::SetAttributes(call::SetAttributes { assignments, .. }) = request else { return None };
         let (key, value) = assignments.first()?.split_once('=')?;
         if key.starts_with(PROBE_KEY) { probe_number(value) } else { key.strip_prefix("custom.w")?.parse().ok() }
     }

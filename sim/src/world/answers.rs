@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{ActionResult, Request, Response, Standing};
+use collective_api::{ActionResult, Request, Response, Standing, call, internal};
 use collective_core::event::{Event, RequestId};
 use collective_db::Entity;
 use collective_nodes::noderange;
@@ -72,7 +72,8 @@ impl World {
         let patience = if changes_roster(&request) { within + super::Cores::DECIDED_WITHIN } else { within };
         let due = self.time + patience.as_nanos() as u64;
         self.asked.insert(id, PendingRequest { at, request: request.clone(), since: self.time, due, answer });
-        if let Request::Reserve { nodes, .. } | Request::Release { nodes, .. } = &request {
+        if let Request::Reserve(call::Reserve { nodes, .. }) | Request::Release(call::Release { nodes, .. }) = &request
+        {
             // From now on they may end earlier.
             names_in(nodes).for_each(|node| self.run.reserved.retain(|reserved, _| *reserved != node));
         }
@@ -83,16 +84,16 @@ impl World {
                     // The daemon parses inventories before it passes them to the core.
                     Request::Import(import) => {
                         let inventory = Box::new(collective_inventory::read(&import).ok()?);
-                        Request::ImportParsed { inventory, dry_run: import.dry_run }
+                        Request::from(internal::ImportParsed { inventory, dry_run: import.dry_run })
                     }
                     // The action receives the time of its request and, in a round, the name that the request used.
-                    Request::Run { nodes, action, mut arguments, number, anyway, part_of } => {
+                    Request::Run(call::Run { nodes, action, mut arguments, number, anyway, part_of }) => {
                         if self.histories.is_in_round(&nodes) {
                             arguments.splice(..0, [self.time.to_string(), nodes.clone()]);
                         } else if !anyway {
                             arguments = vec![self.time.to_string()];
                         }
-                        Request::Run { nodes, action, arguments, number, anyway, part_of }
+                        Request::Run(call::Run { nodes, action, arguments, number, anyway, part_of })
                     }
                     request => request,
                 };
@@ -125,7 +126,7 @@ impl World {
             (Request::DefineNodes { .. } | Request::Gencert { .. }, None) => {
                 self.note_answer(at, kind.to_owned(), &outcome);
             }
-            (Request::Reserve { nodes, for_ms, .. }, None) if outcome == Outcome::Done => {
+            (Request::Reserve(call::Reserve { nodes, for_ms, .. }), None) if outcome == Outcome::Done => {
                 self.count("reserved");
                 let reserved = Reserved { acknowledged: self.time, until: since + for_ms * MS * 9 / 10 };
                 self.run.reserved.extend(names_in(nodes).map(|node| (node, reserved)));
@@ -136,7 +137,7 @@ impl World {
                     self.count("action refused");
                 }
             }
-            (Request::Invite { uses: 2.., .. }, None) => {
+            (Request::Invite(call::Invite { uses: 2.., .. }), None) => {
                 if let Response::Invited(invited) = &response
                     && let Ok(token) = InviteToken::parse(&invited.token.0)
                 {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, Response, call};
 use collective_core::event::Event;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::{Fingerprint, MemberId};
@@ -194,7 +194,7 @@ impl Platform for Cores {
     }
 
     async fn ask(&self, at: usize, request: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
-        if let Request::Join { token, replace, .. } = &request.request {
+        if let Request::Join(call::Join { token, replace, .. }) = &request.request {
             return self.join_if_permitted(at, &InviteToken::parse(&token.0).ok()?, *replace).await;
         }
         let answered = self.lock().ask(at, request, within)?;

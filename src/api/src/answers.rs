@@ -46,7 +46,7 @@ impl Request {
     /// Returns the function for the named keys of the response; none if it has no such keys.
     pub fn named_keys(&self) -> Option<NamedKeys> {
         match self {
-            Self::At { question, .. } => question.named_keys(),
+            Self::At(at) => at.call.named_keys(),
             _ => call::named_keys(self),
         }
     }

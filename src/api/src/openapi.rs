@@ -2,16 +2,50 @@
 
 mod routes;
 
-use schemars::SchemaGenerator;
+use std::borrow::Cow;
+
 use schemars::generate::SchemaSettings;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
-use crate::call::response_schema;
+use crate::call::{Call, named_keys_schema};
+use crate::table::PUBLIC;
 use crate::{Refused, Request, overrides};
 
 const SCHEMAS: &str = "#/components/schemas/";
 const ABOUT: &str = "Nodes, groups and jobs are resources. Everything else is a request, each with its own route below \
     `/v1/requests`. The Unix sockets serve the same routes without a token.";
+
+/// A request with the schemas of its body and its response.
+pub(crate) struct Described {
+    name: &'static str,
+    body: fn(&mut SchemaGenerator) -> Schema,
+    response: fn(&mut SchemaGenerator) -> Schema,
+}
+
+impl Described {
+    pub(crate) const fn of<C: Call<Output: JsonSchema> + JsonSchema>(name: &'static str) -> Self {
+        Self { name, body: C::json_schema, response: SchemaGenerator::subschema_for::<C::Output> }
+    }
+}
+
+impl JsonSchema for Request {
+    fn schema_name() -> Cow<'static, str> {
+        "Request".into()
+    }
+
+    // Client generators cannot handle a recursive union of all requests.
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        let names: Vec<_> = PUBLIC.iter().map(|request| request.name).collect();
+        json_schema!({
+            "description": "The body of any request, with its name.",
+            "type": "object",
+            "properties": { "request": { "type": "string", "enum": names } },
+            "required": ["request"],
+            "additionalProperties": true,
+        })
+    }
+}
 
 /// Returns the description.
 pub fn openapi() -> Value {
@@ -31,14 +65,14 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
     let mut generator = SchemaGenerator::new(settings);
     generator.subschema_for::<Request>();
     generator.subschema_for::<Refused>();
-    let variants = generator.definitions()["Request"]["oneOf"].as_array().cloned().unwrap_or_default();
-    let (mut paths, mut bodies, mut names) = (Map::new(), Map::new(), Vec::new());
-    for variant in variants {
-        let (name, mut body) = without_tag(variant, generator.definitions());
-        if let Some(Value::Object(properties)) = body.get_mut("properties") {
-            overrides::describe_keys(&name, properties);
-        }
-        let variant = camel_case(&name);
+
+    let (mut paths, mut bodies) = (Map::new(), Map::new());
+    for request in PUBLIC {
+        let name = request.name;
+        let variant = camel_case(name);
+        let mut body = body_of(request, &mut generator);
+        let response =
+            named_keys_schema(&variant, &mut generator).unwrap_or_else(|| (request.response)(&mut generator));
         let operation = json!({
             "operationId": name.replace('-', "_"),
             "tags": ["requests"],
@@ -47,26 +81,18 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
             "responses": {
                 "200": {
                     "description": "Success.",
-                    "content": json_of(response_schema(&variant, &mut generator).into())
+                    "content": json_of(response.into())
                 },
                 "default": { "description": "An error.", "content": json_of(reference("Refused")) },
             },
         });
         paths.insert(format!("/v1/requests/{name}"), json!({ "post": operation }));
         bodies.insert(format!("{variant}Request"), body.into());
-        names.push(name);
     }
     paths.extend(other_paths(&mut generator));
+
     let mut schemas = generator.take_definitions(true);
     schemas.extend(bodies);
-    // Client generators cannot handle a recursive union of all requests.
-    schemas["Request"] = json!({
-        "description": "The body of any request, with its name.",
-        "type": "object",
-        "properties": { "request": { "type": "string", "enum": names } },
-        "required": ["request"],
-        "additionalProperties": true,
-    });
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Collective", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
@@ -76,19 +102,21 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
     })
 }
 
-/// Returns the name of a request, and the schema of its other keys.
-fn without_tag(mut variant: Value, definitions: &Map<String, Value>) -> (String, Map<String, Value>) {
-    let name = variant["properties"]["request"]["const"].as_str().unwrap_or_default().to_owned();
-    let description = variant["description"].take();
-    // A variant that wraps a struct refers to it.
-    let wrapped = variant["$ref"].as_str().and_then(|path| definitions.get(path.strip_prefix(SCHEMAS)?));
-    let mut body = wrapped.unwrap_or(&variant).as_object().cloned().unwrap_or_default();
-    body.get_mut("properties").and_then(Value::as_object_mut).map(|properties| properties.remove("request"));
-    if let Some(Value::Array(required)) = body.get_mut("required") {
-        required.retain(|key| key != "request");
+/// Returns the schema of the keys of a request, with the description of the request.
+fn body_of(request: &Described, generator: &mut SchemaGenerator) -> Map<String, Value> {
+    let schema = Value::from((request.body)(generator));
+    // A struct that wraps another one refers to it.
+    let wrapped = schema["$ref"].as_str().and_then(|path| generator.definitions().get(path.strip_prefix(SCHEMAS)?));
+    let mut body = wrapped.unwrap_or(&schema).as_object().cloned().unwrap_or_default();
+    body.insert("description".to_owned(), schema["description"].clone());
+
+    // A request without fields is an empty object.
+    body.insert("type".to_owned(), "object".into());
+    body.entry("required").or_insert_with(|| json!([]));
+    if let Value::Object(properties) = body.entry("properties").or_insert_with(|| json!({})) {
+        overrides::describe_keys(request.name, properties);
     }
-    body.insert("description".to_owned(), description);
-    (name, body)
+    body
 }
 
 fn reference(name: &str) -> Value {

@@ -1,13 +1,49 @@
 //! The properties of a request, as `table.rs` describes them.
 
-use crate::table::{Asker, Concerns, DryRun, Effect, Load, Named, QuorumOf, Reveals, Server, fields, fields_mut, row};
-use crate::{ErrorCode, Needs, Refusal, Request, ServedBy, Target};
+use crate::call::{self, Scope};
+use crate::internal::{ImportParsed, Internal};
+use crate::table::columns::{Asker, Concerns, DryRun, Effect, Load, QuorumOf, Reveals, Row, Server};
+use crate::table::{listed_row, set_flag, wrapped_scope};
+use crate::{ErrorCode, Lock, Named, Needs, ReadBarrier, Refusal, Request, ServedBy};
 
 /// The maximum number of attribute names and patterns in a request. Each is matched against every attribute of every
 /// node.
 const NAMES_MAX: usize = 1_000;
 /// The maximum length of one of them in bytes. It is twice that of the longest attribute name.
 const NAME_BYTES_MAX: usize = 256;
+
+/// Returns the row of a request. For a few requests, the arguments change some of the cells that the table lists.
+const fn row(request: &Request) -> Row {
+    let listed = listed_row(request);
+    match request {
+        Request::Attributes { stale: true, .. } => Row { needs: Needs::Nothing, ..listed },
+        // A change with a mistyped key looks like this query, so its keys are checked as strictly.
+        Request::Voters(call::Voters { ideal: None, replace_after_ms: None }) => Row {
+            needs: Needs::Nothing,
+            served_by: Server::View,
+            effect: Effect::Notes,
+            dry_run: DryRun::Never,
+            ..listed
+        },
+        // Only a ticket can have been issued by another member a moment ago.
+        Request::BootSettings(call::BootSettings { ticket: None, .. }) => {
+            Row { needs: Needs::Nothing, served_by: Server::View, ..listed }
+        }
+        Request::Console(call::Console(ask)) if !ask.typed.is_empty() => Row { effect: Effect::Acts, ..listed },
+
+        // A request that contains another one inherits some of its cells.
+        Request::At(at) => {
+            let Row { asker, effect, response, load, .. } = row(&at.call);
+            Row { asker, effect, response, load, ..listed }
+        }
+        Request::May(may) => Row { quorum: row(&may.question).quorum, ..listed },
+        Request::Preview(preview) => {
+            let Row { quorum, effect, response, load, .. } = row(&preview.question);
+            Row { quorum, effect, response, load, is_flagged: true, ..listed }
+        }
+        _ => listed,
+    }
+}
 
 impl Request {
     /// Returns the request's name as in its JSON form, for logs and metrics.
@@ -26,7 +62,10 @@ impl Request {
             Server::Daemon => ServedBy::Daemon,
             Server::Snapshot | Server::Managers => ServedBy::Snapshot,
             Server::View => ServedBy::View,
-            Server::Command(barrier) => ServedBy::Command(barrier),
+            Server::Skip => ServedBy::Command(ReadBarrier::Skip),
+            Server::Wait => ServedBy::Command(ReadBarrier::Wait),
+            Server::Nodes | Server::Sites | Server::Import => ServedBy::Command(ReadBarrier::Locked(Lock::Nodes)),
+            Server::Settings | Server::Jobs => ServedBy::Command(ReadBarrier::Locked(Lock::Settings)),
         }
     }
 
@@ -58,7 +97,7 @@ impl Request {
 
     /// Returns whether the request has any effect, or is the dry run of one that has.
     pub const fn has_effect(&self) -> bool {
-        !matches!(row(self).effect, Effect::Reads)
+        !matches!(row(self).effect, Effect::Reads | Effect::Exposes)
     }
 
     /// Returns whether the request changes what is stored. Actions do not count.
@@ -78,8 +117,10 @@ impl Request {
 
     /// Returns whether it may be sent again although its outcome is unknown, because a repetition changes nothing.
     pub const fn is_repeatable(&self) -> bool {
-        let is_idempotent = matches!(self, Self::SubmitJob { idempotency_key: Some(_), .. });
-        matches!(row(self).effect, Effect::Reads | Effect::Notes) || self.is_dry_run() || is_idempotent
+        let is_idempotent = matches!(self, Self::SubmitJob(call::SubmitJob { idempotency_key: Some(_), .. }));
+        matches!(row(self).effect, Effect::Reads | Effect::Exposes | Effect::Notes)
+            || self.is_dry_run()
+            || is_idempotent
     }
 
     /// Returns whether the response must be filtered by the rights of its user.
@@ -121,73 +162,79 @@ impl Request {
 
     /// Returns the request that this one relays, previews or asks about.
     pub fn question(&self) -> Option<&Self> {
-        fields(self).question.map(AsRef::as_ref)
+        match self {
+            Self::At(at) => Some(&at.call),
+            Self::May(may) => Some(&may.question),
+            Self::Preview(preview) => Some(&preview.question),
+            _ => None,
+        }
     }
 
     /// Returns the write that a preview plans, or else the request itself.
     pub fn previewed(&self) -> &Self {
-        if let Self::Preview { question } = self { question } else { self }
+        if let Self::Preview(preview) = self { &preview.question } else { self }
+    }
+
+    /// Returns the message, if this request is an import whose document was parsed.
+    pub const fn parsed_import(&self) -> Option<&ImportParsed> {
+        if let Self::Internal(Internal::ImportParsed(import)) = self { Some(import) } else { None }
+    }
+
+    fn scope(&self) -> Scope<'_> {
+        // These two variants wrap no struct.
+        match self {
+            Self::Attributes { target, names, .. } => {
+                Scope { attribute_names: names, ..Scope::selects(target.noderange()) }
+            }
+            Self::DefineNodes { nodes, .. } => Scope { named: Named::Range(nodes), ..Scope::default() },
+            _ => wrapped_scope(self),
+        }
     }
 
     /// Returns the nodes that a write or its preview names.
     pub fn named(&self) -> Named<'_> {
-        fields(self.previewed()).named
+        self.previewed().scope().named
     }
 
     /// Returns the noderange by which a request or its preview selects existing nodes.
     pub fn noderange(&self) -> Option<&str> {
-        match self.previewed() {
-            Self::Attributes { target: Target::Nodes(nodes), .. }
-            | Self::Reveal { target: Target::Nodes(nodes), .. }
-            | Self::PlanUndo { target: Target::Nodes(nodes), .. }
-            | Self::Expand { expression: nodes, .. }
-            | Self::AddSite { nodes, .. }
-            | Self::Run { nodes, .. } => Some(nodes),
-            Self::SubmitJob { job, .. } | Self::SubmitDescribedJob { job, .. } => Some(&job.nodes),
-            Self::ListNodes { nodes, .. }
-            | Self::DeclaredInventory { nodes, .. }
-            | Self::Managers { nodes, .. }
-            | Self::Machines { nodes, .. }
-            | Self::Conflicts { nodes, .. }
-            | Self::Deployments { nodes }
-            | Self::Revisions { nodes }
-            | Self::Log { nodes, .. }
-            | Self::PlanBalance { nodes }
-            | Self::Undo { nodes, .. }
-            | Self::RetryJobNodes { nodes, .. }
-            | Self::ChangeSite { nodes, .. }
-            | Self::Grant { nodes, .. }
-            | Self::CreateToken { nodes, .. } => nodes.as_deref(),
-            Self::DefineNodes { .. } => None,
-            other => match other.named() {
-                Named::Range(nodes) => Some(nodes),
-                _ => None,
-            },
-        }
+        self.previewed().scope().noderange
     }
 
     /// Returns the assignments of a write or its preview, as typed.
     pub fn assignments(&self) -> &[String] {
-        fields(self.previewed()).assignments.map_or(&[], Vec::as_slice)
+        match self.previewed() {
+            Self::SetAttributes(call::SetAttributes { assignments, .. })
+            | Self::SetAttributesIf(call::SetAttributesIf { assignments, .. })
+            | Self::DefineNodes { assignments, .. }
+            | Self::DefineGroups(call::DefineGroups { assignments, .. })
+            | Self::Claim(call::Claim { assignments, .. }) => assignments,
+            _ => &[],
+        }
     }
 
     /// Returns the same assignments, to be changed in place.
     pub fn assignments_mut(&mut self) -> &mut [String] {
         match self {
-            Self::Preview { question } => question.assignments_mut(),
-            _ => fields_mut(self).assignments.map_or(&mut [], Vec::as_mut_slice),
+            Self::Preview(preview) => preview.question.assignments_mut(),
+            Self::SetAttributes(call::SetAttributes { assignments, .. })
+            | Self::SetAttributesIf(call::SetAttributesIf { assignments, .. })
+            | Self::DefineNodes { assignments, .. }
+            | Self::DefineGroups(call::DefineGroups { assignments, .. })
+            | Self::Claim(call::Claim { assignments, .. }) => assignments,
+            _ => &mut [],
         }
     }
 
     /// Returns whether this form of a write request stores nothing.
     pub const fn is_dry_run(&self) -> bool {
-        matches!(self, Self::Preview { .. }) || matches!(fields(self).dry_run, Some(true))
+        row(self).is_flagged
     }
 
     /// Returns the collective's lock for this request; none if it takes no lock. A plain write takes none either.
-    pub const fn lock(&self) -> Option<crate::Lock> {
+    pub const fn lock(&self) -> Option<Lock> {
         match self.served_by() {
-            ServedBy::Command(crate::ReadBarrier::Locked(lock)) if !self.is_dry_run() => Some(lock),
+            ServedBy::Command(ReadBarrier::Locked(lock)) if !self.is_dry_run() => Some(lock),
             _ => None,
         }
     }
@@ -199,13 +246,11 @@ impl Request {
     }
 
     fn into_dry_run(mut self) -> Self {
-        if matches!(row(&self).dry_run, DryRun::Flag)
-            && let Some(flag) = fields_mut(&mut self).dry_run
-        {
-            *flag = true;
+        if matches!(row(&self).dry_run, DryRun::Flag) {
+            set_flag(&mut self);
             return self;
         }
-        Self::Preview { question: Box::new(self) }
+        call::Preview { question: Box::new(self) }.into()
     }
 
     /// Checks the request of a client against the limits that need no data, and returns the form in which it is served.
@@ -217,7 +262,7 @@ impl Request {
         if matches!(&self, Self::Import(import) if import.reading.check) {
             return Ok(self.into_dry_run());
         }
-        let Self::Preview { question } = self else { return Ok(self) };
+        let Self::Preview(call::Preview { question }) = self else { return Ok(self) };
         if matches!(row(&question).dry_run, DryRun::Never) {
             let message = format!("`{}` has no preview; nothing was done", question.kind());
             return Err(Refusal::new(ErrorCode::Usage, message, "to check only the rights for it, use `may`"));
@@ -229,7 +274,7 @@ impl Request {
         if let Some(question) = self.question() {
             return question.check_names();
         }
-        let Some(names) = fields(self).names else { return Ok(()) };
+        let names = self.scope().attribute_names;
         let message = if names.len() > NAMES_MAX {
             format!("too many attribute names and patterns ({}): the limit is {NAMES_MAX}", names.len())
         } else if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {

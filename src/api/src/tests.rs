@@ -96,7 +96,7 @@ fn the_manual_describes_each_request() {
             part["content"]["application/json"]["schema"]["$ref"].as_str().expect("a reference")[1..].to_owned()
         };
         let response = schema_of(&operation["responses"]["200"]);
-        assert_eq!(response.ends_with("/Response"), request.kind() == "at", "{example} needs a row in call.rs");
+        assert_eq!(response.ends_with("/Response"), request.kind() == "at", "{example} needs a type for its output");
         if request.is_read_only() {
             read_only.push(format!("`{}`", request.kind()));
         }

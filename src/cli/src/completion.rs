@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::{Arg, Command};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::Shells;
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_client::Client;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{Environment, RUNTIME_DIR};
@@ -101,11 +101,13 @@ impl Kind {
     }
 
     fn requests(self) -> Vec<Request> {
-        let groups = || Request::ListGroups { stale: true };
+        let groups = || Request::ListGroups(call::ListGroups { stale: true });
         match self {
-            Self::Members => vec![Request::Members { expression: None }],
+            Self::Members => vec![Request::Members(call::Members { expression: None })],
             Self::Groups => vec![groups()],
-            Self::Nodes | Self::NodesOrAttributes => vec![groups(), Request::ListNodes { nodes: None, stale: true }],
+            Self::Nodes | Self::NodesOrAttributes => {
+                vec![groups(), Request::ListNodes(call::ListNodes { nodes: None, stale: true })]
+            }
             Self::Actions => vec![Request::Actions],
             Self::Profiles => vec![Request::Profiles],
             Self::Operations(_) => Vec::new(),

@@ -315,7 +315,8 @@ impl<'a, 'io> Context<'a, 'io> {
     ) -> Result<Response, Failure> {
         self.review_exclusions(request)?;
         let limit = self.timeout.unwrap_or(usual);
-        let relayed = self.relayed_to.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
+        let relayed =
+            self.relayed_to.clone().map(|member| Request::At(call::At { member, call: Box::new(request.clone()) }));
         let request = relayed.as_ref().unwrap_or(request);
         if self.session.is_none() {
             let runtime = runtime()?;

@@ -15,6 +15,7 @@ mod setup;
 use std::io::{self, Cursor};
 use std::path::PathBuf;
 
+use collective_api::call;
 use collective_api::*;
 use collective_config::Environment;
 use collective_daemon::admin::testing::ScriptedDaemon;
@@ -44,7 +45,7 @@ impl Daemon {
         // Run IDs are random, and whether a client polls a run depends on timing.
         asked.retain(|request| !matches!(request, Request::RunSoFar { .. }));
         for request in &mut asked {
-            if let Request::Run { number, .. } = request {
+            if let Request::Run(call::Run { number, .. }) = request {
                 *number = None;
             }
         }

@@ -515,8 +515,8 @@ fn is_indeterminate(result: &Result<Response, ClientError>) -> bool {
 /// a thousand consoles may be open.
 fn is_for_console(request: &Request) -> bool {
     match request {
-        Request::At { question, .. } => is_for_console(question),
-        Request::Run { action, .. } => action == CONSOLE_ACTION,
+        Request::At(at) => is_for_console(&at.call),
+        Request::Run(run) => run.action == CONSOLE_ACTION,
         Request::Console(_) => true,
         _ => false,
     }

@@ -232,7 +232,7 @@ fn was_not_executed(request: &Request, response: &Response) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use collective_api::{ActionResult, FileFormat, Import, Ran};
+    use collective_api::{ActionResult, FileFormat, Import, Ran, call};
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, UnixListener};
 
@@ -254,7 +254,9 @@ mod tests {
     #[tokio::test]
     async fn a_read_fails_over_after_a_broken_connection_but_a_dry_run_does_not() {
         let import = Request::Import(Import { dry_run: true, ..Import::of(FileFormat::Csv, String::new()) });
-        let preview = Request::Preview { question: Box::new(Request::RemoveProfile { profile: "os".to_owned() }) };
+        let preview = Request::Preview(call::Preview {
+            question: Box::new(Request::RemoveProfile(call::RemoveProfile { profile: "os".to_owned() })),
+        });
         for (request, fails_over) in [(Request::Status, true), (import, false), (preview, false)] {
             let dir = tempfile::tempdir().expect("writable");
             let first = UnixListener::bind(dir.path().join("socket")).expect("free");

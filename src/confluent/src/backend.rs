@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use collective_api::call::{Call, unexpected_response};
+use collective_api::call::{self, Call, unexpected_response};
 use collective_api::{
     ActionResult, Attributes, EntityAttributes, ManagerStatus, Managers, Ran, Refusal, Request, Response, Target,
 };
@@ -50,7 +50,9 @@ impl dyn Backend + '_ {
     /// Returns the managers of nodes, or none if the member lacks quorum.
     pub(crate) async fn managers(&self, nodes: String) -> Result<Vec<ManagerStatus>, Refusal> {
         let mut managers = Vec::new();
-        for part in self.request(Request::Managers { nodes: Some(nodes), why: false }, REQUEST_TIMEOUT).await? {
+        for part in
+            self.request(Request::Managers(call::Managers { nodes: Some(nodes), why: false }), REQUEST_TIMEOUT).await?
+        {
             let part = Managers::try_from(part)?;
             if !part.stale {
                 managers.extend(part.nodes);
@@ -61,7 +63,8 @@ impl dyn Backend + '_ {
 
     /// Returns the managers of all nodes, in parts.
     pub(crate) async fn all_managers(&self) -> Result<impl Iterator<Item = Managers>, Refusal> {
-        let parts = self.request(Request::Managers { nodes: None, why: false }, REQUEST_TIMEOUT).await?;
+        let parts =
+            self.request(Request::Managers(call::Managers { nodes: None, why: false }), REQUEST_TIMEOUT).await?;
         Ok(parts.filter_map(|part| Managers::try_from(part).ok()))
     }
 

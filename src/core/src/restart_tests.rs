@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{Request, Standing};
+use collective_api::{Request, Standing, call};
 use collective_db::Documents;
 use collective_protocols::epoch::{AcceptorState, Ballot, EpochMessage};
 use collective_protocols::facts::{Facts, PeerRecord};
@@ -404,7 +404,12 @@ fn a_member_with_an_old_disk_is_reported_by_the_others_and_can_be_invited_while_
     assert_eq!(member.core.view().standing(), Standing::Seated);
     let says = |has_old_disk| Facts { has_old_disk, incarnation: 5, ..Facts::default() };
     let invite = |member: &mut Driver| {
-        let terms = Request::Invite { name: "m3".parse().expect("a name"), role: Role::Voter, ttl_ms: 1_000, uses: 1 };
+        let terms = Request::Invite(call::Invite {
+            name: "m3".parse().expect("a name"),
+            role: Role::Voter,
+            ttl_ms: 1_000,
+            uses: 1,
+        });
         let (id, requester) = (RequestId(1), None);
         member.handle(Event::Request { id, request: terms, requester, within_ms: 1_000, entropy: Box::new([1; 40]) });
         member.stored.iter().any(|record| matches!(record, Record::Invite(_)))

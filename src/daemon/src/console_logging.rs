@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, Request, Response};
+use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, Request, Response, call, internal};
 use collective_types::name::NodeName;
 use futures_util::FutureExt as _;
 use tokio::sync::mpsc;
@@ -48,7 +48,7 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monito
 impl Recorder {
     /// Opens the consoles that should be open, and closes the others. Returns `None` if the daemon ends.
     async fn update(&mut self) -> Option<()> {
-        let request = Request::ListNodes { nodes: Some(RECORDED.to_owned()), stale: false };
+        let request = Request::ListNodes(call::ListNodes { nodes: Some(RECORDED.to_owned()), stale: false });
         let Response::Nodes(recorded) = ask(&self.requests, request, ANSWER_WITHIN).await? else { return Some(()) };
         let recorded: BTreeSet<_> = recorded.nodes.into_iter().collect();
         self.remove_ended(&recorded);
@@ -88,7 +88,7 @@ impl Recorder {
             return Some(());
         }
         let nodes = self.paused.iter().cloned().collect();
-        let request = Request::Monitor { action: CONSOLE_ACTION.to_owned(), nodes, is_off: false };
+        let request = Request::from(internal::Monitor { action: CONSOLE_ACTION.to_owned(), nodes, is_off: false });
         if let Response::Ran(ran) = ask(&self.requests, request, INTERVAL).await? {
             for result in ran.results.iter().filter(|result| result.error.is_none()) {
                 self.paused.remove(&result.node);

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use collective_api::{
-    ErrorCode, FileFormat, Import, Refusal, Request, Response, Show, Status, Target, TokenText, Wait,
+    ErrorCode, FileFormat, Import, Refusal, Request, Response, Show, Status, Target, TokenText, Wait, call,
 };
 use collective_client::Client;
 use collective_client::transport::ADMIN_SOCKET;
@@ -202,14 +202,14 @@ impl DemoMember {
     }
 
     async fn set(&self, node: &str, assignment: &str) -> Result<(), Refusal> {
-        let request = Request::SetAttributes {
+        let request = Request::SetAttributes(call::SetAttributes {
             target: Target::Nodes(node.into()),
             assignments: vec![assignment.into()],
             clear: Vec::new(),
             wait: Wait::Majority,
             dry_run: false,
             yes: false,
-        };
+        });
         self.ask(request).await.map(|_| ())
     }
 
@@ -232,7 +232,7 @@ impl DemoMember {
 
     /// Returns all nodes with their acting managers, as this member sees them.
     async fn managers(&self) -> Result<Vec<(NodeName, Option<MemberName>)>, Failure> {
-        match self.ask(Request::Managers { nodes: None, why: false }).await.map_err(words)? {
+        match self.ask(Request::Managers(call::Managers { nodes: None, why: false })).await.map_err(words)? {
             Response::Managers(managers) => {
                 Ok(managers.nodes.into_iter().map(|status| (status.node, status.manager)).collect())
             }
@@ -335,14 +335,15 @@ impl DemoCluster {
 }
 
 async fn join(inviter: &DemoMember, joiner: &DemoMember) -> Outcome {
-    let invite = Request::Invite { name: joiner.name.clone(), role: Role::Voter, ttl_ms: 3_600_000, uses: 1 };
+    let invite =
+        Request::Invite(call::Invite { name: joiner.name.clone(), role: Role::Voter, ttl_ms: 3_600_000, uses: 1 });
     let Response::Invited(invited) = inviter.ask(invite).await.map_err(words)? else {
         return Err("unexpected response to invite".into());
     };
     let token = TokenText(invited.token.0.clone());
     let server = Some(inviter.address.to_string());
     let wait_ms = u64::try_from(STEP_WITHIN.as_millis()).unwrap_or(u64::MAX);
-    match joiner.ask(Request::Join { server, token, replace: false, wait_ms }).await.map_err(words)? {
+    match joiner.ask(Request::Join(call::Join { server, token, replace: false, wait_ms })).await.map_err(words)? {
         Response::Done(done) => Ok(format!("a token of {} characters; {}", invited.token.0.len(), done.message)),
         _ => Err("unexpected response to join".into()),
     }

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use collective_api::{Request, Response, SYNC_ACTION};
+use collective_api::{Request, Response, SYNC_ACTION, call};
 use collective_nodes::noderange::fold;
 use collective_types::name::NodeName;
 use tokio::sync::mpsc;
@@ -38,12 +38,12 @@ async fn renew(requests: &mpsc::Sender<PendingRequest>, hour: u64) -> Option<()>
         return Some(());
     }
     let nodes = Some(fold(due.iter().map(NodeName::as_str)));
-    let request = Request::ProfileSettings { profile: None, version: None, nodes };
+    let request = Request::ProfileSettings(call::ProfileSettings { profile: None, version: None, nodes });
     let Response::ProfileSettings(found) = ask(requests, request, ANSWER_WITHIN).await? else { return Some(()) };
     // Only a trusted host key has a certificate.
     let certified: Vec<_> = found.nodes.iter().filter(|node| node.trusted_host_key.is_some()).collect();
     if !certified.is_empty() {
-        let run = Request::Run {
+        let run = Request::Run(call::Run {
             nodes: fold(certified.iter().map(|node| node.node.as_str())),
             action: SYNC_ACTION.to_owned(),
             arguments: vec!["certificate".to_owned()],
@@ -51,7 +51,7 @@ async fn renew(requests: &mpsc::Sender<PendingRequest>, hour: u64) -> Option<()>
             // The owner of a reservation needs a valid certificate, too.
             anyway: true,
             part_of: None,
-        };
+        });
         ask(requests, run, CHECK_EVERY).await?;
     }
     Some(())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Import, Refusal, Request, WARNING_PREFIX};
+use collective_api::{ErrorCode, Import, Refusal, Request, WARNING_PREFIX, internal};
 use collective_inventory::{Inventory, InventoryError, InventoryProblem, Rename, Replace};
 use collective_nodes::attributes::Owner;
 use collective_nodes::secrets::passwords::{self, Salt};
@@ -50,7 +50,7 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     hash_passwords(&mut inventory, &hash_of, &|| random(machine), ROUNDS_MAX).map_err(|error| {
         Refusal::new(ErrorCode::Internal, error.to_string(), "nothing was changed; use another name or expression")
     })?;
-    Ok(Request::ImportParsed { inventory: Box::new(inventory), dry_run: import.dry_run })
+    Ok(Request::from(internal::ImportParsed { inventory: Box::new(inventory), dry_run: import.dry_run }))
 }
 
 /// Replaces passwords by their hashes if nobody has to read them again. `stored` returns the hash that a node or group

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{CONSOLE_ACTION, MachineStatus, Request, Response, SERVICE_STATE};
+use collective_api::{CONSOLE_ACTION, MachineStatus, Request, Response, SERVICE_STATE, call, internal};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
@@ -146,8 +146,12 @@ async fn poll_nodes(
     nodes: Vec<NodeName>,
 ) {
     let began = Instant::now();
-    ask(&requests, Request::Monitor { action: action.clone(), nodes: nodes.clone(), is_off: false }, POLL_TIMEOUT)
-        .await;
+    ask(
+        &requests,
+        Request::from(internal::Monitor { action: action.clone(), nodes: nodes.clone(), is_off: false }),
+        POLL_TIMEOUT,
+    )
+    .await;
     for node in &nodes {
         monitors.change(&action, node, |watched| {
             watched.is_asked = false;
@@ -166,7 +170,7 @@ async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> O
     let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else { return Some(plan) };
     let for_all = found.actions.into_iter().filter_map(|action| Some((action.action, action.monitor_ms?)));
     let for_all: BTreeMap<_, _> = for_all.collect();
-    let each = Request::Machines { nodes: None, each: true };
+    let each = Request::Machines(call::Machines { nodes: None, each: true });
     let Response::Machines(found) = ask(requests, each, ANSWER_WITHIN).await? else { return Some(plan) };
     if for_all.is_empty() && found.nodes.is_empty() {
         return Some(plan);
@@ -191,14 +195,19 @@ async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> O
         }
     }
     for (action, nodes) in unwatched {
-        ask(requests, Request::Monitor { action: action.to_owned(), nodes, is_off: true }, ANSWER_WITHIN).await?;
+        ask(
+            requests,
+            Request::from(internal::Monitor { action: action.to_owned(), nodes, is_off: true }),
+            ANSWER_WITHIN,
+        )
+        .await?;
     }
     Some(plan)
 }
 
 /// Returns the nodes that only carry a service; `None` if the daemon ends.
 async fn not_machines(requests: &mpsc::Sender<PendingRequest>) -> Option<Vec<NodeName>> {
-    let request = Request::Expand { expression: format!("@{EVERYTHING}"), stale: true };
+    let request = Request::Expand(call::Expand { expression: format!("@{EVERYTHING}"), stale: true });
     match ask(requests, request, ANSWER_WITHIN).await? {
         Response::Nodes(found) => Some(found.not_machines),
         _ => Some(Vec::new()),
@@ -224,7 +233,7 @@ pub(super) async fn own_nodes(requests: &mpsc::Sender<PendingRequest>, nodes: Op
     let Response::Status(status) = ask(requests, Request::Status, ANSWER_WITHIN).await? else {
         return Some(Vec::new());
     };
-    let request = Request::Managers { nodes: nodes.map(str::to_owned), why: false };
+    let request = Request::Managers(call::Managers { nodes: nodes.map(str::to_owned), why: false });
     let Response::Managers(found) = ask(requests, request, ANSWER_WITHIN).await? else { return Some(Vec::new()) };
     let is_own = |manager: Option<&MemberName>| manager.is_some() && manager == status.me.as_ref();
     Some(found.nodes.into_iter().filter(|node| is_own(node.manager.as_ref())).map(|node| node.node).collect())

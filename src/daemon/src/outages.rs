@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{AuditRecord, ChangeLine, Outcome, Overview, Request, Response, Standing, Status};
+use collective_api::{AuditRecord, ChangeLine, Outcome, Overview, Request, Response, Standing, Status, internal};
 use collective_nodes::noderange;
 use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
@@ -29,7 +29,8 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, audit: Arc<AuditBuff
             if let Response::Status(status) = response {
                 let mut overview = None;
                 if tracker.needs_overview(&status)
-                    && let Some(Response::Overview(found)) = ask(&requests, Request::Overview, ANSWER_WITHIN).await
+                    && let Some(Response::Overview(found)) =
+                        ask(&requests, Request::from(internal::Overview), ANSWER_WITHIN).await
                 {
                     overview = Some(found);
                 }

@@ -1,6 +1,6 @@
 //! Hashes the write-only passwords (`crypted.*`) in a request before it reaches the core.
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_nodes::schema;
 use collective_nodes::secrets::passwords;
 use collective_planner::stored_values::Stored;
@@ -25,12 +25,13 @@ pub(super) fn are_clear_in(request: &Request) -> bool {
 /// Replaces the passwords by hashes. If all nodes have a hash of the same password already, that one is kept, so that a
 /// repeated command changes nothing.
 pub(super) fn hash_in(mut request: Request, stored: &Stored, machine: &dyn Machine) -> anyhow::Result<Request> {
-    let target =
-        if let Request::SetAttributes { target, .. } | Request::SetAttributesIf { target, .. } = request.previewed() {
-            Some(target.clone())
-        } else {
-            None
-        };
+    let target = if let Request::SetAttributes(call::SetAttributes { target, .. })
+    | Request::SetAttributesIf(call::SetAttributesIf { target, .. }) = request.previewed()
+    {
+        Some(target.clone())
+    } else {
+        None
+    };
     for assignment in request.assignments_mut() {
         let Some((name, value)) = clear_password(assignment) else { continue };
         let kept = target.as_ref().and_then(|target| stored.common_hash(target, schema::canonical(name)));

@@ -8,7 +8,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use collective_api::{Request, Response, Votes};
+use collective_api::{Request, Response, Votes, call};
 use collective_core::core::Core;
 use collective_core::life_cycle::Stage;
 use collective_types::count::count;
@@ -156,7 +156,10 @@ impl Reported {
 /// Keeps the status up to date until the daemon ends.
 pub(super) async fn update_status_loop(service: Arc<Service>, requests: mpsc::Sender<PendingRequest>) {
     loop {
-        let Some(response) = ask(&requests, Request::Quorum { without: None }, POLL_INTERVAL).await else { return };
+        let Some(response) = ask(&requests, Request::Quorum(call::Quorum { without: None }), POLL_INTERVAL).await
+        else {
+            return;
+        };
         if let Response::Quorum(report) = response {
             let failure_tolerance = report.tolerance.map_or(0, |tolerance| tolerance.servers);
             service.change(|reported| reported.votes = Some(Votes { failure_tolerance, ..report.quorum }));

@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use collective_api::{ApiToken, Grantee, Request, Response, TOKEN_USER_PREFIX};
+use collective_api::{ApiToken, Grantee, Request, Response, TOKEN_USER_PREFIX, call, internal};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
 use serde::{Deserialize, Serialize};
@@ -123,7 +123,7 @@ impl Watcher {
     }
 
     async fn groups_with_rights(&self) -> Option<BTreeSet<String>> {
-        let request = Request::Rights { person: None, right: None, nodes: None };
+        let request = Request::Rights(call::Rights { person: None, right: None, nodes: None });
         let Response::Rights(found) = ask(&self.requests, request, ANSWER_WITHIN).await? else { return None };
         let groups = found.rights.into_iter().filter_map(|right| match right.to {
             Grantee::Group(name) => Some(name),
@@ -135,7 +135,7 @@ impl Watcher {
     /// Returns whether the collective has stored the new state of an account.
     async fn report(&self, token: &ApiToken, account: &KnownAccount) -> bool {
         let (name, expires_ms) = (token.name.clone(), token.expires_ms);
-        let request = Request::UpdateTokenOwner { name, expires_ms, owner: account.state.clone() };
+        let request = Request::from(internal::UpdateTokenOwner { name, expires_ms, owner: account.state.clone() });
         let is_stored = matches!(ask(&self.requests, request, ANSWER_WITHIN).await, Some(Response::Done(_)));
         if is_stored {
             tracing::info!(token = token.name, owner = token.owner, state = ?account.state, "account changed");

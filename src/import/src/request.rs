@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{FileFormat, Reading};
 
-/// An inventory to import.
+/// Imports an inventory. Needs quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct Import {

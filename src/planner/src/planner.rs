@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use collective_api::internal::Internal;
 use collective_api::text::undo_note;
 use collective_api::{
-    DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy,
+    DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy, call, internal,
 };
 use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Entity, LogicalTime, Put, Requester, Values, WriteOptions};
@@ -141,7 +142,7 @@ impl Planner {
         if request.lock() == Some(Lock::Nodes) && !self.values.is_migrated() {
             return self.write_first(self.values.migration_step(), Subject::Request(request));
         }
-        if let Request::EndSite { site, is_gone, dry_run } = &request {
+        if let Request::EndSite(call::EndSite { site, is_gone, dry_run }) = &request {
             return self.plan_site_end(site, *is_gone, *dry_run);
         }
         if matches!(request, Request::AddSite { .. } | Request::ChangeSite { .. }) {
@@ -159,7 +160,7 @@ impl Planner {
         if self.lacks_locks_of(&owners) {
             return Ok(Plan::Queue(owners, Subject::Request(request)));
         }
-        if let Request::ImportParsed { inventory, .. } = &request {
+        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = &request {
             self.memory.spend(footprint::of_inventory(inventory))?;
         }
         self.plan_write(request.clone(), Some(request))
@@ -171,10 +172,10 @@ impl Planner {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
             return self.plan_first_key(request);
         }
-        let is_import = matches!(request, Request::ImportParsed { .. });
+        let is_import = matches!(request, Request::Internal(Internal::ImportParsed(_)));
         let changes_entities = request.lock() == Some(Lock::Nodes);
         let mut may_remove = changes_entities;
-        if let Request::ImportParsed { inventory, .. } = &request {
+        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = &request {
             // Only pruning removes anything, and an inventory is too large to copy in vain.
             may_remove &= inventory.pruning.is_some();
             if may_remove {
@@ -183,7 +184,9 @@ impl Planner {
         }
         let may_remove = may_remove.then(|| request.clone());
         let planned = match request {
-            Request::ImportParsed { inventory, dry_run } if inventory.is_file() => {
+            Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, dry_run }))
+                if inventory.is_file() =>
+            {
                 self.plan_file(*inventory, dry_run).map(|(plan, report)| (plan, Some(Box::new(report))))
             }
             request => self.plan_and_review(request).map(|plan| (plan, None)),
@@ -249,9 +252,8 @@ impl Planner {
     /// Plans what a request would write, and checks that against the limits and the user's rights.
     pub(crate) fn plan_and_review(&self, request: Request) -> Result<PlannedWrite, Refusal> {
         // Whatever an earlier release could store can be restored.
-        let is_restore =
-            matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
-        let is_typed = !matches!(request, Request::ImportParsed { .. }) && !self.is_undo();
+        let is_restore = matches!(&request, Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) if inventory.replace != Replace::Nothing);
+        let is_typed = !matches!(request, Request::Internal(Internal::ImportParsed(_))) && !self.is_undo();
         let mut plan = self.plan(request)?;
         self.check_and_review(&mut plan, is_restore, is_typed)?;
         Ok(plan)
@@ -326,7 +328,7 @@ impl Planner {
     /// Resolves the noderange of a request that writes no values.
     fn resolve(&self, request: &Request) -> Result<Resolved, Refusal> {
         Ok(match request {
-            Request::Run { nodes, .. } | Request::Changing { nodes: Some(nodes) } => {
+            Request::Run(call::Run { nodes, .. }) | Request::Changing(call::Changing { nodes: Some(nodes) }) => {
                 let qualify = |refusal| self.sites.qualify_unknown(&self.roster, &self.values, nodes, refusal);
                 let mut selected = self.select_nodes(nodes).map_err(qualify)?.nodes;
                 if matches!(request, Request::Run { .. }) {
@@ -334,11 +336,12 @@ impl Planner {
                 }
                 Resolved::Nodes(selected)
             }
-            Request::Log { nodes: Some(nodes), .. } => {
+            Request::Log(call::Log { nodes: Some(nodes), .. }) => {
                 let (names, unknown) = self.names_in_log(nodes)?;
                 Resolved::Names(names, unknown)
             }
-            Request::Members { expression: Some(members) } | Request::Quorum { without: Some(members) } => {
+            Request::Members(call::Members { expression: Some(members) })
+            | Request::Quorum(call::Quorum { without: Some(members) }) => {
                 Resolved::Members(members_of(&self.roster, members)?)
             }
             _ => Resolved::Nothing,
@@ -463,7 +466,7 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(Strin
 
 /// Returns whether a request writes secrets.
 fn sets_secrets(request: &Request) -> bool {
-    if let Request::ImportParsed { inventory, .. } = request {
+    if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = request {
         return inventory.assignments.values().flatten().any(|(attribute, _)| schema::is_sealed(attribute.as_str()));
     }
     request.assignments().iter().any(|text| sets_secret(text))

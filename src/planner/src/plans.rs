@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use collective_api::change_line::{self, ChangeLine};
-use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait, refuse_mistyped_exclusion};
+use collective_api::internal::Internal;
+use collective_api::{
+    ErrorCode, Refusal, Request, Response, StateChange, Target, Wait, call, internal, refuse_mistyped_exclusion,
+};
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::plan::Draft;
@@ -87,7 +90,7 @@ pub(crate) enum ValueSource {
 impl Planner {
     /// Plans what a request would write.
     pub(crate) fn plan(&self, request: Request) -> Result<PlannedWrite, Refusal> {
-        if let Request::ImportParsed { inventory, dry_run } = request {
+        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, dry_run })) = request {
             return self.plan_import(*inventory, dry_run);
         }
         let dry_run = request.is_dry_run();
@@ -207,56 +210,74 @@ impl Planner {
     /// Computes the values that a request sets.
     fn plan_values(&self, request: &Request, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         match request {
-            Request::SetAttributes { target, assignments, clear, wait, yes, .. }
-            | Request::SetAttributesIf { target, assignments, clear, wait, yes, .. } => {
+            Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait, yes, .. })
+            | Request::SetAttributesIf(call::SetAttributesIf { target, assignments, clear, wait, yes, .. }) => {
                 let mut plan = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, dry_run))?;
-                if let Request::SetAttributesIf { conditions, .. } = request {
+                if let Request::SetAttributesIf(call::SetAttributesIf { conditions, .. }) = request {
                     plan.notes.extend(self.check_conditions(target, conditions)?);
                 }
                 Ok(PlannedWrite { wait: *wait, ..plan })
             }
-            Request::RemoveNodes { nodes, yes, .. } => {
+            Request::RemoveNodes(call::RemoveNodes { nodes, yes, .. }) => {
                 self.plan_remove_nodes(nodes, RequestOptions::new(*yes, dry_run))
             }
-            Request::RemoveGroups { groups, .. } => self.plan_remove_groups(groups, RequestOptions::new(true, dry_run)),
-            Request::Move { nodes, to, .. } => self.plan_move(nodes, to, RequestOptions::new(true, dry_run)),
-            Request::RestoreSettings { settings, .. } => self.plan_restore_settings(settings, dry_run),
-            Request::RestoreRevisions { settings, records, .. } => {
+            Request::RemoveGroups(call::RemoveGroups { groups, .. }) => {
+                self.plan_remove_groups(groups, RequestOptions::new(true, dry_run))
+            }
+            Request::Move(call::Move { nodes, to, .. }) => {
+                self.plan_move(nodes, to, RequestOptions::new(true, dry_run))
+            }
+            Request::RestoreSettings(call::RestoreSettings { settings, .. }) => {
+                self.plan_restore_settings(settings, dry_run)
+            }
+            Request::RestoreRevisions(call::RestoreRevisions { settings, records, .. }) => {
                 self.plan_restore_revisions(settings, records, dry_run)
             }
             Request::FinishAuditRestore => Ok(self.plan_audit_restore()),
-            Request::SetRetention { history_days, audit_log_days, audit_log_mib } => {
+            Request::SetRetention(call::SetRetention { history_days, audit_log_days, audit_log_mib }) => {
                 self.plan_retention(*history_days, *audit_log_days, *audit_log_mib)
             }
-            Request::Adopt { machines, replace, .. } => self.plan_adoption(machines, *replace, dry_run),
+            Request::Adopt(call::Adopt { machines, replace, .. }) => self.plan_adoption(machines, *replace, dry_run),
             Request::DefineNodes { nodes, assignments } => self.plan_define(nodes, assignments, true),
-            Request::DefineGroups { groups, assignments } => self.plan_define(groups, assignments, false),
-            Request::RenameNode { node, to } => self.plan_rename(node, to),
-            Request::RenameGroup { group, to } => self.plan_rename_group(group, to),
-            Request::ShareAction { action, definition, .. } => self.plan_share(action, definition.as_ref()),
-            Request::ShareHook { hook, script } => self.plan_share_hook(hook, script.as_ref()),
-            Request::Grant { to, rights, nodes } => self.plan_grant(to, rights, nodes.as_deref()),
-            Request::Revoke { from, rights, nodes } => self.plan_revoke(from, rights, nodes.as_deref()),
-            Request::Reserve { nodes, for_ms, reason } => self.plan_reserve(nodes, self.signature(), *for_ms, reason),
-            Request::Release { nodes, anyway } => self.plan_release(nodes, &self.signature(), *anyway),
-            Request::Drain { member, drain, now } => self.plan_drain(member, *drain, *now),
-            Request::Voters { ideal, replace_after_ms } => Ok(self.plan_voters(*ideal, *replace_after_ms)),
-            Request::Claim { node, assignments } => self.plan_claim(node, assignments),
-            Request::CreateToken { name, rights, nodes, ttl_ms } => {
+            Request::DefineGroups(call::DefineGroups { groups, assignments }) => {
+                self.plan_define(groups, assignments, false)
+            }
+            Request::RenameNode(call::RenameNode { node, to }) => self.plan_rename(node, to),
+            Request::RenameGroup(call::RenameGroup { group, to }) => self.plan_rename_group(group, to),
+            Request::ShareAction(call::ShareAction { action, definition, .. }) => {
+                self.plan_share(action, definition.as_ref())
+            }
+            Request::ShareHook(call::ShareHook { hook, script }) => self.plan_share_hook(hook, script.as_ref()),
+            Request::Grant(call::Grant { to, rights, nodes }) => self.plan_grant(to, rights, nodes.as_deref()),
+            Request::Revoke(call::Revoke { from, rights, nodes }) => self.plan_revoke(from, rights, nodes.as_deref()),
+            Request::Reserve(call::Reserve { nodes, for_ms, reason }) => {
+                self.plan_reserve(nodes, self.signature(), *for_ms, reason)
+            }
+            Request::Release(call::Release { nodes, anyway }) => self.plan_release(nodes, &self.signature(), *anyway),
+            Request::Drain(call::Drain { member, drain, now }) => self.plan_drain(member, *drain, *now),
+            Request::Voters(call::Voters { ideal, replace_after_ms }) => {
+                Ok(self.plan_voters(*ideal, *replace_after_ms))
+            }
+            Request::Claim(call::Claim { node, assignments }) => self.plan_claim(node, assignments),
+            Request::CreateToken(call::CreateToken { name, rights, nodes, ttl_ms }) => {
                 self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
             }
-            Request::RecordAuthority { node, public_key } => self.plan_authority_record(node, public_key),
-            Request::RevokeToken { name } => self.plan_token_revocation(name),
-            Request::UpdateTokenOwner { name, expires_ms, owner } => {
+            Request::RecordAuthority(call::RecordAuthority { node, public_key }) => {
+                self.plan_authority_record(node, public_key)
+            }
+            Request::RevokeToken(call::RevokeToken { name }) => self.plan_token_revocation(name),
+            Request::Internal(Internal::UpdateTokenOwner(internal::UpdateTokenOwner { name, expires_ms, owner })) => {
                 Ok(self.plan_token_owner(name, *expires_ms, owner))
             }
-            Request::LeaseAddress { hwaddr, address, declined } => self.plan_lease(*hwaddr, *address, *declined),
+            Request::LeaseAddress(call::LeaseAddress { hwaddr, address, declined }) => {
+                self.plan_lease(*hwaddr, *address, *declined)
+            }
             Request::AddProfile { .. }
             | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }
             | Request::RemoveProfile { .. }
             | Request::TrustHostKeys { .. }
-            | Request::ArmForJob { .. }
+            | Request::Internal(Internal::ArmForJob(_))
             | Request::RollBackProfile { .. }
             | Request::ReleaseProfile { .. }
             | Request::AddOverlayToAllVersions { .. }

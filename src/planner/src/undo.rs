@@ -11,7 +11,7 @@ pub mod whole_command;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
+use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait, call};
 use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, ChangeId, Entity, Precondition, Values, Writing};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, PRESENT, Source};
@@ -232,8 +232,8 @@ impl Undo<'_> {
             plan.message = format!("{name} was defined by this change; undoing it would remove {name}");
             let removed = name.to_owned();
             plan.requests.push(match entity {
-                Entity::Group(_) => Request::RemoveGroups { groups: removed, dry_run: false },
-                _ => Request::RemoveNodes { nodes: removed, dry_run: false, yes: false },
+                Entity::Group(_) => Request::RemoveGroups(call::RemoveGroups { groups: removed, dry_run: false }),
+                _ => Request::RemoveNodes(call::RemoveNodes { nodes: removed, dry_run: false, yes: false }),
             });
             return Ok(plan);
         }
@@ -270,7 +270,7 @@ impl Undo<'_> {
         plan.message = message(name, is_there, &assignments, &clear);
         plan.requests.push(match target.clone() {
             target if is_there => set(target, assignments, clear),
-            Target::Group(_) => Request::DefineGroups { groups: name.to_owned(), assignments },
+            Target::Group(_) => Request::DefineGroups(call::DefineGroups { groups: name.to_owned(), assignments }),
             Target::Nodes(nodes) => Request::DefineNodes { nodes, assignments },
         });
         plan.requests.extend(lists);
@@ -445,14 +445,21 @@ fn is_by_member(writing: &Writing) -> bool {
 /// Returns the request that gives a node or group the name of another one of its kind.
 fn rename(renamed: Entity, to: Entity) -> Option<Request> {
     match (renamed, to) {
-        (Entity::Node(node), Entity::Node(to)) => Some(Request::RenameNode { node, to }),
-        (Entity::Group(group), Entity::Group(to)) => Some(Request::RenameGroup { group, to }),
+        (Entity::Node(node), Entity::Node(to)) => Some(Request::RenameNode(call::RenameNode { node, to })),
+        (Entity::Group(group), Entity::Group(to)) => Some(Request::RenameGroup(call::RenameGroup { group, to })),
         _ => None,
     }
 }
 
 fn set(target: Target, assignments: Vec<String>, clear: Vec<String>) -> Request {
-    Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true }
+    Request::SetAttributes(call::SetAttributes {
+        target,
+        assignments,
+        clear,
+        wait: Wait::Majority,
+        dry_run: false,
+        yes: true,
+    })
 }
 
 /// Describes what would be done to a node or group.

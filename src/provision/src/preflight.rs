@@ -79,13 +79,13 @@ impl Preflight {
     /// Returns what to check before a request or its preview; none if it does not change what nodes boot.
     pub fn for_request(request: &Request) -> Option<Self> {
         match request.previewed() {
-            Request::Deploy { nodes, profile, anyway, .. } => Some(Self::Deployment {
+            Request::Deploy(call::Deploy { nodes, profile, anyway, .. }) => Some(Self::Deployment {
                 nodes: nodes.clone(),
                 profile: profile.clone(),
                 boot: BootMethod::Later,
                 anyway: *anyway,
             }),
-            Request::SubmitJob { job, .. } => {
+            Request::SubmitJob(call::SubmitJob { job, .. }) => {
                 let deployment = job.deploy.as_ref()?;
                 let profile = deployment.profile.clone();
                 Some(Self::Deployment {
@@ -98,10 +98,13 @@ impl Preflight {
             Request::RollBackProfile { .. } | Request::ReleaseProfile { .. } if !request.is_dry_run() => {
                 Some(Self::Switch(Box::new(request.clone())))
             }
-            Request::AddProfile { profile } | Request::AddProfileForDeployment { profile } => {
+            Request::AddProfile(call::AddProfile { profile })
+            | Request::AddProfileForDeployment(call::AddProfileForDeployment { profile }) => {
                 Some(Self::Version(profile.clone()))
             }
-            Request::AddOverlayToAllVersions { profile } => Some(Self::OverlayForAll(profile.clone())),
+            Request::AddOverlayToAllVersions(call::AddOverlayToAllVersions { profile }) => {
+                Some(Self::OverlayForAll(profile.clone()))
+            }
             _ => None,
         }
     }

@@ -12,7 +12,7 @@ use collective_api::operation::DeployMode;
 use collective_api::{
     AttributeValue, Attributes, BOOT_SCRIPT, BootSettings, BootVersion, Done, EntityAttributes, ErrorCode, IMAGE_FILE,
     NodeSettings, Nodes, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, ProfileFile, ProfileKind, ProfileSettings,
-    ProfileVersion, Profiles, Refusal, Request, Response, VersionRole, stored_name,
+    ProfileVersion, Profiles, Refusal, Request, Response, VersionRole, call, stored_name,
 };
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay};
@@ -168,10 +168,10 @@ impl Session for Bench {
     fn send(&mut self, request: Request) -> Result<Response, Refusal> {
         let member = "mgt1".parse().expect("a name");
         Ok(match request {
-            Request::Expand { expression, .. } if expression == UNKNOWN_GROUP => {
+            Request::Expand(call::Expand { expression, .. }) if expression == UNKNOWN_GROUP => {
                 Refusal::new(ErrorCode::NotFound, "no such group", "").into()
             }
-            Request::Expand { expression, .. } => Response::Nodes(Nodes {
+            Request::Expand(call::Expand { expression, .. }) => Response::Nodes(Nodes {
                 nodes: self.select(&expression).into_iter().map(|found| found.node).collect(),
                 ..Nodes::default()
             }),
@@ -181,18 +181,24 @@ impl Session for Bench {
                 servers: [(member, vec![SocketAddr::from(([127, 0, 0, 1], 0))])].into(),
                 ..Profiles::default()
             }),
-            Request::ProfileSettings { version: version @ Some(_), .. } if version == self.combination => {
+            Request::ProfileSettings(call::ProfileSettings { version: version @ Some(_), .. })
+                if version == self.combination =>
+            {
                 Refusal::new(ErrorCode::NotFound, "no such version", "").into()
             }
-            Request::ProfileSettings { version: Some(version), .. } if self.earlier.contains_key(&version) => {
+            Request::ProfileSettings(call::ProfileSettings { version: Some(version), .. })
+                if self.earlier.contains_key(&version) =>
+            {
                 let profile = self.earlier.get(&version).cloned();
                 Response::ProfileSettings(ProfileSettings { profile, ..ProfileSettings::default() })
             }
-            Request::ProfileSettings { profile, nodes, .. } => Response::ProfileSettings(ProfileSettings {
-                profile: profile.map(|name| self.profile(name)).transpose()?,
-                nodes: self.select(&nodes.unwrap_or_default()),
-                ..ProfileSettings::default()
-            }),
+            Request::ProfileSettings(call::ProfileSettings { profile, nodes, .. }) => {
+                Response::ProfileSettings(ProfileSettings {
+                    profile: profile.map(|name| self.profile(name)).transpose()?,
+                    nodes: self.select(&nodes.unwrap_or_default()),
+                    ..ProfileSettings::default()
+                })
+            }
             Request::BootVersion => Response::BootVersion(BootVersion {
                 schema: Default::default(),
                 member,
@@ -202,7 +208,7 @@ impl Session for Bench {
             Request::Attributes { names, .. } => attributes_response(&self.nodes, &names),
             Request::GroupAttributes { .. } => Response::Attributes(Attributes::default()),
             Request::Reveal { .. } if self.denies_secrets => Refusal::new(ErrorCode::Permission, "denied", "").into(),
-            Request::Reveal { names, .. } => {
+            Request::Reveal(call::Reveal { names, .. }) => {
                 attributes_response(&[("everything".into(), [(OVERLAY_KEY.into(), KEY.into())].into())].into(), &names)
             }
             Request::Preview { .. } => {

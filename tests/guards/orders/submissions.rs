@@ -1,5 +1,6 @@
 //! What the submission of a job refuses, which steps it chooses, and what its preview warns of.
 
+use collective_api::call;
 use collective_db::internal_keys::{DEPLOYMENT, ERASE_CONSENT};
 use collective_types::roster::testing::site;
 
@@ -17,7 +18,7 @@ fn job(operation: &str, mut options: Value) -> Value {
 /// Returns the preview of a job as text, with its steps and warnings.
 fn preview(bench: &mut Bench, job: Value, built_in: &[&str]) -> String {
     let question = Box::new(described(job, built_in));
-    json!(bench.send(ADMIN, Request::Preview { question }).expect("the job is valid")).to_string()
+    json!(bench.send(ADMIN, Request::Preview(call::Preview { question })).expect("the job is valid")).to_string()
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What `deploy --revisions` shows, and which revision a sync sends.
 
 use collective_api::answers::ProfileVersions;
+use collective_api::call;
 
 use super::transcript::play;
 use super::*;
@@ -109,7 +110,9 @@ fn a_version_keeps_the_date_on_which_it_was_first_stored() {
 
 /// Returns when each version of `compute` was stored, the newest first.
 fn dates(bench: &mut Bench) -> Vec<u64> {
-    let found = bench.send(ADMIN, Request::ProfileVersions { job: None }).and_then(ProfileVersions::try_from);
+    let found = bench
+        .send(ADMIN, Request::ProfileVersions(call::ProfileVersions { job: None }))
+        .and_then(ProfileVersions::try_from);
     let versions = found.expect("versions").versions.into_iter().filter(|it| it.name == "compute");
     versions.map(|it| it.stored_ms.expect("a date")).collect()
 }

@@ -5,9 +5,9 @@
 //! unless it is followed by an expectation: `=>` its whole output or error code, `~` a part of it, or `!~` a text that
 //! it lacks. An empty output is written as `none`.
 
-use collective_api::OsProfile;
 use collective_api::answers::ProfileVersions;
 use collective_api::revision::{JobWrite, VersionStatus};
+use collective_api::{OsProfile, call, internal};
 use collective_planner::jobs::record::JobName;
 
 use super::*;
@@ -77,7 +77,9 @@ impl Player {
             ["stage", name, version] => return self.step(&publication(STAGE, name, version)),
             ["upload", name, version] => return self.step(&publication("stage-profile", name, version)),
             ["to-all", name, version] => return self.step(&publication(TO_ALL, name, version)),
-            ["os-release", name] => return self.send(ADMIN, Request::ReleaseProfile { profile: name.to_owned() }),
+            ["os-release", name] => {
+                return self.send(ADMIN, Request::ReleaseProfile(call::ReleaseProfile { profile: name.to_owned() }));
+            }
             ["rollback", ref words @ ..] => return self.send(ADMIN, rollback(words)),
             ["hint", "of", ref step @ ..] => return Ok(self.step(&step.join(" ")).expect_err("it is refused").hint),
             ["lose-version", version] => {
@@ -104,7 +106,10 @@ impl Player {
             }
             ["sync", name] => {
                 let revision = self.bench.revision(name, "sync");
-                return self.send(ADMIN, Request::RecordSync { node: node(name), revision, omitted: String::new() });
+                return self.send(
+                    ADMIN,
+                    Request::RecordSync(call::RecordSync { node: node(name), revision, omitted: String::new() }),
+                );
             }
             ["restore", name] => self.restore(name),
 
@@ -122,7 +127,10 @@ impl Player {
             ["order", order] => return self.step(&format!("control-job {}", json!({"job": self.job, "order": order}))),
             ["continue", nodes] => {
                 let nodes = Some(nodes.to_owned());
-                return self.send(ADMIN, Request::RetryJobNodes { job: self.job.clone(), nodes, skip_step: true });
+                return self.send(
+                    ADMIN,
+                    Request::RetryJobNodes(call::RetryJobNodes { job: self.job.clone(), nodes, skip_step: true }),
+                );
             }
             ["arm", nodes] => return self.write_for_job(nodes, JobWrite::Arm),
             ["disarm", nodes] => return self.write_for_job(nodes, JobWrite::Disarm),
@@ -177,7 +185,7 @@ impl Player {
             }
             [query @ ("states" | "unreleased")] => {
                 let job = (query == "unreleased").then(|| self.job.clone());
-                let response = bench.send(ADMIN, Request::ProfileVersions { job }).ok()?;
+                let response = bench.send(ADMIN, Request::ProfileVersions(call::ProfileVersions { job })).ok()?;
                 let versions = ProfileVersions::try_from(response).ok()?.versions;
                 let mut lines = Vec::new();
                 for status in versions.into_iter().filter(|status| status.name == "compute") {
@@ -214,7 +222,10 @@ impl Player {
     }
 
     fn write_for_job(&mut self, nodes: &str, write: JobWrite) -> Result<String, Refusal> {
-        self.send(ADMIN, Request::ArmForJob { nodes: nodes.to_owned(), job: self.job.clone(), profile: None, write })
+        self.send(
+            ADMIN,
+            Request::from(internal::ArmForJob { nodes: nodes.to_owned(), job: self.job.clone(), profile: None, write }),
+        )
     }
 
     /// Defines a node with `compute` and `slurm`, as the undo of its removal.
@@ -274,12 +285,12 @@ impl Player {
 /// Returns the request for the words after `os rollback`. Without a name, it concerns `compute`.
 pub(super) fn rollback(words: &[&str]) -> Request {
     let mut names = words.iter().copied().filter(|word| !word.starts_with("--"));
-    Request::RollBackProfile {
+    Request::RollBackProfile(call::RollBackProfile {
         profile: names.next().unwrap_or("compute").to_owned(),
         version: names.next().map(version_of),
         system: words.contains(&"--system"),
         overlay: words.contains(&"--overlay"),
-    }
+    })
 }
 
 /// Returns the name of a version, given the numbers of its parts.

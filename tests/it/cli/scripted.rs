@@ -6,7 +6,7 @@ mod membership;
 mod simulations;
 
 use collective_api::{
-    Attributes, ErrorCode, MemberStatus, Members, Refusal, Request, Response, Standing, Status, Votes,
+    Attributes, ErrorCode, MemberStatus, Members, Refusal, Request, Response, Standing, Status, Votes, call,
 };
 use collective_daemon::admin::testing::ScriptedDaemon;
 use serde_json::{from_value, json};
@@ -67,7 +67,7 @@ fn healthy(count: usize) -> Status {
 fn describe(status: &Status, request: &Request) -> Option<Response> {
     match request {
         Request::Status => Some(Response::Status(Box::new(status.clone()))),
-        Request::Members { expression } => {
+        Request::Members(call::Members { expression }) => {
             let mut members = status.members.clone();
             members.retain(|member| expression.as_ref().is_none_or(|name| name == member.name.as_str()));
             if members.is_empty() {

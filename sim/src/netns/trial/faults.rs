@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_types::name::MemberName;
 use tokio::time::{Instant, sleep_until};
 
@@ -192,7 +192,7 @@ impl Faults {
             Fault::Leave(at) => drop(self.members.ask(at, &Request::Leave, DECIDED_WITHIN).await),
             Fault::Delete(at, via) => {
                 let member = MemberName::new(&name(at))?;
-                let delete = Request::Delete { member, force: true, dry_run: false };
+                let delete = Request::Delete(call::Delete { member, force: true, dry_run: false });
                 drop(self.members.ask(via, &delete, DECIDED_WITHIN).await);
             }
             Fault::Drain(at) => self.drain(at, true).await?,
@@ -233,7 +233,7 @@ impl Faults {
     }
 
     async fn drain(&self, at: usize, drain: bool) -> anyhow::Result<()> {
-        let request = Request::Drain { member: MemberName::new(&name(at))?, drain, now: false };
+        let request = Request::Drain(call::Drain { member: MemberName::new(&name(at))?, drain, now: false });
         drop(self.members.ask((at + 1) % self.members.count(), &request, DECIDED_WITHIN).await);
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response, Standing, Status};
+use collective_api::{ErrorCode, Request, Response, Standing, Status, call};
 use collective_client::{Client, ClientError};
 use collective_daemon::actions::now;
 use collective_types::name::MemberName;
@@ -155,13 +155,13 @@ impl Members {
     pub(super) async fn join(&self, at: usize, via: usize) -> Result<(), String> {
         let word = |answer: String| format!("{} cannot join through {}: {answer}", name(at), name(via));
         let member = MemberName::new(&name(at)).map_err(|error| error.to_string())?;
-        let invite = Request::Invite { name: member, role: Role::Voter, ttl_ms: 60_000, uses: 1 };
+        let invite = Request::Invite(call::Invite { name: member, role: Role::Voter, ttl_ms: 60_000, uses: 1 });
         let token = match self.ask(via, &invite, WITHIN).await.map_err(word)? {
             Response::Invited(invited) => invited.token,
             other => return Err(format!("no invitation but {other:?}")),
         };
         let wait_ms = JOINS_WITHIN.as_millis() as u64;
-        let join = Request::Join { server: Some(listen(via)), token, replace: true, wait_ms };
+        let join = Request::Join(call::Join { server: Some(listen(via)), token, replace: true, wait_ms });
         self.joins.fetch_add(1, Ordering::Relaxed);
         self.is_joining[at].store(true, Ordering::Relaxed);
         let joined = self.ask(at, &join, JOINS_WITHIN).await;
@@ -225,7 +225,7 @@ impl Members {
                 return Some(self.join(at, via).await.err().unwrap_or_else(|| format!("{} has just joined", name(at))));
             };
             if known.draining {
-                let undrain = Request::Drain { member: known.name.clone(), drain: false, now: false };
+                let undrain = Request::Drain(call::Drain { member: known.name.clone(), drain: false, now: false });
                 let _ = self.ask(via, &undrain, WITHIN).await;
                 return Some(format!("{} is being drained", name(at)));
             }

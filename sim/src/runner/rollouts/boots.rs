@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use collective_api::{BootClient, InstallerReport, Request, Response, TokenText};
+use collective_api::{BootClient, InstallerReport, Request, Response, TokenText, call};
 use collective_types::name::NodeName;
 
 use crate::machine::{DISK, Defect, Machine, State};
@@ -113,7 +113,11 @@ impl<P: Platform> Runner<P> {
         if !is_recorded {
             self.send_during(boot, &boot.start_request(&version)).await?;
         }
-        let report = Request::ReportInstallation { node: boot.node.clone(), ticket: boot.ticket(), report };
+        let report = Request::ReportInstallation(call::ReportInstallation {
+            node: boot.node.clone(),
+            ticket: boot.ticket(),
+            report,
+        });
         self.send_during(boot, &report).await?;
         self.during(boot, |machine| machine.reported_boot = boot.number)
     }
@@ -122,7 +126,7 @@ impl<P: Platform> Runner<P> {
     async fn load_from_network(&self, boot: &Boot) -> Option<(String, bool)> {
         loop {
             let member = self.draw_member(boot)?;
-            let request = Request::BootSettings { node: boot.node.clone(), ticket: None };
+            let request = Request::BootSettings(call::BootSettings { node: boot.node.clone(), ticket: None });
             if let Some(Response::BootSettings(settings)) = self.request(member, request, WITHIN).await {
                 match settings.profile.map(|profile| profile.version()) {
                     Some(version) if settings.stale => return Some((version, false)),
@@ -159,11 +163,11 @@ impl Boot {
     }
 
     pub(super) fn start_request(&self, version: &str) -> Request {
-        Request::StartBoot {
+        Request::StartBoot(call::StartBoot {
             node: self.node.clone(),
             client: BootClient { address: self.address, hwaddr: None },
             ticket: self.ticket(),
             version: Some(version.to_owned()),
-        }
+        })
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use collective_api::{
     ActionDescription, BOOT_SCRIPT, ErrorCode, JobAction, JobDeployment, JobNodeState, JobOrder, JobReport, JobSpec,
-    JobState, OsProfile, ProfileKind, Request, Response, Target,
+    JobState, OsProfile, ProfileKind, Request, Response, Target, call, internal,
 };
 use collective_types::name::NodeName;
 
@@ -210,7 +210,8 @@ impl<P: Platform> Operator<P> {
 
     /// Returns whether a member has passed the read barrier, and so has every acknowledged order.
     async fn has_caught_up(&self, member: usize) -> bool {
-        let has_passed = matches!(self.runner.request(member, Request::CatchUp, WITHIN).await, Some(Response::Done(_)));
+        let has_passed =
+            matches!(self.runner.request(member, internal::CatchUp.into(), WITHIN).await, Some(Response::Done(_)));
         // At a partitioned site, the barrier covers only the site's own writes.
         let state = self.runner.lock();
         has_passed && (!state.has_sites || state.is_seated(member))
@@ -247,7 +248,11 @@ impl<P: Platform> Operator<P> {
     }
 
     async fn newest_version(&mut self, name: &str) -> Option<String> {
-        let request = Request::ProfileSettings { profile: Some(name.to_owned()), version: None, nodes: None };
+        let request = Request::ProfileSettings(call::ProfileSettings {
+            profile: Some(name.to_owned()),
+            version: None,
+            nodes: None,
+        });
         let Response::ProfileSettings(found) = self.query(&request).await? else { return None };
         Some(found.profile?.version())
     }
@@ -292,7 +297,7 @@ impl<P: Platform> Operator<P> {
         let installer =
             OsProfile { name: self.installer_name(), kind: ProfileKind::Install, files: Default::default(), templates };
         for profile in [image, installer] {
-            self.order(&Request::AddProfile { profile }).await?;
+            self.order(&Request::AddProfile(call::AddProfile { profile })).await?;
         }
         self.change_accounts().await?;
         for (index, node) in self.nodes.clone().into_iter().enumerate() {
@@ -335,8 +340,11 @@ impl<P: Platform> Operator<P> {
             ledger.on_published(build, &self.image_name())
         });
         self.tell(&format!("publishes {} as {build:?}, staged: {is_staged}", profile.version()));
-        let request =
-            if is_staged { Request::AddProfileForDeployment { profile } } else { Request::AddProfile { profile } };
+        let request = if is_staged {
+            Request::AddProfileForDeployment(call::AddProfileForDeployment { profile })
+        } else {
+            Request::AddProfile(call::AddProfile { profile })
+        };
         // An import is refused if it would release an overlay that has failed, and an overlay beside a staged image.
         if let Response::Done(_) = self.order(&request).await? {
             self.newest = build;
@@ -380,7 +388,11 @@ impl<P: Platform> Operator<P> {
             }
         });
         let power = ActionDescription { call: JobAction::new("power", &[]), is_built_in: true, ..Default::default() };
-        let request = Request::SubmitDescribedJob { job: Box::new(spec), idempotency_key: None, actions: vec![power] };
+        let request = Request::from(internal::SubmitDescribedJob {
+            job: Box::new(spec),
+            idempotency_key: None,
+            actions: vec![power],
+        });
         let witnesses = self.witnesses_of_accounts().await?;
         let Response::Jobs(mut found) = self.order(&request).await? else { return None };
         self.ledger(|ledger| superseded.iter().for_each(|(node, job)| ledger.end_consent(node, Some(*job))));
@@ -430,9 +442,9 @@ impl<P: Platform> Operator<P> {
             self.ledger(|ledger| may_have_failed.for_each(|node| ledger.on_wanted_on(&node.node)));
         }
         let request = if order == JobOrder::Cancel && self.draw(2) == 0 {
-            Request::AbortJob { job: job.id.clone() }
+            Request::AbortJob(call::AbortJob { job: job.id.clone() })
         } else {
-            Request::ControlJob { job: job.id.clone(), order }
+            Request::ControlJob(call::ControlJob { job: job.id.clone(), order })
         };
         self.tell(&format!("orders {request:?}"));
         let response = self.order(&request).await?;
@@ -472,14 +484,14 @@ impl<P: Platform> Operator<P> {
         self.tell(&format!("powers {node} off"));
         self.ledger(|ledger| ledger.fencing = Some(node.clone()));
         // Without `anyway`, the simulator would replace the arguments by the time of the request.
-        let request = Request::Run {
+        let request = Request::Run(call::Run {
             nodes: node.to_string(),
             action: "power".to_owned(),
             arguments: vec!["off".to_owned()],
             number: None,
             anyway: true,
             part_of: None,
-        };
+        });
         let response = self.order(&request).await?;
         let Response::Ran(ran) = response else { return None };
         if ran.results.first()?.status? == 0 {
@@ -495,14 +507,14 @@ impl<P: Platform> Operator<P> {
     /// Replaces the machine of a node by one with another serial number.
     async fn replace(&mut self) -> Option<()> {
         let node = self.draw_node();
-        let request = Request::SetAttributes {
+        let request = Request::SetAttributes(call::SetAttributes {
             target: Target::Nodes(node.to_string()),
             assignments: vec![format!("id.serial={node}-{}", self.draws)],
             clear: Vec::new(),
             wait: Default::default(),
             yes: true,
             dry_run: false,
-        };
+        });
         let Response::Done(_) = self.order(&request).await? else { return None };
         self.tell(&format!("has replaced {node}"));
         self.ledger(|ledger| ledger.end_consent(&node, None));
@@ -515,7 +527,7 @@ impl<P: Platform> Operator<P> {
         self.ledger(|ledger| ledger.is_closed = true);
         self.end += 300 * SECOND;
         for job in self.jobs.clone() {
-            self.runner.ask_about_job(0, &Request::AbortJob { job: job.id.clone() }, self.end).await;
+            self.runner.ask_about_job(0, &Request::AbortJob(call::AbortJob { job: job.id.clone() }), self.end).await;
         }
         for job in self.jobs.clone() {
             while self.report(&job).await.is_some_and(|report| !report.is_at_rest()) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Target};
+use collective_api::{ErrorCode, Request, Target, call};
 
 use super::stub::{Stub, refused, stub, under};
 use crate::runner::Platform as _;
@@ -63,7 +63,7 @@ async fn a_member_of_a_site_is_probed_within_it_and_outside() {
     let (probe, writes) = probe_once(stub("mesh.nodes = 2").with_site(&[2])).await;
     assert!(probe.members.iter().map(|member| member.writes_in_site).eq([false, false, true]));
     let outside = Target::Nodes("n1".to_owned());
-    let is_outside = |write: &&Request| matches!(write, Request::SetAttributes { target, .. } if *target == outside);
+    let is_outside = |write: &&Request| matches!(write, Request::SetAttributes(set) if set.target == outside);
     assert_eq!(writes.iter().filter(is_outside).count(), 3);
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use serde_json::json;
 
 use super::*;
-use crate::{ErrorCode, MemberName, NodeName};
+use crate::{ErrorCode, MemberName, NodeName, call};
 
 /// Asserts that an answer is encoded as this text, and decoded from it. A refusal must stay a refusal.
 #[track_caller]
@@ -177,12 +177,12 @@ fn a_malformed_answer_is_an_error() {
 #[test]
 fn named_keys_are_added_to_an_answer_even_if_it_is_relayed_but_not_to_a_refusal() {
     let response = Response::from(Retention::new(400, 730, 256));
-    let relayed = Request::At { member: member("m2"), question: Box::new(Request::Retention) };
+    let relayed = Request::At(call::At { member: member("m2"), call: Box::new(Request::Retention) });
     for request in [Request::Retention, relayed] {
         let named_keys = request.named_keys().expect("it has some");
         let expected = json!({ "history_days": 400, "audit_log_days": 730, "audit_log_mib": 256 });
         assert_eq!(Value::Object(named_keys(&response)), expected);
         assert!(named_keys(&unexpected_response().into()).is_empty());
     }
-    assert!(Request::May { question: Box::new(Request::Retention) }.named_keys().is_none());
+    assert!(Request::May(call::May { question: Box::new(Request::Retention) }).named_keys().is_none());
 }

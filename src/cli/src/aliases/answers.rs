@@ -32,24 +32,30 @@ impl Changed {
             noderange::parse(names).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default()
         };
         Ok(Some(match request {
-            Request::DefineNodes { nodes: names, .. } | Request::DefineGroups { groups: names, .. } => {
-                Self::Names(spelt(names), "created")
+            Request::DefineNodes { nodes: names, .. }
+            | Request::DefineGroups(call::DefineGroups { groups: names, .. }) => Self::Names(spelt(names), "created"),
+            Request::RemoveGroups(call::RemoveGroups { groups, dry_run: false }) => {
+                Self::Names(spelt(groups), "deleted")
             }
-            Request::RemoveGroups { groups, dry_run: false } => Self::Names(spelt(groups), "deleted"),
-            Request::RemoveNodes { nodes, dry_run: false, .. } => {
+            Request::RemoveNodes(call::RemoveNodes { nodes, dry_run: false, .. }) => {
                 let request = call::Expand { expression: nodes.clone(), stale: false };
                 let found = cx.call(request, ANSWER_TIMEOUT)?;
                 Self::Names(found.nodes.iter().map(ToString::to_string).collect(), "deleted")
             }
-            Request::RenameNode { node, to } => Self::Renamed(node.to_string(), to.to_string()),
-            Request::RenameGroup { group, to } => Self::Renamed(group.to_string(), to.to_string()),
-            Request::SetAttributes { target: Target::Nodes(nodes), assignments, dry_run: false, .. }
-                if !assignments.is_empty() =>
-            {
+            Request::RenameNode(call::RenameNode { node, to }) => Self::Renamed(node.to_string(), to.to_string()),
+            Request::RenameGroup(call::RenameGroup { group, to }) => Self::Renamed(group.to_string(), to.to_string()),
+            Request::SetAttributes(call::SetAttributes {
+                target: Target::Nodes(nodes),
+                assignments,
+                dry_run: false,
+                ..
+            }) if !assignments.is_empty() => {
                 let read = assignments.iter().filter(|text| parse_assignment(text).is_ok());
                 Self::Values(nodes.clone(), read.map(|text| assigned_name(text).to_owned()).collect())
             }
-            Request::SetAttributes { dry_run: false, .. } | Request::CancelDeployment { .. } => Self::Silent,
+            Request::SetAttributes(call::SetAttributes { dry_run: false, .. }) | Request::CancelDeployment { .. } => {
+                Self::Silent
+            }
             _ => return Ok(None),
         }))
     }

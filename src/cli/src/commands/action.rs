@@ -44,7 +44,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
         ActionAction::Add { file } => {
             let request = share(cx, &file, false)?;
             let known = cx.call(call::Actions, ANSWER_TIMEOUT)?;
-            if let Request::ShareAction { action, .. } = &request
+            if let Request::ShareAction(call::ShareAction { action, .. }) = &request
                 && known.actions.iter().any(|known| known.action == *action && known.shared.is_none())
             {
                 cx.note(&format!("{action} overrides the existing action of the same name"))?;
@@ -55,9 +55,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
             let request = share(cx, &file, true)?;
             cx.change(&request, WRITE_TIMEOUT)
         }
-        ActionAction::Remove { action } => {
-            cx.change(&Request::ShareAction { action, definition: None, dry_run: false }, WRITE_TIMEOUT)
-        }
+        ActionAction::Remove { action } => cx.change(
+            &Request::ShareAction(call::ShareAction { action, definition: None, dry_run: false }),
+            WRITE_TIMEOUT,
+        ),
     }
 }
 
@@ -81,7 +82,10 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
         cx.note(&format!("{action} is defined in the local file {}", path.display()))?;
         cx.read_definition(&path)?
     } else if let Some(text) = known.ok_or_else(|| missing(format!("action {action} not found")))?.shared {
-        check_permission(cx, Request::ShareAction { action: action.to_owned(), definition: None, dry_run: true })?;
+        check_permission(
+            cx,
+            Request::ShareAction(call::ShareAction { action: action.to_owned(), definition: None, dry_run: true }),
+        )?;
         text
     } else {
         let text = sources.shipped.remove(action).ok_or_else(|| missing(format!("action {action} not found")))?;
@@ -98,5 +102,5 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
 /// Returns the request that shares the action of a file.
 fn share(cx: &mut Context<'_, '_>, file: &Path, dry_run: bool) -> Result<Request, Failure> {
     let action = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
-    Ok(Request::ShareAction { action, definition: Some(cx.read_definition(file)?), dry_run })
+    Ok(Request::ShareAction(call::ShareAction { action, definition: Some(cx.read_definition(file)?), dry_run }))
 }

@@ -25,7 +25,8 @@ pub(crate) struct AddressArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: AddressArgs) -> Result<u8, Failure> {
     let AddressArgs { member: name, addresses } = args;
     let has_addresses = !addresses.is_empty();
-    let code = cx.change(&Request::SetAddresses { member: member(&name)?, addresses }, ANSWER_TIMEOUT)?;
+    let code =
+        cx.change(&Request::SetAddresses(call::SetAddresses { member: member(&name)?, addresses }), ANSWER_TIMEOUT)?;
     if has_addresses && !cx.quiet {
         report_missing(cx, &name)?;
     }

@@ -11,7 +11,7 @@ mod watch;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use collective_api::{Attributes, ErrorCode, Refusal, Request, Response, Target};
+use collective_api::{Attributes, ErrorCode, Refusal, Request, Response, Target, call};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::schema;
 use collective_types::name::GroupName;
@@ -156,10 +156,10 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     let (request, usual) = match &args.at {
         Some(time) => {
             let at_ms = parse_time(time, "--at")?.duration_since(UNIX_EPOCH).map_or(0, millis);
-            (Request::AttributesAt { target, names, at_ms, stale: args.stale }, HISTORY_TIMEOUT)
+            (Request::AttributesAt(call::AttributesAt { target, names, at_ms, stale: args.stale }), HISTORY_TIMEOUT)
         }
         None if args.reveal => {
-            (Request::Reveal { target, names, blame: args.blame, stale: args.stale }, ANSWER_TIMEOUT)
+            (Request::Reveal(call::Reveal { target, names, blame: args.blame, stale: args.stale }), ANSWER_TIMEOUT)
         }
         None => {
             // A secret always looks the same, and only its time shows that it was changed.
@@ -205,8 +205,8 @@ fn meant_otherwise(
 ) -> Result<Response, Failure> {
     let mut again = request.clone();
     let (Request::Attributes { target, names, .. }
-    | Request::AttributesAt { target, names, .. }
-    | Request::Reveal { target, names, .. }) = &mut again
+    | Request::AttributesAt(call::AttributesAt { target, names, .. })
+    | Request::Reveal(call::Reveal { target, names, .. })) = &mut again
     else {
         return Err(refusal.into());
     };
@@ -280,9 +280,17 @@ fn set(
         let (target, assignments, clear, dry_run) = (target.clone(), assignments.clone(), clear.clone(), args.dry_run);
         match args.conditions.clone() {
             conditions if conditions.is_empty() => {
-                Request::SetAttributes { target, assignments, clear, wait, dry_run, yes }
+                Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait, dry_run, yes })
             }
-            conditions => Request::SetAttributesIf { conditions, target, assignments, clear, wait, dry_run, yes },
+            conditions => Request::SetAttributesIf(call::SetAttributesIf {
+                conditions,
+                target,
+                assignments,
+                clear,
+                wait,
+                dry_run,
+                yes,
+            }),
         }
     };
     if !args.yes {

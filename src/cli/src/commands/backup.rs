@@ -226,7 +226,7 @@ pub struct BackupOptions {
 /// When the member refuses a request.
 pub fn save(ask: &mut Ask<'_>, wanted: BackupOptions) -> Result<(SavedDocuments, Vec<u8>), Failure> {
     let status = call::Status::parse(ask(&Request::Status, ANSWER_TIMEOUT)?)?;
-    let request = Request::Documents { stale: wanted.stale };
+    let request = Request::Documents(call::Documents { stale: wanted.stale });
     let mut saved = call::Documents::parse(ask(&request, SAVED_WITHIN)?)?;
     let documents = std::mem::take(&mut saved.documents);
     let mut archive = tar::Builder::new(Vec::new());

@@ -204,7 +204,7 @@ impl Visit<'_> {
         let began = Instant::now();
         let mut was_noted = false;
         loop {
-            let request = Request::Managers { nodes: Some(self.node.to_string()), why: false };
+            let request = Request::Managers(call::Managers { nodes: Some(self.node.to_string()), why: false });
             let answer = match self.connect().await {
                 Ok(mut client) => client.request(&request, LOOKUP_TIMEOUT).await.map_err(Refusal::from),
                 Err(refusal) => Err(refusal),
@@ -264,7 +264,7 @@ impl Visit<'_> {
             let awaits_keyboard = !self.is_silent.get() && self.place.borrow().may_type != Some(true);
             let wait = if is_local == Some(true) && !awaits_keyboard { LOCAL_WAIT } else { WAIT };
             let ask = self.question(String::new(), wait);
-            let question = Request::At { member: manager.clone(), question: Box::new(Request::Console(ask)) };
+            let question = Request::from(call::At { member: manager.clone(), call: call::Console(ask) });
             let mut text = std::pin::pin!(client.request(&question, wait + ANSWER_TIMEOUT));
             let ended = tokio::select! {
                 biased;
@@ -307,7 +307,7 @@ impl Visit<'_> {
 
     /// Returns whether the session runs on the member that this command is connected to.
     async fn is_session_local(&self, client: &mut Client) -> bool {
-        let request = Request::Console(self.question(String::new(), Duration::ZERO));
+        let request = Request::Console(call::Console(self.question(String::new(), Duration::ZERO)));
         let answer = client.request(&request, ANSWER_TIMEOUT).await;
         matches!(answer, Ok(Response::Console(text)) if Some(text.session) == self.place.borrow().session)
     }
@@ -317,7 +317,7 @@ impl Visit<'_> {
     /// A manager that still answers ends the session itself when it loses the node. So this polls only while an answer
     /// is overdue.
     async fn moves_from(&self, manager: &MemberName) -> Refusal {
-        let request = Request::Managers { nodes: Some(self.node.to_string()), why: false };
+        let request = Request::Managers(call::Managers { nodes: Some(self.node.to_string()), why: false });
         loop {
             let overdue_at = self.place.borrow().seen.unwrap_or_else(Instant::now) + WAIT + MANAGER_EVERY;
             if Instant::now() < overdue_at {
@@ -481,7 +481,7 @@ impl Visit<'_> {
         }
         let member = self.place.borrow().manager.clone()?;
         let ask = self.question(text, Duration::ZERO);
-        let question = Request::At { member, question: Box::new(Request::Console(ask)) };
+        let question = Request::from(call::At { member, call: call::Console(ask) });
         if client.is_none() {
             *client = self.connect().await.ok();
         }
@@ -500,7 +500,7 @@ impl Visit<'_> {
         self.is_silent.set(true);
         let Some(member) = self.place.borrow().manager.clone() else { return };
         let ask = ConsoleAsk { take: false, ..self.question(String::new(), Duration::ZERO) };
-        let question = Request::At { member, question: Box::new(Request::Console(ask)) };
+        let question = Request::from(call::At { member, call: call::Console(ask) });
         if let Ok(mut client) = self.connect().await {
             let _ = client.request(&question, Duration::from_secs(1)).await;
         }

@@ -27,7 +27,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
         let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites).unwrap_or_default();
         let site = sites.into_iter().find(|site| site.members.contains(&member));
         let timeout = if site.is_some() { SITE_TIMEOUT } else { EPOCH_TIMEOUT };
-        let code = cx.change(&Request::Delete { member, force, dry_run }, timeout)?;
+        let code = cx.change(&Request::Delete(call::Delete { member, force, dry_run }), timeout)?;
         if !dry_run {
             if let Some(SiteStatus { name: site, .. }) = site {
                 let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites);

@@ -150,7 +150,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         return Err(refuse(ErrorCode::Usage, message, "collective help deploy"));
     }
     let (noderange, profile) = match (noderange, profile) {
-        (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
+        (Some(nodes), _) if cancel => {
+            return cx.change(&Request::CancelDeployment(call::CancelDeployment { nodes }), MANY_TIMEOUT);
+        }
         (nodes, _) if revisions => return revisions::show(cx, nodes),
         (Some(nodes), _) if log => return print_logs(cx, nodes),
         (Some(noderange), Some(profile)) if disk => (noderange, DeployMode::Disk.name_for(&profile)),
@@ -247,7 +249,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
 }
 
 fn arming(nodes: &str, profile: &str, options: &RunOptions, dry_run: bool) -> Request {
-    Request::Deploy { nodes: nodes.to_owned(), profile: profile.to_owned(), anyway: options.anyway, dry_run }
+    Request::Deploy(call::Deploy {
+        nodes: nodes.to_owned(),
+        profile: profile.to_owned(),
+        anyway: options.anyway,
+        dry_run,
+    })
 }
 
 /// Prints the notes of the dry run, asks, and arms the nodes without rebooting them. Returns these nodes.

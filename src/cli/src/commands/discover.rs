@@ -144,7 +144,7 @@ fn saw(cx: &mut Context<'_, '_>, args: SawArgs) -> Result<u8, Failure> {
         switchport: args.port.unwrap_or_default(),
         ..Sighting::default()
     };
-    cx.change(&Request::ReportSightings { sightings: vec![sighting] }, ANSWER_TIMEOUT)
+    cx.change(&Request::ReportSightings(call::ReportSightings { sightings: vec![sighting] }), ANSWER_TIMEOUT)
 }
 
 fn clear(cx: &mut Context<'_, '_>) -> Result<Done, Failure> {

@@ -74,7 +74,8 @@ fn can_take_over(member: &MemberStatus) -> bool {
 fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
     let target = member(name)?;
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
-    let mut drained = Done::try_from(cx.request(&Request::Drain { member: target, drain: true, now }, EPOCH_TIMEOUT)?)?;
+    let mut drained =
+        Done::try_from(cx.request(&Request::Drain(call::Drain { member: target, drain: true, now }), EPOCH_TIMEOUT)?)?;
     // Print the notes before waiting, because they may make the user cancel the drain.
     std::mem::take(&mut drained.notes).iter().try_for_each(|note| cx.note(note))?;
     let mut reported = Vec::new();

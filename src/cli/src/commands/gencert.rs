@@ -1,7 +1,7 @@
 //! `collective gencert`: creates or rotates this member's key and certificate.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure};
 use crate::timeouts::EPOCH_TIMEOUT;
@@ -15,5 +15,5 @@ pub(crate) struct GencertArgs {
 
 /// Creates or rotates the key and the certificate.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: GencertArgs) -> Result<u8, Failure> {
-    cx.change(&Request::Gencert { rotate: args.rotate }, EPOCH_TIMEOUT)
+    cx.change(&Request::Gencert(call::Gencert { rotate: args.rotate }), EPOCH_TIMEOUT)
 }

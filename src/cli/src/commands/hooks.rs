@@ -93,7 +93,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, F
         HooksAction::List { config } => list(cx, config),
         HooksAction::Compare => compare::compare(cx),
         HooksAction::Show { hook } => {
-            check_permission(cx, Request::ShareHook { hook: hook.clone(), script: None })?;
+            check_permission(cx, Request::ShareHook(call::ShareHook { hook: hook.clone(), script: None }))?;
             let found = cx.call(call::Actions, ANSWER_TIMEOUT)?;
             let missing = || Failure::Refused(unknown_hook(&hook, |other| found.shared_hooks.contains_key(other)));
             cx.print_text(found.shared_hooks.get(&hook).ok_or_else(missing)?)?;
@@ -106,9 +106,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, F
             let kinds = [(BATCH_DIR, batch), (SERVICE_DIR, service)];
             let dir = kinds.into_iter().find(|(dir, is_set)| *is_set || is_in(dir)).map(|(dir, _)| format!("{dir}/"));
             let hook = dir.unwrap_or_default() + &file.file_name().unwrap_or_default().to_string_lossy();
-            cx.change(&Request::ShareHook { hook, script: Some(script) }, WRITE_TIMEOUT)
+            cx.change(&Request::ShareHook(call::ShareHook { hook, script: Some(script) }), WRITE_TIMEOUT)
         }
-        HooksAction::Remove { hook } => cx.change(&Request::ShareHook { hook, script: None }, WRITE_TIMEOUT),
+        HooksAction::Remove { hook } => {
+            cx.change(&Request::ShareHook(call::ShareHook { hook, script: None }), WRITE_TIMEOUT)
+        }
     }
 }
 

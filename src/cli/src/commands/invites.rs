@@ -1,7 +1,7 @@
 //! `collective invites`: lists or revokes pending invitations.
 
 use clap::{Args, Subcommand};
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure, member};
 use crate::render::Form;
@@ -29,7 +29,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: InvitesArgs) -> Result<u8, Fai
     match args.action {
         None | Some(InvitesAction::List) => cx.request_and_print(&Request::Invites, Form::Plain),
         Some(InvitesAction::Revoke { name }) => {
-            cx.change(&Request::RevokeInvite { name: member(&name)? }, EPOCH_TIMEOUT)
+            cx.change(&Request::RevokeInvite(call::RevokeInvite { name: member(&name)? }), EPOCH_TIMEOUT)
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::path::Path;
 
 use clap::Args;
-use collective_api::{ErrorCode, Request, TokenText};
+use collective_api::{ErrorCode, Request, TokenText, call};
 use collective_types::invite_token::{InviteToken, TokenError};
 
 use crate::context::{Context, Failure, refuse};
@@ -44,7 +44,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, mut args: JoinArgs) -> Result<u8, Fa
     let token = token(cx, args.token)?;
     let wait = if args.no_wait { Duration::ZERO } else { args.wait };
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    let request = Request::Join { server, token, replace: args.replace, wait_ms };
+    let request = Request::Join(call::Join { server, token, replace: args.replace, wait_ms });
     let code = cx.change(&request, wait.saturating_add(JOIN_TIMEOUT))?;
     note_even_votes(cx)?;
     Ok(code)

@@ -1,7 +1,7 @@
 //! `collective managers`: shows which member manages each node, and why.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure};
 use crate::render::Form;
@@ -26,5 +26,5 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ManagersArgs) -> Result<u8, Fa
         (_, true) => Form::ByMember,
         _ => Form::Plain,
     };
-    cx.request_and_print(&Request::Managers { nodes, why }, form)
+    cx.request_and_print(&Request::Managers(call::Managers { nodes, why }), form)
 }

@@ -1,7 +1,7 @@
 //! `collective members`: lists the members of the collective.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure};
 use crate::render::Form;
@@ -14,5 +14,5 @@ pub(crate) struct MembersArgs {
 
 /// Lists members.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: MembersArgs) -> Result<u8, Failure> {
-    cx.request_and_print(&Request::Members { expression: args.expression }, Form::Plain)
+    cx.request_and_print(&Request::Members(call::Members { expression: args.expression }), Form::Plain)
 }

@@ -1,7 +1,7 @@
 //! `collective move`: sets the preferred manager of nodes.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure, member};
 use crate::timeouts::WRITE_TIMEOUT;
@@ -25,7 +25,7 @@ pub(crate) struct MoveArgs {
 /// Sets the preferred manager.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: MoveArgs) -> Result<u8, Failure> {
     let MoveArgs { noderange: nodes, to, dry_run, yes } = args;
-    let request = Request::Move { nodes, to: member(&to)?, dry_run };
+    let request = Request::Move(call::Move { nodes, to: member(&to)?, dry_run });
     if !yes {
         confirm_warnings(cx, &request, WRITE_TIMEOUT)?;
     }

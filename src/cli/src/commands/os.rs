@@ -114,13 +114,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Fail
         OsAction::Release(args) => rollback::release(cx, &args),
         OsAction::Sync(args) => sync::run(cx, *args),
         OsAction::Allow { profile, noderange } => {
-            cx.change(&Request::AllowPrivateFiles { profile, nodes: noderange }, MANY_TIMEOUT)
+            cx.change(&Request::AllowPrivateFiles(call::AllowPrivateFiles { profile, nodes: noderange }), MANY_TIMEOUT)
         }
         OsAction::Ca(args) => authority::run(cx, &args),
         OsAction::Push(args) => push::run(cx, &args),
         OsAction::Flash(args) => firmware::flash(cx, &args),
         OsAction::List => list(cx),
-        OsAction::Remove { profile } => cx.change(&Request::RemoveProfile { profile }, MANY_TIMEOUT),
+        OsAction::Remove { profile } => {
+            cx.change(&Request::RemoveProfile(call::RemoveProfile { profile }), MANY_TIMEOUT)
+        }
         OsAction::Serve(args) => serve::run(cx, args),
     }
 }

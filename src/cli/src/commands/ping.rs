@@ -1,7 +1,7 @@
 //! `collective ping`: probes another member directly.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure, member};
 use crate::render::Form;
@@ -17,7 +17,7 @@ pub(crate) struct PingArgs {
 
 /// Probes a member.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: PingArgs) -> Result<u8, Failure> {
-    let request = Request::Ping { member: member(&args.member)? };
+    let request = Request::Ping(call::Ping { member: member(&args.member)? });
     for _ in 0..args.count {
         cx.request_and_print(&request, Form::Plain)?;
     }

@@ -1,7 +1,7 @@
 //! `collective release`: ends reservations of nodes.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
@@ -18,5 +18,5 @@ pub(crate) struct ReleaseArgs {
 
 /// Ends reservations.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReleaseArgs) -> Result<u8, Failure> {
-    cx.change(&Request::Release { nodes: args.noderange, anyway: args.anyway }, MANY_TIMEOUT)
+    cx.change(&Request::Release(call::Release { nodes: args.noderange, anyway: args.anyway }), MANY_TIMEOUT)
 }

@@ -1,7 +1,7 @@
 //! `collective rename`: renames a member.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::context::{Context, Failure, member};
 use crate::timeouts::EPOCH_TIMEOUT;
@@ -16,5 +16,8 @@ pub(crate) struct RenameArgs {
 
 /// Renames a member.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Failure> {
-    cx.change(&Request::RenameMember { member: member(&args.member)?, to: member(&args.to)? }, EPOCH_TIMEOUT)
+    cx.change(
+        &Request::RenameMember(call::RenameMember { member: member(&args.member)?, to: member(&args.to)? }),
+        EPOCH_TIMEOUT,
+    )
 }

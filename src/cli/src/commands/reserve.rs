@@ -36,7 +36,10 @@ pub(crate) struct ReserveArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Failure> {
     let ReserveArgs { lasts, noderange, reason } = args;
     if let (Some(lasts), Some(nodes)) = (lasts, noderange.clone()) {
-        return cx.change(&Request::Reserve { nodes, for_ms: millis(lasts), reason: reason.join(" ") }, MANY_TIMEOUT);
+        return cx.change(
+            &Request::Reserve(call::Reserve { nodes, for_ms: millis(lasts), reason: reason.join(" ") }),
+            MANY_TIMEOUT,
+        );
     }
     let request = call::Machines { nodes: noderange.clone(), each: false };
     let found = cx.call(request, ANSWER_TIMEOUT)?;

@@ -42,7 +42,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &RetentionArgs) -> Result<u8, 
     if history_days.or(audit_log_days).or(audit_log_mib).is_none() {
         return show(cx);
     }
-    let request = Request::SetRetention { history_days, audit_log_days, audit_log_mib };
+    let request = Request::SetRetention(call::SetRetention { history_days, audit_log_days, audit_log_mib });
     if is_interactive(cx) && !yes {
         confirm_if_lower(cx, &request)?;
     }

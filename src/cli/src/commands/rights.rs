@@ -94,7 +94,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Fail
         RightsAction::Grant { to, rights, nodes } => {
             let to = by_name(to);
             let unknown: Vec<_> = if_unknown(&to).into_iter().chain(unknown_actions(cx, &rights)).collect();
-            let code = cx.change(&Request::Grant { to, rights, nodes }, WRITE_TIMEOUT)?;
+            let code = cx.change(&Request::Grant(call::Grant { to, rights, nodes }), WRITE_TIMEOUT)?;
             unknown.iter().try_for_each(|note| cx.note(note))?;
             Ok(code)
         }
@@ -114,7 +114,7 @@ fn revoke(cx: &mut Context<'_, '_>, typed: Grantee, rights: Vec<Right>, nodes: O
     for other in names {
         cx.note(&format!("{other} is the same account and keeps its rights: collective rights revoke '{other}'"))?;
     }
-    cx.change(&Request::Revoke { from, rights, nodes }, WRITE_TIMEOUT)
+    cx.change(&Request::Revoke(call::Revoke { from, rights, nodes }), WRITE_TIMEOUT)
 }
 
 /// Returns the users and groups that have rights.

@@ -1,7 +1,7 @@
 //! `collective role`: changes the role of a member to voter, nonvoting or witness.
 
 use clap::{Args, ValueEnum};
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_types::roster::Role;
 
 use crate::context::{Context, Failure, member};
@@ -41,7 +41,7 @@ impl From<RoleArg> for Role {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RoleArgs) -> Result<u8, Failure> {
     let name = &args.member;
     let role = Role::from(args.role);
-    let code = cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)?;
+    let code = cx.change(&Request::SetRole(call::SetRole { member: member(name)?, role }), EPOCH_TIMEOUT)?;
     // A member for which there is no vote goes back to the role nonvoting.
     if await_roster(cx, name, |member| member.role != role && (member.votes || !role.votes()))? {
         note_even_votes(cx)?;

@@ -330,14 +330,14 @@ impl Run {
 
     fn request(&self, order: &ActionCall, nodes: String, number: Option<u64>) -> Request {
         let (action, arguments) = (order.action.clone(), order.arguments.clone());
-        Request::Run {
+        Request::Run(call::Run {
             nodes,
             action,
             arguments,
             number,
             anyway: self.run_options.anyway,
             part_of: self.part_of.clone(),
-        }
+        })
     }
 
     /// Disables streaming of results, because the caller still has to process them.

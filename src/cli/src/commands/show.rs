@@ -1,6 +1,6 @@
 //! `collective show`: lists the members in the format of Confluent.
 
-use collective_api::{Request, Response};
+use collective_api::{Request, Response, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::Format;
@@ -15,7 +15,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         cx.note("this member has no quorum, so the members that it lists as offline may still be running")?;
     }
     if cx.verbose && matches!(cx.format, Format::Table | Format::Wide) {
-        let members = cx.request(&Request::Members { expression: None }, ANSWER_TIMEOUT)?;
+        let members = cx.request(&Request::Members(call::Members { expression: None }), ANSWER_TIMEOUT)?;
         cx.print_text("\n")?;
         cx.print(&members, Form::Plain)?;
     }

@@ -82,14 +82,16 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: SiteAction) -> Result<u8, Fa
     let (request, must_confirm) = match action {
         SiteAction::List => return list(cx),
         // Adding a site can be undone, so scripts are not asked.
-        SiteAction::Add { name, members, nodes, yes, dry_run } => {
-            (Request::AddSite { site: name, members, nodes, dry_run }, !yes && !dry_run && cx.io.stdin_is_terminal)
-        }
-        SiteAction::Change { name, members, nodes, yes, dry_run } => {
-            (Request::ChangeSite { site: name, members, nodes, dry_run }, !yes && !dry_run && cx.io.stdin_is_terminal)
-        }
+        SiteAction::Add { name, members, nodes, yes, dry_run } => (
+            Request::AddSite(call::AddSite { site: name, members, nodes, dry_run }),
+            !yes && !dry_run && cx.io.stdin_is_terminal,
+        ),
+        SiteAction::Change { name, members, nodes, yes, dry_run } => (
+            Request::ChangeSite(call::ChangeSite { site: name, members, nodes, dry_run }),
+            !yes && !dry_run && cx.io.stdin_is_terminal,
+        ),
         SiteAction::End { name, is_gone, yes, dry_run } => {
-            (Request::EndSite { site: name, is_gone, dry_run }, is_gone && !yes && !dry_run)
+            (Request::EndSite(call::EndSite { site: name, is_gone, dry_run }), is_gone && !yes && !dry_run)
         }
     };
     if must_confirm {

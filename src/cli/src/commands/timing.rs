@@ -80,7 +80,8 @@ fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 
 /// Changes the profile, and waits until this member has stored it, so that the next command shows it.
 fn change(cx: &mut Context<'_, '_>, profile: Profile, force: bool) -> Result<u8, Failure> {
-    let code = cx.change(&Request::SetTiming { profile: profile.to_string(), force }, EPOCH_TIMEOUT)?;
+    let code =
+        cx.change(&Request::SetTiming(call::SetTiming { profile: profile.to_string(), force }), EPOCH_TIMEOUT)?;
     let until = Instant::now() + STORED_WITHIN;
     while let Some(in_force) = profile_in_force(cx)
         && in_force != profile

@@ -69,7 +69,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: TokenAction) -> Result<u8, F
             cx.print(&Response::Tokens(found), Form::Plain)?;
             Ok(0)
         }
-        TokenAction::Revoke { name } => cx.change(&Request::RevokeToken { name }, WRITE_TIMEOUT),
+        TokenAction::Revoke { name } => cx.change(&Request::RevokeToken(call::RevokeToken { name }), WRITE_TIMEOUT),
         TokenAction::Hosts { pem, no_fingerprints } => hosts(cx, pem, !no_fingerprints),
     }
 }

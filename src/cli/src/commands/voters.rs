@@ -32,7 +32,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
     let code = if ideal.is_none() && replace_after.is_none() && cx.prints_json() {
         show_as_json(cx)?
     } else {
-        cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?
+        cx.change(&Request::Voters(call::Voters { ideal, replace_after_ms }), EPOCH_TIMEOUT)?
     };
     if loses_tolerance {
         cx.note(

@@ -42,7 +42,8 @@ impl Context<'_, '_> {
             self.check_exclusions(noderange, request.previewed().is_write())?;
         }
         // Only the command that runs an action knows whether that changes nodes, so it asks by itself.
-        let runs_action = matches!(request, Request::SubmitJob { job, .. } if job.deploy.is_none() && !job.boot);
+        let runs_action =
+            matches!(request, Request::SubmitJob(call::SubmitJob { job, .. }) if job.deploy.is_none() && !job.boot);
         if request.is_change() && !request.is_dry_run() && !runs_action {
             self.confirm_exclusions()?;
         }

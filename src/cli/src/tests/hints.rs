@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use collective_api::call;
 use collective_types::name::GroupName;
 
 use super::*;
@@ -9,7 +10,8 @@ use super::*;
 /// A collective with the nodes n1 and n2, both in the group rack1.
 fn small() -> Daemon {
     Daemon::start(|request| match request {
-        Request::Expand { expression, .. } | Request::ListNodes { nodes: Some(expression), .. } => {
+        Request::Expand(call::Expand { expression, .. })
+        | Request::ListNodes(call::ListNodes { nodes: Some(expression), .. }) => {
             let nodes = match expression.as_str() {
                 "n1" => vec![node("n1")],
                 "rack1" | "n[1-2]" => vec![node("n1"), node("n2")],
@@ -17,11 +19,11 @@ fn small() -> Daemon {
             };
             Response::Nodes(Nodes { nodes, folded: "n[1:2]".to_owned(), ..Nodes::default() })
         }
-        Request::ListNodes { nodes: None, .. } => {
+        Request::ListNodes(call::ListNodes { nodes: None, .. }) => {
             Response::Nodes(Nodes { nodes: vec![node("n1"), node("n2"), node("sw1")], ..Nodes::default() })
         }
-        Request::Run { nodes, .. } if nodes == "power" => unknown(nodes),
-        Request::Run { nodes, .. } => {
+        Request::Run(call::Run { nodes, .. }) if nodes == "power" => unknown(nodes),
+        Request::Run(call::Run { nodes, .. }) => {
             let result = ActionResult {
                 node: node(if nodes == "n1" { "n1" } else { "n2" }),
                 manager: None,
@@ -95,7 +97,7 @@ hint: name nodes, a group or everything here (see collective node list); usage: 
 #[test]
 fn attributes_in_front_of_the_nodes_are_recognised() {
     let unknown = |request: &Request| match request {
-        Request::Expand { expression, .. } if expression == "n1" => Response::Nodes(Nodes::default()),
+        Request::Expand(call::Expand { expression, .. }) if expression == "n1" => Response::Nodes(Nodes::default()),
         _ => Refusal::new(ErrorCode::NotFound, "n1: unknown attribute", "custom.n1=VALUE").into(),
     };
     let answer = Daemon::start(unknown).run("collective attrib location.rack=r7 n1");
@@ -121,10 +123,12 @@ rack is short for location.rack
 
 "#]]
     );
-    let Some(Request::SetAttributes { assignments, .. }) = daemon.asked().pop() else { panic!("{:?}", daemon.asked()) };
+    let Some(Request::SetAttributes(call::SetAttributes { assignments, .. })) = daemon.asked().pop() else {
+        panic!("{:?}", daemon.asked())
+    };
     assert_eq!(assignments, ["location.rack=r7", "custom.u=1"]);
     daemon.run("collective attrib n1 -c rack");
-    assert!(matches!(daemon.asked().pop(), Some(Request::SetAttributes { clear, .. }) if clear == ["location.rack"]));
+    assert!(matches!(daemon.asked().pop(), Some(Request::SetAttributes(set)) if set.clear == ["location.rack"]));
     // Several attributes end with `manager`, so the name is sent as it is and the daemon decides.
     daemon.run("collective node define n3 manager=mgt1 room=a");
     let Some(Request::DefineNodes { assignments, .. }) = daemon.asked().pop() else { panic!("{:?}", daemon.asked()) };
@@ -149,7 +153,7 @@ fn an_expression_renames_several_nodes() {
     let daemon = small();
     assert_eq!(daemon.run("noderename n[1-2] web{n1}").out, "n1: web1\nn2: web2\n");
     let renamed = |request: &Request| match request {
-        Request::RenameNode { node, to } => Some(format!("{node} {to}")),
+        Request::RenameNode(call::RenameNode { node, to }) => Some(format!("{node} {to}")),
         _ => None,
     };
     assert_eq!(daemon.asked().iter().filter_map(renamed).collect::<Vec<_>>(), ["n1 web1", "n2 web2"]);
@@ -225,7 +229,7 @@ fn slow_to_store(questions: usize, afterwards: Option<Role>) -> Daemon {
                 }
                 None => unknown("mgt2"),
             },
-            Request::Quorum { without } => {
+            Request::Quorum(call::Quorum { without }) => {
                 let message = if is_stored() || without.is_some() { "two votes" } else { "the old votes" };
                 let finding = Health { message: message.to_owned(), ..sample_status().health.remove(0) };
                 Response::Quorum(QuorumReport { even_votes: Some(Box::new(finding)), ..QuorumReport::default() })

@@ -1,5 +1,7 @@
 //! Tests of the input: attributes and tokens from words, variables, files and prompts.
 
+use collective_api::call;
+
 use super::*;
 
 #[test]
@@ -23,7 +25,7 @@ fn attributes_are_set_from_words_variables_files_and_prompts() {
         .asked()
         .into_iter()
         .map(|request| match request {
-            Request::SetAttributes { assignments, clear, .. } => (assignments, clear),
+            Request::SetAttributes(call::SetAttributes { assignments, clear, .. }) => (assignments, clear),
             other => panic!("{other:?}"),
         })
         .collect();
@@ -49,7 +51,7 @@ fn a_comment_ends_a_line_for_confluents_command() {
         Call::new(line).variable("COLLECTIVE_SOCKET", &socket).stdin(file).run();
     }
     let set = daemon.asked().into_iter().filter_map(|request| match request {
-        Request::SetAttributes { assignments, .. } => Some(assignments),
+        Request::SetAttributes(call::SetAttributes { assignments, .. }) => Some(assignments),
         _ => None,
     });
     assert_eq!(set.collect::<Vec<_>>(), [["location.rack=r1"], ["location.rack=r1"]]);
@@ -72,7 +74,7 @@ fn attributes_are_not_set_and_read_or_cleared_at_once() {
 #[test]
 fn changing_very_many_nodes_needs_confirmation_or_a_flag() {
     let daemon = Daemon::start(|request| match request {
-        Request::RemoveNodes { yes: false, .. } => {
+        Request::RemoveNodes(call::RemoveNodes { yes: false, .. }) => {
             Refusal::new(ErrorCode::NeedsForce, "this removes 600 nodes", "add -y").into()
         }
         Request::Expand { .. } => Response::Nodes(Nodes::default()),
@@ -98,14 +100,16 @@ fn confirmation_is_repeated_if_the_noderange_grew_during_the_prompt() {
         for (typed, code) in [("y\nn\n", 107), ("y\ny\n", 0)] {
             let expansions = std::sync::atomic::AtomicUsize::new(0);
             let daemon = Daemon::start(move |request| match request {
-                Request::Expand { stale: false, .. } => {
+                Request::Expand(call::Expand { stale: false, .. }) => {
                     let is_late =
                         expansions.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= expansions_before_answer;
                     let names = if is_late { "n1,n2,late" } else { "n1,n2" };
                     let nodes = names.split(',').map(|name| NodeName::new(name).expect("a name")).collect();
                     Response::Nodes(Nodes { nodes, folded: names.to_owned(), ..Nodes::default() })
                 }
-                Request::RemoveNodes { yes: false, .. } => Refusal::new(ErrorCode::NeedsForce, "2 nodes", "").into(),
+                Request::RemoveNodes(call::RemoveNodes { yes: false, .. }) => {
+                    Refusal::new(ErrorCode::NeedsForce, "2 nodes", "").into()
+                }
                 _ => done("done"),
             });
             let call = Call::new(&format!("collective {line}"));
@@ -113,7 +117,10 @@ fn confirmation_is_repeated_if_the_noderange_grew_during_the_prompt() {
             let answer = Call { terminal: true, ..call }.run();
             assert!(answer.err.contains("rack1 now selects 3 nodes: n1,n2,late"), "{line}: {answer:?}");
             let is_sent = |request: &Request| {
-                matches!(request, Request::RemoveNodes { yes: true, .. } | Request::SetAttributes { .. })
+                matches!(
+                    request,
+                    Request::RemoveNodes(call::RemoveNodes { yes: true, .. }) | Request::SetAttributes { .. }
+                )
             };
             assert_eq!((answer.code, daemon.asked().iter().any(is_sent)), (code, code == 0), "{line}");
         }
@@ -123,7 +130,7 @@ fn confirmation_is_repeated_if_the_noderange_grew_during_the_prompt() {
 #[test]
 fn some_changes_need_the_flag_even_on_a_terminal() {
     let daemon = Daemon::start(|request| match request {
-        Request::RemoveNodes { yes: false, .. } => {
+        Request::RemoveNodes(call::RemoveNodes { yes: false, .. }) => {
             let refusal = Refusal::new(ErrorCode::NeedsForce, "this would remove 3 nodes", "insist with --yes");
             Refusal { needs_flag: true, ..refusal }.into()
         }
@@ -140,7 +147,7 @@ fn some_changes_need_the_flag_even_on_a_terminal() {
 #[test]
 fn the_one_liner_of_the_manual_works() {
     let daemon = Daemon::start(|request| match request {
-        Request::Invite { name, .. } => Response::Invited(Invited {
+        Request::Invite(call::Invite { name, .. }) => Response::Invited(Invited {
             schema: InviteSchema::V1,
             member: name.clone(),
             token: TokenText("abc+/=".to_owned()),
@@ -184,7 +191,7 @@ fn a_token_is_required_and_can_come_from_several_sources() {
         .asked()
         .iter()
         .filter_map(|request| match request {
-            Request::Join { token, .. } => Some(token.0.clone()),
+            Request::Join(call::Join { token, .. }) => Some(token.0.clone()),
             _ => None,
         })
         .collect();
@@ -214,7 +221,7 @@ fn a_token_is_recognised_in_any_argument_position() {
         let answer = daemon.run(&line);
         assert_eq!(answer.code, 0, "{line}: {answer:?}");
         let joins = daemon.asked().into_iter().filter_map(|request| match request {
-            Request::Join { server, token, .. } => Some((server, token.0.clone())),
+            Request::Join(call::Join { server, token, .. }) => Some((server, token.0.clone())),
             _ => None,
         });
         joins.last().expect("it was sent")

@@ -2,12 +2,14 @@
 
 use std::fmt::Write as _;
 
+use collective_api::call;
+
 use super::*;
 
 /// Runs each line against a daemon that knows only the node n1, and returns the lines with their hints.
 fn hints(lines: &[&str]) -> String {
     let daemon = Daemon::start(|request| match request {
-        Request::Expand { expression, .. } if expression == "n1" => {
+        Request::Expand(call::Expand { expression, .. }) if expression == "n1" => {
             Response::Nodes(Nodes { nodes: vec![node("n1")], ..Nodes::default() })
         }
         Request::Attributes { names, .. } if names.iter().any(|name| name == "4") => {

@@ -2,6 +2,8 @@
 
 use std::sync::Mutex;
 
+use collective_api::call;
+
 use super::*;
 
 #[test]
@@ -9,7 +11,7 @@ fn quorum_answers_by_exit_code() {
     let daemon = Daemon::start(|request| {
         let held = Votes { quorate: true, votes: 2, expected: 3, needed: 2, failure_tolerance: 0 };
         let lost = Votes { quorate: false, votes: 1, ..held };
-        let thought = matches!(request, Request::Quorum { without: Some(_) });
+        let thought = matches!(request, Request::Quorum(call::Quorum { without: Some(_) }));
         Response::Quorum(QuorumReport {
             quorum: held,
             without: thought.then(|| name("mgt2")).into_iter().collect(),
@@ -134,7 +136,7 @@ fn wait_for_managers_ends_when_each_node_has_its_intended_manager() {
         assert_eq!(answer.code, if words.is_some() { 124 } else { 0 }, "{answer:?}");
         assert!(words.is_none_or(|words| answer.err.contains(words)), "{answer:?}");
         daemon.run("collective wait --managed n[1-2] --timeout 1s");
-        let request = Request::Managers { nodes: Some("n[1-2]".to_owned()), why: false };
+        let request = Request::Managers(call::Managers { nodes: Some("n[1-2]".to_owned()), why: false });
         assert!(daemon.asked().contains(&request));
     }
 }
@@ -254,7 +256,7 @@ fn a_misplaced_option_after_the_action_gets_a_hint() {
 fn changing_over() -> Daemon {
     let polls = Mutex::new(0);
     Daemon::start(move |request| match request {
-        Request::Managers { nodes, .. } => {
+        Request::Managers(call::Managers { nodes, .. }) => {
             assert_eq!(nodes.as_deref(), Some("n[1:2]"));
             let mut polls = polls.lock().expect("no panic before");
             *polls += 1;
@@ -274,7 +276,7 @@ fn changing_over() -> Daemon {
             let nodes = vec![status("n1", manager, Some(name("mgt2"))), status("n2", None, None)];
             Response::Managers(Managers { nodes, ..Managers::default() })
         }
-        Request::Run { nodes, .. } => {
+        Request::Run(call::Run { nodes, .. }) => {
             let result = |text: &str, status, error| ActionResult {
                 node: node(text),
                 manager: None,
@@ -340,7 +342,11 @@ fn events_are_filtered_by_kind_and_time() {
     );
     assert_eq!(
         daemon.asked()[0],
-        Request::Events { after: None, kinds: vec![EventKind::MemberDown, EventKind::QuorumLost], limit: Some(5) }
+        Request::Events(call::Events {
+            after: None,
+            kinds: vec![EventKind::MemberDown, EventKind::QuorumLost],
+            limit: Some(5)
+        })
     );
     assert_eq!(daemon.run("collective events -o jsonl").out.lines().count(), 2);
     assert_eq!(daemon.run("collective events --kind party").code, 64);
@@ -352,7 +358,7 @@ fn events_are_filtered_by_kind_and_time() {
 #[test]
 fn follow_resumes_after_the_last_event() {
     let daemon = Daemon::start(|request| match request {
-        Request::Events { after: None, .. } => {
+        Request::Events(call::Events { after: None, .. }) => {
             let event = LoggedEvent {
                 values_changed: None,
                 change: None,
@@ -368,7 +374,9 @@ fn follow_resumes_after_the_last_event() {
             };
             Response::Events(Events { events: vec![event], ..Events::default() })
         }
-        Request::Events { after: Some(41), .. } => Refusal::new(ErrorCode::Unreachable, "stopped", "").into(),
+        Request::Events(call::Events { after: Some(41), .. }) => {
+            Refusal::new(ErrorCode::Unreachable, "stopped", "").into()
+        }
         _ => done(""),
     });
     let answer = daemon.run("collective events -f -o json --timeout 1s");

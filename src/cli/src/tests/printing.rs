@@ -1,5 +1,7 @@
 //! Tests of the output: text and tables for users, documents for programs.
 
+use collective_api::call;
+
 use super::*;
 
 #[test]
@@ -139,7 +141,7 @@ fn members_have_more_columns_when_there_is_room() {
     assert!(!plain.out.contains("FINGERPRINT"));
     assert!(daemon.run("collective members -o wide").out.contains(&"ab".repeat(32)));
     assert_eq!(daemon.run("collective members --no-header -o table").out.lines().count(), 1);
-    assert_eq!(daemon.asked()[0], Request::Members { expression: Some("mgt1".to_owned()) });
+    assert_eq!(daemon.asked()[0], Request::Members(call::Members { expression: Some("mgt1".to_owned()) }));
 }
 
 fn sample_managers() -> Response {
@@ -207,7 +209,7 @@ n1
         ),
         "{why}"
     );
-    assert_eq!(daemon.asked()[2], Request::Managers { nodes: Some("n1".to_owned()), why: true });
+    assert_eq!(daemon.asked()[2], Request::Managers(call::Managers { nodes: Some("n1".to_owned()), why: true }));
 }
 
 fn sample_attributes(stale: bool) -> Response {

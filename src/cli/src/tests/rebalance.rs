@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use collective_api::call;
 use collective_nodes::noderange;
 
 use super::*;
@@ -43,11 +44,11 @@ fn managed_by_mgt2(nodes: &str) -> Managers {
 fn daemon(nodes: usize, refuse: fn(&str) -> Option<Refusal>) -> Daemon {
     Daemon::start(move |request| match request {
         Request::PlanBalance { .. } => Response::Balance(plan(nodes)),
-        Request::HandOver { nodes, .. } => {
+        Request::HandOver(call::HandOver { nodes, .. }) => {
             let results = nodes.iter().map(|node| result_of(node.clone(), refuse(node.as_str()))).collect();
             Response::Ran(Ran { results, ..Ran::default() })
         }
-        Request::Managers { nodes: Some(nodes), .. } => Response::Managers(managed_by_mgt2(nodes)),
+        Request::Managers(call::Managers { nodes: Some(nodes), .. }) => Response::Managers(managed_by_mgt2(nodes)),
         Request::Converge => Response::done("exchanged"),
         other => panic!("not expected: {other:?}"),
     })
@@ -56,7 +57,7 @@ fn daemon(nodes: usize, refuse: fn(&str) -> Option<Refusal>) -> Daemon {
 /// Returns how many nodes each request hands over.
 fn batch_sizes(daemon: &Daemon) -> Vec<usize> {
     let of = |request: &Request| match request {
-        Request::HandOver { nodes, .. } => Some(nodes.len()),
+        Request::HandOver(call::HandOver { nodes, .. }) => Some(nodes.len()),
         _ => None,
     };
     daemon.asked().iter().filter_map(of).collect()
@@ -107,14 +108,14 @@ fn a_concurrent_rebalance_causes_a_new_plan() {
             let nodes = [4, 1, 0][plans.fetch_add(1, Ordering::Relaxed).min(2)];
             Response::Balance(plan(nodes))
         }
-        Request::HandOver { nodes, .. } => {
+        Request::HandOver(call::HandOver { nodes, .. }) => {
             let is_first = handovers.fetch_add(1, Ordering::Relaxed) == 0;
             let refusal =
                 |number| (is_first && number > 1).then(|| Refusal::new(ErrorCode::TryAgain, "it has no manager", ""));
             let results = nodes.iter().enumerate().map(|(number, node)| result_of(node.clone(), refusal(number)));
             Response::Ran(Ran { results: results.collect(), ..Ran::default() })
         }
-        Request::Managers { nodes: Some(nodes), .. } => Response::Managers(managed_by_mgt2(nodes)),
+        Request::Managers(call::Managers { nodes: Some(nodes), .. }) => Response::Managers(managed_by_mgt2(nodes)),
         Request::Converge => Response::done("exchanged"),
         other => panic!("not expected: {other:?}"),
     });

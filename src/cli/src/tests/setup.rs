@@ -1,5 +1,6 @@
 //! Tests of commands that need no member: ranges, inventories, configuration, and the files that packages ship.
 
+use collective_api::call;
 use collective_inventory::FileFormat;
 use collective_types::name::GroupName;
 
@@ -15,7 +16,7 @@ fn ranges_are_expanded_folded_and_counted() {
     assert_eq!(daemon.run("collective range fold n1 n2").out, "n[1:2]\n");
     assert_eq!(daemon.run("collective range count rack1 --stale").out, "2\n");
     assert_eq!(daemon.run("nodelist rack1 -o fold").out, "n[1:2]\n");
-    assert_eq!(daemon.asked()[1], Request::Expand { expression: "n1,n2".to_owned(), stale: false });
+    assert_eq!(daemon.asked()[1], Request::Expand(call::Expand { expression: "n1,n2".to_owned(), stale: false }));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::{
-    AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, RecordedRequests, Request, Response, Target,
+    AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, RecordedRequests, Request, Response, Target, call,
 };
 use collective_db::{Batch, Requester};
 use collective_planner::audit_text;
@@ -226,8 +226,8 @@ impl Core {
         let mut line = draft(&self.cx, request, by);
         line.message = "asked for secrets in clear".to_owned();
         match request {
-            Request::Reveal { target: Target::Nodes(_), .. } => line.nodes = nodes,
-            Request::Reveal { target: Target::Group(group), .. } => line.groups.push(group.to_string()),
+            Request::Reveal(call::Reveal { target: Target::Nodes(_), .. }) => line.nodes = nodes,
+            Request::Reveal(call::Reveal { target: Target::Group(group), .. }) => line.groups.push(group.to_string()),
             _ => line.message = "asked for the keys that open all secrets".to_owned(),
         }
         (line.request, line.outcome) = (ChangeLine::SECRETS.to_owned(), Some(Outcome::Done));
@@ -275,7 +275,7 @@ fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
         command: by.command.clone(),
         target,
         arguments,
-        nodes: if let Request::HandOver { nodes, .. } = request { nodes.clone() } else { Vec::new() },
+        nodes: if let Request::HandOver(call::HandOver { nodes, .. }) = request { nodes.clone() } else { Vec::new() },
         ..ChangeLine::default()
     }
 }

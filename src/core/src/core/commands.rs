@@ -9,9 +9,11 @@ mod turns;
 
 use std::time::Duration;
 
+use collective_api::internal::Internal;
 use collective_api::operation::Operation;
 use collective_api::{
     Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, Standing,
+    call, internal,
 };
 use collective_planner::lookups::unserved;
 use collective_planner::planning::{Resolved, Subject};
@@ -63,11 +65,11 @@ impl Core {
             // The user's rights must be checked after the read barrier, because they may have been revoked.
             _ if self.cx.limited(id).is_some() && request.needs() == Needs::Seat => None,
             // The manager passes the read barrier before an action changes anything.
-            Request::Run { nodes, .. } => self.view().named_nodes(nodes).map(Resolved::Nodes),
-            Request::Changing { nodes: Some(_) }
-            | Request::Log { nodes: Some(_), .. }
-            | Request::Members { expression: Some(_) }
-            | Request::Quorum { without: Some(_) } => None,
+            Request::Run(call::Run { nodes, .. }) => self.view().named_nodes(nodes).map(Resolved::Nodes),
+            Request::Changing(call::Changing { nodes: Some(_) })
+            | Request::Log(call::Log { nodes: Some(_), .. })
+            | Request::Members(call::Members { expression: Some(_) })
+            | Request::Quorum(call::Quorum { without: Some(_) }) => None,
             _ => match request.served_by() {
                 ServedBy::Command(ReadBarrier::Wait | ReadBarrier::Locked(_)) => None,
                 _ => Some(Resolved::Nothing),
@@ -105,14 +107,14 @@ impl Core {
         entropy: &[u8; 40],
     ) -> Result<Option<Response>, Refusal> {
         match request {
-            Request::Ping { member } => self.ask_ping(id, &member, within),
-            Request::Invite { name, .. } if self.cx.roster.namesake(&name).is_some() => {
+            Request::Ping(call::Ping { member }) => self.ask_ping(id, &member, within),
+            Request::Invite(call::Invite { name, .. }) if self.cx.roster.namesake(&name).is_some() => {
                 self.view().refuse_namesake(&name).map(|()| None)
             }
             Request::Invite { .. } | Request::RevokeInvite { .. } if self.cx.stores_nothing() => {
                 Err(self.cx.fitness.disk_refusal("it cannot store invitations"))
             }
-            Request::Invite { name, role, ttl_ms, uses } => {
+            Request::Invite(call::Invite { name, role, ttl_ms, uses }) => {
                 let until = self.cx.now.boot + within;
                 self.membership.invite(
                     &mut self.cx,
@@ -123,25 +125,27 @@ impl Core {
                 );
                 Ok(None)
             }
-            Request::Running { member } => self.ask_running(id, &member, within),
-            Request::Log { since_ms, last, filter, .. } => {
+            Request::Running(call::Running { member }) => self.ask_running(id, &member, within),
+            Request::Log(call::Log { since_ms, last, filter, .. }) => {
                 self.ask_log(id, resolved, (since_ms, last, filter), within);
                 Ok(None)
             }
-            Request::At { member, question } => self.ask_member(id, &member, question, within),
+            Request::At(call::At { member, call: question }) => self.ask_member(id, &member, question, within),
             Request::Converge => {
                 self.data.exchange(&self.cx, id, within);
                 Ok(None)
             }
-            Request::RevokeInvite { name } => {
+            Request::RevokeInvite(call::RevokeInvite { name }) => {
                 let until = self.cx.now.boot + within;
                 self.membership.revoke_invite(&mut self.cx, &self.data, (id, until), &name);
                 Ok(None)
             }
             Request::Leave => self.ask_leave(id, within),
-            Request::Delete { member, force, dry_run } => self.ask_delete(id, &member, (force, dry_run), within),
-            Request::SetRole { member, role } => self.ask_role(id, &member, role, within),
-            Request::SetTiming { profile, force } => {
+            Request::Delete(call::Delete { member, force, dry_run }) => {
+                self.ask_delete(id, &member, (force, dry_run), within)
+            }
+            Request::SetRole(call::SetRole { member, role }) => self.ask_role(id, &member, role, within),
+            Request::SetTiming(call::SetTiming { profile, force }) => {
                 self.membership.change_timing(&self.cx, &self.peers, id, &profile, force).map(|()| None)
             }
             Request::AddSite { .. } => {
@@ -154,17 +158,17 @@ impl Core {
                 self.ask_change_site(id, *site, *done, within);
                 Ok(None)
             }
-            Request::EndSite { site, is_gone, .. } => {
+            Request::EndSite(call::EndSite { site, is_gone, .. }) => {
                 let Resolved::Site(_, done) = resolved else { return Err(unserved()) };
                 self.ask_end_site(id, site, is_gone, *done, within);
                 Ok(None)
             }
-            Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
-            Request::SetAddresses { member, addresses } => {
+            Request::RenameMember(call::RenameMember { member, to }) => self.ask_rename(id, &member, to),
+            Request::SetAddresses(call::SetAddresses { member, addresses }) => {
                 let id = self.view().member_named(&member);
                 id.and_then(|id| self.peers.set_addresses(&mut self.cx, id, &member, &addresses)).map(Some)
             }
-            Request::Run { action, arguments, number, anyway, part_of, .. } => {
+            Request::Run(call::Run { action, arguments, number, anyway, part_of, .. }) => {
                 let task = task_of(action, arguments)?;
                 let nodes = resolved.into_nodes().unwrap_or_default();
                 self.begin(
@@ -179,16 +183,16 @@ impl Core {
                 self.actions.number_run(id, number);
                 Ok(None)
             }
-            Request::Monitor { action, nodes, is_off: false } => {
+            Request::Internal(Internal::Monitor(internal::Monitor { action, nodes, is_off: false })) => {
                 self.actions.monitor(&mut self.cx, id, action, nodes, within);
                 Ok(None)
             }
-            Request::Monitor { action, nodes, is_off: true } => {
+            Request::Internal(Internal::Monitor(internal::Monitor { action, nodes, is_off: true })) => {
                 nodes.into_iter().for_each(|node| self.states.note(&self.cx, node, action.clone(), None));
                 Ok(Some(Response::done("the monitored states of these nodes were cleared")))
             }
             Request::Changing { .. } => Ok(Some(Response::Machines(self.actions.changing(resolved.into_nodes())))),
-            Request::RunSoFar { number, after } => {
+            Request::RunSoFar(call::RunSoFar { number, after }) => {
                 if let Some(person) = self.cx.limited(id)
                     && self.actions.is_run_of_other(number, self.cx.user_of(id).as_deref())
                 {
@@ -196,13 +200,13 @@ impl Core {
                 }
                 self.actions.so_far(number, after).map(Some)
             }
-            Request::JobOutput { job, after } => {
+            Request::JobOutput(call::JobOutput { job, after }) => {
                 Ok(Some(Response::JobOutput(self.jobs.output(&self.cx, &job, after)?)))
             }
-            Request::BootSettings { node, ticket } => {
+            Request::BootSettings(call::BootSettings { node, ticket }) => {
                 Ok(Some(Response::BootSettings(self.view().boot_settings(&node, ticket.as_ref())?)))
             }
-            Request::HandOver { nodes, to, wait } => self.ask_hand_over(id, nodes, (&to, wait), within),
+            Request::HandOver(call::HandOver { nodes, to, wait }) => self.ask_hand_over(id, nodes, (&to, wait), within),
             _ => Err(unserved()),
         }
     }
@@ -307,7 +311,12 @@ impl Core {
                 format!("on {name}, run collective leave; to delete it anyway: collective delete {name} --force");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
         }
-        if !self.leave_site_first(id, member, Request::Delete { member: name.clone(), force, dry_run }, within)? {
+        if !self.leave_site_first(
+            id,
+            member,
+            Request::Delete(call::Delete { member: name.clone(), force, dry_run }),
+            within,
+        )? {
             self.membership.want_change(&self.cx, change, Origin::Request(id, format!("{name} is deleted")));
         }
         Ok(None)

@@ -1,6 +1,6 @@
 //! Logs the events that the daemon observes: reads of secrets, and newly discovered machines.
 
-use collective_api::{EventKind, Request, Sighting, Target};
+use collective_api::{EventKind, Request, Sighting, Target, call};
 
 use crate::context::About;
 use crate::core::Core;
@@ -9,8 +9,8 @@ impl Core {
     /// Logs a request if it reads secrets. `by` names the requester.
     pub(super) fn on_log_reveal(&mut self, request: &Request, by: &str) {
         let of = match request {
-            Request::Reveal { target: Target::Nodes(nodes), .. } => nodes.clone(),
-            Request::Reveal { target: Target::Group(group), .. } => format!("group {group}"),
+            Request::Reveal(call::Reveal { target: Target::Nodes(nodes), .. }) => nodes.clone(),
+            Request::Reveal(call::Reveal { target: Target::Group(group), .. }) => format!("group {group}"),
             Request::SecretKeys => "everything, by copying the keys".to_owned(),
             _ => return,
         };

@@ -23,7 +23,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, FileFormat, Health, Request, Response, Standing, Target, Wait};
+use collective_api::{
+    ActionResult, ErrorCode, FileFormat, Health, Request, Response, Standing, Target, Wait, call, internal,
+};
 use collective_db::{Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
@@ -105,14 +107,14 @@ impl Lone {
     }
 
     fn set(&mut self, nodes: &str, assignment: &str) {
-        let request = Request::SetAttributes {
+        let request = Request::SetAttributes(call::SetAttributes {
             target: Target::Nodes(nodes.into()),
             assignments: vec![assignment.into()],
             clear: Vec::new(),
             wait: Wait::Majority,
             dry_run: false,
             yes: false,
-        };
+        });
         self.request(request);
     }
 
@@ -215,9 +217,9 @@ fn a_write_after_an_interrupted_removal_stores_the_whole_node_again() {
     lone.define("n1");
     settle(&mut lone);
     // The first rename migrates the database to logical times.
-    lone.request(Request::RenameNode { node: name("n1"), to: name("web") });
+    lone.request(Request::RenameNode(call::RenameNode { node: name("n1"), to: name("web") }));
     settle(&mut lone);
-    lone.request(Request::RemoveNodes { nodes: "web".into(), dry_run: false, yes: true });
+    lone.request(Request::RemoveNodes(call::RemoveNodes { nodes: "web".into(), dry_run: false, yes: true }));
     // The lock expires while the announcement is being saved.
     lone.wake_after(Duration::from_secs(30));
     settle(&mut lone);
@@ -254,7 +256,7 @@ fn a_large_write_ends_when_the_lock_is_lost_and_repeating_it_completes_it() {
 impl Lone {
     fn import(&mut self, inventory: &str) {
         let inventory = Box::new(collective_inventory::parse(FileFormat::Csv, inventory).expect("an inventory"));
-        let request = Request::ImportParsed { inventory, dry_run: false };
+        let request = Request::from(internal::ImportParsed { inventory, dry_run: false });
         self.request(request);
     }
 }
@@ -297,7 +299,7 @@ fn nothing_of_an_inventory_is_stored_when_its_last_line_is_wrong() {
 fn writes_resume_when_a_full_disk_has_space_again() {
     let mut lone = Lone::start();
     let name = MemberName::new("mgt2").expect("a valid name");
-    let request = Request::Invite { name, role: Role::Voter, ttl_ms: 60_000, uses: 1 };
+    let request = Request::Invite(call::Invite { name, role: Role::Voter, ttl_ms: 60_000, uses: 1 });
     lone.handle(Event::Request {
         id: RequestId(1),
         request,
@@ -342,7 +344,7 @@ fn a_member_that_has_just_started_reports_no_missing_members() {
 fn names_that_differ_only_in_case_fail_for_members_and_warn_for_nodes() {
     let mut lone = Lone::start();
     let name = MemberName::new("MGT1").expect("a valid name");
-    let request = Request::Invite { name, role: Role::Voter, ttl_ms: 60_000, uses: 1 };
+    let request = Request::Invite(call::Invite { name, role: Role::Voter, ttl_ms: 60_000, uses: 1 });
     lone.handle(Event::Request {
         id: RequestId(1),
         request,
@@ -525,9 +527,9 @@ fn a_streamed_response_equals_the_whole_one() {
     let json = |response: &Response| serde_json::to_string(response).expect("plain data");
     for (request, count) in [
         (Request::Attributes { target: everything(), names: Vec::new(), blame: true, stale: false }, 3),
-        (Request::Managers { nodes: None, why: true }, 3),
-        (Request::Conflicts { nodes: None, groups: false, stale: false }, 3),
-        (Request::Documents { stale: false }, SHARDS),
+        (Request::Managers(call::Managers { nodes: None, why: true }), 3),
+        (Request::Conflicts(call::Conflicts { nodes: None, groups: false, stale: false }), 3),
+        (Request::Documents(call::Documents { stale: false }), SHARDS),
     ] {
         let snapshot = lone.core.view().snapshot_for(&request, now).expect("a question about nodes");
         let whole = json(&snapshot.clone().answer(&request));

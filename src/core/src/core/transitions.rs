@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{Done, Refusal, Request, Response};
+use collective_api::{Done, Refusal, Request, Response, call};
 use collective_protocols::record::Record;
 use collective_protocols::restore_proof;
 use collective_types::invite_token::InviteToken;
@@ -98,7 +98,7 @@ impl Core {
         }
 
         // The decision is saved in both cases. An invitation is then served as usual, while `init` is answered here.
-        let Request::Init { name, .. } = request else {
+        let Request::Init(call::Init { name, .. }) = request else {
             self.cx.save(Vec::new(), Vec::new());
             return false;
         };

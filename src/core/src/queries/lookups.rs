@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{
-    ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText,
+    ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText, call,
 };
 use collective_db::retention::{HistoryExpiry, Retention};
 use collective_db::{ChangeHistory, Entity, ShardId};
@@ -27,7 +27,7 @@ impl CoreView<'_> {
             Request::Show => Response::Show(self.show()),
             Request::Status => Response::Status(Box::new(self.status())),
             Request::Members { .. } => Response::Members(self.members(members)),
-            Request::Init { name, .. } => self.initialised(name.as_ref()),
+            Request::Init(call::Init { name, .. }) => self.initialised(name.as_ref()),
             Request::View => Response::View(self.reachability()),
             Request::Quorum { .. } => Response::Quorum(self.quorum_report(members.unwrap_or_default())),
             Request::SecretKeys => {
@@ -41,8 +41,12 @@ impl CoreView<'_> {
             Request::VoterSettings => self.voter_settings().into(),
             Request::Retention => collective_planner::retention::report(self.data.documents.values()),
             Request::BootVersion => Response::BootVersion(self.boot_version()),
-            Request::BootSettings { node, ticket: None } => Response::BootSettings(self.boot_settings(node, None)?),
-            Request::Events { after, kinds, limit } => Response::Events(self.events(*after, kinds, *limit)),
+            Request::BootSettings(call::BootSettings { node, ticket: None }) => {
+                Response::BootSettings(self.boot_settings(node, None)?)
+            }
+            Request::Events(call::Events { after, kinds, limit }) => {
+                Response::Events(self.events(*after, kinds, *limit))
+            }
             request if request.served_by() == ServedBy::Snapshot => self.snapshot(request, self.cx.now).answer(request),
             _ => return Err(unserved()),
         })
@@ -83,7 +87,7 @@ impl CoreView<'_> {
             _ if !request.reads_managers() => Default::default(),
             // Others may have taken over all nodes.
             _ if is_isolated && !self.cx.is_autonomous => Default::default(),
-            Request::Managers { nodes, .. } => {
+            Request::Managers(call::Managers { nodes, .. }) => {
                 // Most requests are about one node.
                 let one = nodes.as_deref().and_then(|name| NodeName::new(name).ok());
                 let one = one.filter(|node| self.data.documents.node_exists(node));
@@ -109,7 +113,7 @@ impl CoreView<'_> {
             election: self.ownership.election_snapshot(self.cx, self.data),
             managers,
             votes_then: match request {
-                Request::WhatIf { lose } => self.remaining_votes(lose),
+                Request::WhatIf(call::WhatIf { lose }) => self.remaining_votes(lose),
                 _ => None,
             },
             live: match request {
@@ -132,18 +136,24 @@ impl CoreView<'_> {
         };
         let (target, needs_groups) = match request {
             // A whole change may be in any document.
-            Request::PlanUndo { target: Target::Nodes(name), change: Some(_), .. }
+            Request::PlanUndo(call::PlanUndo { target: Target::Nodes(name), change: Some(_), .. })
                 if !NodeName::new(name).is_ok_and(|node| documents.node_exists(&node)) =>
             {
                 return Some(documents.history(ShardId::all()));
             }
-            Request::PlanUndo { target: Target::Nodes(name), .. } if is_noderange(documents.values(), name) => {
+            Request::PlanUndo(call::PlanUndo { target: Target::Nodes(name), .. })
+                if is_noderange(documents.values(), name) =>
+            {
                 return Some(documents.history(ShardId::all()));
             }
-            Request::History { target, .. } | Request::PlanUndo { target, .. } => (target, false),
-            Request::AttributesAt { target, .. } => (target, true),
+            Request::History(call::History { target, .. }) | Request::PlanUndo(call::PlanUndo { target, .. }) => {
+                (target, false)
+            }
+            Request::AttributesAt(call::AttributesAt { target, .. }) => (target, true),
             Request::Documents { .. } => return Some(documents.history(ShardId::all())),
-            Request::PastChanges { document, .. } => return Some(documents.history(ShardId::new(*document))),
+            Request::PastChanges(call::PastChanges { document, .. }) => {
+                return Some(documents.history(ShardId::new(*document)));
+            }
             _ => return None,
         };
         let is_group = |name: &str| GroupName::new(name).is_ok_and(|group| attributes::group_exists(documents, &group));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::slice;
 
-use collective_api::{Done, ErrorCode, Person, Refusal, Request, Standing, Target};
+use collective_api::{Done, ErrorCode, Person, Refusal, Request, Standing, Target, call};
 use collective_db::{Entity, LogicalTime};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{self, Assignment, NODES, Source};
@@ -65,7 +65,13 @@ impl CoreView<'_> {
 
     /// Returns what a request changes, if it is a plain write. `person` is `None` for an administrator.
     pub(crate) fn plain_write(&self, person: Option<&Person>, request: &Request) -> Option<PlainWrite> {
-        let Request::SetAttributes { target: Target::Nodes(nodes), assignments, clear, dry_run: false, .. } = request
+        let Request::SetAttributes(call::SetAttributes {
+            target: Target::Nodes(nodes),
+            assignments,
+            clear,
+            dry_run: false,
+            ..
+        }) = request
         else {
             return None;
         };
@@ -75,8 +81,12 @@ impl CoreView<'_> {
     /// Returns whether a command reads one node, and would be a plain write without its conditions. The time to plan it
     /// does not depend on the size of the database.
     pub(crate) fn is_plain_compare_and_set(&self, command: &TurnCommand) -> bool {
-        let Subject::Request(Request::SetAttributesIf { target: Target::Nodes(nodes), assignments, clear, .. }) =
-            &command.subject
+        let Subject::Request(Request::SetAttributesIf(call::SetAttributesIf {
+            target: Target::Nodes(nodes),
+            assignments,
+            clear,
+            ..
+        })) = &command.subject
         else {
             return false;
         };

@@ -1,6 +1,6 @@
 //! Applies the rights of a user to requests that the live member answers.
 
-use collective_api::{Person, Refusal, Request, Right};
+use collective_api::{Person, Refusal, Request, Right, call};
 use collective_planner::rights::Held;
 use collective_planner::rights::needs::{check_rights, has_right};
 use collective_planner::rights::read_filter::ReadFilter;
@@ -31,7 +31,7 @@ impl CoreView<'_> {
 impl CoreView<'_> {
     /// Returns the filter for the response to a request; `None` if that needs no filtering.
     pub fn read_filter(&self, person: &Person, request: &Request) -> Option<ReadFilter> {
-        if let Request::At { question, .. } = request {
+        if let Request::At(call::At { call: question, .. }) = request {
             return self.read_filter(person, question);
         }
         request.is_filtered().then(|| ReadFilter {

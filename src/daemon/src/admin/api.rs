@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use collective_api::{ErrorCode, MachineSummary, Person, Refusal, Request, Response, Right};
+use collective_api::{ErrorCode, MachineSummary, Person, Refusal, Request, Response, Right, call};
 use collective_planner::lookups::streaming::Answer;
 use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
@@ -113,7 +113,7 @@ impl Api {
     pub(super) async fn latest_event(&self, within: Duration) -> Option<u64> {
         let mut latest = self.latest_event.lock().await;
         if latest.read_at.is_none_or(|at| at.elapsed() >= LATEST_EVENT_TTL) {
-            let request = Request::Events { after: Some(latest.seq), kinds: Vec::new(), limit: Some(0) };
+            let request = Request::Events(call::Events { after: Some(latest.seq), kinds: Vec::new(), limit: Some(0) });
             let Response::Events(found) = self.ask_as_daemon(request, within).await? else { return None };
             *latest = LatestEvent { seq: found.cursor.unwrap_or_default(), read_at: Some(Instant::now()) };
         }
@@ -122,7 +122,7 @@ impl Api {
 
     /// Returns the states and reservations of all machines.
     pub(super) async fn machines(&self, caller: &Caller) -> MachineSummary {
-        match self.ask(Request::Machines { nodes: None, each: false }, caller).await.whole() {
+        match self.ask(Request::Machines(call::Machines { nodes: None, each: false }), caller).await.whole() {
             Response::Machines(found) => found.summary,
             _ => MachineSummary::default(),
         }
@@ -130,7 +130,7 @@ impl Api {
 
     /// Resolves the user of a client among those who have rights.
     async fn person(&self, caller: &Caller) -> Result<Arc<Person>, Refusal> {
-        let request = Request::Rights { person: None, right: None, nodes: None };
+        let request = Request::Rights(call::Rights { person: None, right: None, nodes: None });
         match self.ask_as_daemon(request, caller.deadline).await {
             Some(Response::Rights(found)) => caller.person(found.rights.into_iter().map(|it| it.to).collect()).await,
             Some(Response::Error(refused)) => Err(refused.error),
@@ -160,7 +160,8 @@ impl Api {
             Ok(None) => return !self.is_read_only_for(caller),
             Err(_) => return false,
         };
-        let request = Request::Rights { person: Some((*person).clone()), right: Some(right), nodes: None };
+        let request =
+            Request::Rights(call::Rights { person: Some((*person).clone()), right: Some(right), nodes: None });
         matches!(self.ask(request, caller).await.whole(), Response::Rights(_))
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use collective_api::operation::Operation;
 use collective_api::text::armed_note;
-use collective_api::{Request, Response};
+use collective_api::{Request, Response, call};
 use tokio::time::Instant;
 
 use super::api::Api;
@@ -16,10 +16,10 @@ const LOOKUP_WITHIN: Duration = Duration::from_secs(1);
 /// Returns the noderange that a request, or the job that it previews, would boot.
 pub(super) fn booted_by(request: &Request) -> Option<String> {
     match request.previewed() {
-        Request::Run { nodes, action, arguments, .. } if Operation::from_call(action, arguments).boots() => {
+        Request::Run(call::Run { nodes, action, arguments, .. }) if Operation::from_call(action, arguments).boots() => {
             Some(nodes.clone())
         }
-        Request::SubmitJob { job, .. } if Operation::from_job(job).boots() => Some(job.nodes.clone()),
+        Request::SubmitJob(call::SubmitJob { job, .. }) if Operation::from_job(job).boots() => Some(job.nodes.clone()),
         _ => None,
     }
 }
@@ -27,7 +27,7 @@ pub(super) fn booted_by(request: &Request) -> Option<String> {
 /// Returns the warning for the result of [`booted_by`], if one of these nodes is armed.
 pub(super) async fn warning(api: &Api, caller: &Caller, booted: Option<String>) -> Option<String> {
     let noderange = booted?;
-    let request = Request::Deployments { nodes: Some(noderange.clone()) };
+    let request = Request::Deployments(call::Deployments { nodes: Some(noderange.clone()) });
     match api.ask(request, &caller.until(Instant::now() + LOOKUP_WITHIN)).await.whole() {
         Response::Deployments(found) => armed_note(&found.nodes, &noderange),
         _ => None,
@@ -48,7 +48,7 @@ mod tests {
             let run = serde_json::from_value(run).expect("a request");
             let action = Some(JobAction::new("power", &[word]));
             let job = Box::new(JobSpec { nodes: "n1".to_owned(), run: action, ..JobSpec::default() });
-            for request in [run, Request::SubmitJob { job, idempotency_key: None }] {
+            for request in [run, Request::SubmitJob(call::SubmitJob { job, idempotency_key: None })] {
                 assert_eq!(booted_by(&request).as_deref(), booted, "{request:?}");
             }
         }

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
-use collective_api::{Done, ErrorCode, Profiles, Refusal, Request};
+use collective_api::{Done, ErrorCode, Profiles, Refusal, Request, call};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -37,7 +37,8 @@ pub(super) async fn download(
     caller: Caller,
     Path((address, hash)): Path<(SocketAddr, String)>,
 ) -> HttpResponse {
-    let read_profile = Request::ProfileSettings { profile: Some(String::new()), version: None, nodes: None };
+    let read_profile =
+        Request::ProfileSettings(call::ProfileSettings { profile: Some(String::new()), version: None, nodes: None });
     if let Err(refusal) = authorize(&api, &caller, read_profile).await {
         return answer(refusal);
     }
@@ -53,7 +54,9 @@ pub(super) async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> HttpResponse {
-    if let Err(refusal) = authorize(&api, &caller, Request::RemoveProfile { profile: String::new() }).await {
+    if let Err(refusal) =
+        authorize(&api, &caller, Request::RemoveProfile(call::RemoveProfile { profile: String::new() })).await
+    {
         return answer(refusal);
     }
     let mut request = hyper::Request::put(file_path(&hash));
@@ -65,7 +68,7 @@ pub(super) async fn upload(
 
 /// Checks that the caller has the right for a request.
 async fn authorize(api: &Api, caller: &Caller, like: Request) -> Result<Done, Refusal> {
-    Done::try_from(api.ask(Request::May { question: Box::new(like) }, caller).await.whole())
+    Done::try_from(api.ask(Request::May(call::May { question: Box::new(like) }), caller).await.whole())
 }
 
 fn file_path(hash: &str) -> String {

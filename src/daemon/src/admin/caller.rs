@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use collective_api::{ErrorCode, Grantee, Needs, Overrides, Person, Refusal, Request, token_user};
+use collective_api::{ErrorCode, Grantee, Needs, Overrides, Person, Refusal, Request, call, token_user};
 use collective_client::people::{Account, login_user};
 use collective_client::transport::{
     COMMAND_HEADER, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER,
@@ -317,7 +317,7 @@ fn plain(text: &str) -> String {
 /// Returns the name under which the request of a client that names no command is recorded.
 fn default_command(request: &Request) -> &'static str {
     match request {
-        Request::Drain { drain: false, .. } => "undrain",
+        Request::Drain(call::Drain { drain: false, .. }) => "undrain",
         other => other.kind(),
     }
 }

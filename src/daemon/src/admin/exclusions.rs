@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use collective_api::operation::{Operation, PowerCommand};
-use collective_api::{Done, Named, Refusal, Request, Response, only_read, refuse_mistyped_exclusion};
+use collective_api::{Done, Named, Refusal, Request, Response, call, only_read, refuse_mistyped_exclusion};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use tokio::time::Instant;
 
@@ -27,7 +27,8 @@ pub(super) async fn check(api: &Api, caller: &Caller, request: &Request) -> Resu
 
 /// Returns whether a request goes on after a likely slip, because its sender accepts that or only asks for a plan.
 fn may_pass_slips(caller: &Caller, request: &Request) -> bool {
-    let is_accepted = caller.overrides.yes || matches!(request, Request::SubmitJob { job, .. } if job.yes);
+    let is_accepted =
+        caller.overrides.yes || matches!(request, Request::SubmitJob(call::SubmitJob { job, .. }) if job.yes);
     is_accepted || request.is_dry_run() || matches!(request, Request::PlanUndo { .. })
 }
 
@@ -47,14 +48,14 @@ async fn notes_on(api: &Api, caller: &Caller, request: &Request) -> Result<Vec<S
 }
 
 async fn warnings(api: &Api, caller: &Caller, nodes: &str, for_change: bool) -> Result<Vec<String>, Refusal> {
-    let request = Request::CheckExclusions { nodes: nodes.to_owned(), for_change };
+    let request = Request::CheckExclusions(call::CheckExclusions { nodes: nodes.to_owned(), for_change });
     Ok(Done::try_from(api.ask(request, caller).await.whole())?.notes)
 }
 
 async fn is_change(api: &Api, caller: &Caller, request: &Request) -> bool {
     match request {
-        Request::Run { action, arguments, .. } => action_changes(api, caller, action, arguments).await,
-        Request::SubmitJob { job, .. } if job.deploy.is_none() && !job.boot => {
+        Request::Run(call::Run { action, arguments, .. }) => action_changes(api, caller, action, arguments).await,
+        Request::SubmitJob(call::SubmitJob { job, .. }) if job.deploy.is_none() && !job.boot => {
             for step in [&job.before, &job.run, &job.check, &job.after] {
                 if let Some(call) = step
                     && action_changes(api, caller, &call.action, &call.arguments).await

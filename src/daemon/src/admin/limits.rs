@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use collective_api::{CONSOLE_ACTION, ErrorCode, Refusal, Request, TOO_MANY_CONSOLES};
+use collective_api::{CONSOLE_ACTION, ErrorCode, Refusal, Request, TOO_MANY_CONSOLES, call};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -69,9 +69,9 @@ impl Kind {
     /// Returns the kind of a long-running request, and `None` for an ordinary one.
     pub(super) fn of(request: &Request) -> Option<Self> {
         match request {
-            Request::At { question, .. } => Self::of(question),
-            Request::Run { action, .. } if action == CONSOLE_ACTION => Some(Self::Console),
-            Request::Console(ask) if ask.wait_ms > 0 => Some(Self::ConsoleOutput),
+            Request::At(call::At { call: question, .. }) => Self::of(question),
+            Request::Run(call::Run { action, .. }) if action == CONSOLE_ACTION => Some(Self::Console),
+            Request::Console(call::Console(ask)) if ask.wait_ms > 0 => Some(Self::ConsoleOutput),
             _ => request.is_long_running().then_some(Self::Action),
         }
     }

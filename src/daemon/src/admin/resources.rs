@@ -10,7 +10,7 @@ mod query;
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
-use collective_api::{Done, ErrorCode, FoundResources, Refusal, Request, ResourceSelection, Response};
+use collective_api::{Done, ErrorCode, FoundResources, Refusal, Request, ResourceSelection, Response, internal};
 use serde::Serialize;
 
 use super::SERVER;
@@ -48,7 +48,7 @@ impl Api {
 
     /// R14: waits until this member has every write that the collective has acknowledged. That needs no right.
     async fn pass_read_barrier(&self, caller: &Caller) -> Result<(), Refusal> {
-        let Some(response) = self.ask_as_daemon(Request::CatchUp, caller.deadline).await else {
+        let Some(response) = self.ask_as_daemon(Request::from(internal::CatchUp), caller.deadline).await else {
             let message = "timed out waiting for the latest changes; nothing was done";
             return Err(Refusal::new(ErrorCode::TryAgain, message, "collective status"));
         };
@@ -63,7 +63,7 @@ impl Api {
         stale: bool,
         caller: &Caller,
     ) -> Result<FoundResources, Refusal> {
-        let request = Request::Resources { selection, effective, stale };
+        let request = Request::from(internal::Resources { selection, effective, stale });
         if stale {
             return self.call(request, caller).await;
         }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use collective_api::answers::NamedKeys;
 use collective_api::{
     ErrorCode, EventKind, LoggedEvent, Overrides, Refusal, Refused, Request, Response, Right, Standing, WARNING_PREFIX,
+    call,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_nodes::schema::nearest;
@@ -179,14 +180,16 @@ type BuildRequest = fn(Filter) -> Result<Request, Refusal>;
 const VIEWS: [(&str, &[&str], BuildRequest); 10] = [
     ("/v1/show", &[], |_| Ok(Request::Show)),
     ("/v1/status", &[], |_| Ok(Request::Status)),
-    ("/v1/members", &["expression"], |filter| Ok(Request::Members { expression: filter.expression })),
+    ("/v1/members", &["expression"], |filter| Ok(Request::Members(call::Members { expression: filter.expression }))),
     ("/v1/view", &[], |_| Ok(Request::View)),
-    ("/v1/quorum", &["without"], |filter| Ok(Request::Quorum { without: filter.without })),
-    ("/v1/managers", &["nodes", "why"], |filter| Ok(Request::Managers { why: on(&filter.why), nodes: filter.nodes })),
-    ("/v1/nodes", &["nodes", "stale"], |filter| {
-        Ok(Request::ListNodes { stale: on(&filter.stale), nodes: filter.nodes })
+    ("/v1/quorum", &["without"], |filter| Ok(Request::Quorum(call::Quorum { without: filter.without }))),
+    ("/v1/managers", &["nodes", "why"], |filter| {
+        Ok(Request::Managers(call::Managers { why: on(&filter.why), nodes: filter.nodes }))
     }),
-    ("/v1/groups", &["stale"], |filter| Ok(Request::ListGroups { stale: on(&filter.stale) })),
+    ("/v1/nodes", &["nodes", "stale"], |filter| {
+        Ok(Request::ListNodes(call::ListNodes { stale: on(&filter.stale), nodes: filter.nodes }))
+    }),
+    ("/v1/groups", &["stale"], |filter| Ok(Request::ListGroups(call::ListGroups { stale: on(&filter.stale) }))),
     ("/v1/invites", &[], |_| Ok(Request::Invites)),
     ("/v1/events", &["after", "kind", "limit"], |filter| filter.events()),
 ];
@@ -210,7 +213,7 @@ impl Filter {
     fn events(self) -> Result<Request, Refusal> {
         let words = self.kind.as_deref().unwrap_or_default().split(',').filter(|word| !word.is_empty());
         let kinds = words.map(event_kind).collect::<Result<_, _>>()?;
-        Ok(Request::Events { after: self.after, kinds, limit: self.limit })
+        Ok(Request::Events(call::Events { after: self.after, kinds, limit: self.limit }))
     }
 }
 
@@ -311,7 +314,9 @@ fn is_quick_to_encode(answer: &Answer) -> bool {
 
 /// Copies the header `Idempotency-Key` into a request that submits a job.
 pub(super) fn set_idempotency_key(request: &mut Request, headers: &HeaderMap) -> Result<(), Refusal> {
-    let (Request::SubmitJob { idempotency_key, .. }, Some(header)) = (request, headers.get(IDEMPOTENCY_HEADER)) else {
+    let (Request::SubmitJob(call::SubmitJob { idempotency_key, .. }), Some(header)) =
+        (request, headers.get(IDEMPOTENCY_HEADER))
+    else {
         return Ok(());
     };
     let key = header.to_str().map_err(|_| invalid_request("the header Idempotency-Key is not ASCII"))?;
@@ -627,7 +632,7 @@ async fn event_stream(
     filter: Result<Query<Filter>, QueryRejection>,
 ) -> HttpResponse {
     let (after, kinds) = match read_filter(filter).and_then(Filter::events) {
-        Ok(Request::Events { after, kinds, .. }) => (after, kinds),
+        Ok(Request::Events(call::Events { after, kinds, .. })) => (after, kinds),
         Ok(_) => (None, Vec::new()),
         Err(refusal) => return answer(refusal),
     };
@@ -682,7 +687,7 @@ impl Follower {
         if self.caught_up_to == Some(latest) {
             return Some(Vec::new());
         }
-        let request = Request::Events { after: self.after, kinds: self.kinds.clone(), limit: None };
+        let request = Request::Events(call::Events { after: self.after, kinds: self.kinds.clone(), limit: None });
         let Response::Events(found) = self.api.ask(request, &self.caller).await.whole() else { return None };
         self.caught_up_to = Some(latest);
         self.after = found.cursor;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::Router;
 use axum::routing::get;
+use collective_api::call;
 use collective_api::*;
 use collective_planner::lookups::streaming::Answer;
 use tempfile::TempDir;
@@ -37,9 +38,11 @@ impl Handler for Fake {
                 quorum: Votes { quorate: true, ..Votes::default() },
                 ..Status::default()
             })),
-            Request::Managers { why: true, .. } => Refusal::new(ErrorCode::NotFound, "asked why", "").into(),
+            Request::Managers(call::Managers { why: true, .. }) => {
+                Refusal::new(ErrorCode::NotFound, "asked why", "").into()
+            }
             Request::Managers { .. } => Response::Managers(Managers::default()),
-            Request::Events { after, kinds, .. } => {
+            Request::Events(call::Events { after, kinds, .. }) => {
                 let event = |seq| LoggedEvent {
                     values_changed: None,
                     change: None,
@@ -169,7 +172,7 @@ fn the_status_socket_only_reads() {
     let server = Server::start();
     let status = server.dir.path().join(STATUS_SOCKET);
     assert!(matches!(server.ask(&status, &Request::Show), Ok(Response::Show(_))));
-    for request in [Request::Gencert { rotate: false }, Request::Invites] {
+    for request in [Request::Gencert(call::Gencert { rotate: false }), Request::Invites] {
         let Ok(Response::Error(refused)) = server.ask(&status, &request) else { panic!("not refused") };
         assert_eq!((refused.error.code, refused.error.exit), (ErrorCode::Permission, 77));
     }

@@ -16,7 +16,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response as HttpResponse;
 use collective_api::call::{self, Call};
-use collective_api::{ApiToken, Done, ErrorCode, Refusal, Request, TokenText, token_name};
+use collective_api::{ApiToken, Done, ErrorCode, Refusal, Request, TokenText, internal, token_name};
 use collective_types::time::Instant;
 use ring::digest::{SHA256, digest};
 
@@ -113,9 +113,12 @@ impl Api {
     async fn check_token(&self, text: &TokenText) -> Result<ApiToken, Refusal> {
         let busy = || Refusal::new(ErrorCode::TryAgain, "the API token could not be checked in time", "try again");
         if token_name(&text.0).is_some() {
-            Done::try_from(self.ask_as_daemon(Request::CatchUp, CHECK_WITHIN).await.ok_or_else(busy)?)?;
+            Done::try_from(self.ask_as_daemon(Request::from(internal::CatchUp), CHECK_WITHIN).await.ok_or_else(busy)?)?;
         }
-        let checked = self.ask_as_daemon(Request::CheckToken(text.clone()), CHECK_WITHIN).await.ok_or_else(busy)?;
+        let checked = self
+            .ask_as_daemon(Request::from(internal::CheckToken(text.clone())), CHECK_WITHIN)
+            .await
+            .ok_or_else(busy)?;
         call::Tokens::parse(checked)?.tokens.pop().ok_or_else(call::unexpected_response)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{Request, Response};
+use collective_api::{Request, Response, call};
 use collective_nodes::noderange;
 use collective_nodes::schema::bmc_password::{ACTION, PENDING_NODES};
 use collective_types::name::NodeName;
@@ -37,7 +37,7 @@ pub(crate) fn start(requests: mpsc::Sender<PendingRequest>) {
 
 /// Tries to complete the changes that are due. Returns `None` if the daemon ends.
 async fn resume(requests: &mpsc::Sender<PendingRequest>, attempts: &mut Attempts) -> Option<()> {
-    let request = Request::ListNodes { nodes: Some(PENDING_NODES.to_owned()), stale: false };
+    let request = Request::ListNodes(call::ListNodes { nodes: Some(PENDING_NODES.to_owned()), stale: false });
     let Response::Nodes(pending) = ask(requests, request, ANSWER_WITHIN).await? else { return Some(()) };
     let pending: BTreeSet<_> = pending.nodes.into_iter().collect();
     attempts.retain(|node, _| pending.contains(node));
@@ -64,7 +64,9 @@ async fn resume(requests: &mpsc::Sender<PendingRequest>, attempts: &mut Attempts
 
 /// Returns the nodes on which a changing action is running, such as the password change itself.
 async fn busy_nodes(requests: &mpsc::Sender<PendingRequest>) -> Option<BTreeSet<String>> {
-    let Response::Machines(changing) = ask(requests, Request::Changing { nodes: None }, ANSWER_WITHIN).await? else {
+    let Response::Machines(changing) =
+        ask(requests, Request::Changing(call::Changing { nodes: None }), ANSWER_WITHIN).await?
+    else {
         return Some(BTreeSet::new());
     };
     let ranges = changing.summary.reserved.iter().filter_map(|found| noderange::parse(&found.folded).ok());

@@ -1,6 +1,6 @@
 //! The last steps of the demo: a site keeps working during a partition.
 
-use collective_api::{Done, ErrorCode, Request, SiteState};
+use collective_api::{Done, ErrorCode, Request, SiteState, call};
 use collective_types::name::SiteName;
 
 use super::{DemoMember, Failure, Outcome, catch_up, until, words};
@@ -27,7 +27,12 @@ async fn await_state(member: &DemoMember, state: SiteState) -> Outcome {
 pub(super) async fn add(member: &DemoMember) -> Outcome {
     change(
         member,
-        Request::AddSite { site: north()?, members: "mgt3".into(), nodes: "n[10-12]".into(), dry_run: false },
+        Request::AddSite(call::AddSite {
+            site: north()?,
+            members: "mgt3".into(),
+            nodes: "n[10-12]".into(),
+            dry_run: false,
+        }),
     )
     .await
 }
@@ -62,5 +67,8 @@ pub(super) async fn merge(member: &DemoMember) -> Outcome {
 pub(super) async fn end(member: &DemoMember) -> Outcome {
     // The failure detector may report a short partition only after it has healed, and then the site is briefly
     // unreachable again.
-    until(async || change(member, Request::EndSite { site: north()?, is_gone: false, dry_run: false }).await).await
+    until(async || {
+        change(member, Request::EndSite(call::EndSite { site: north()?, is_gone: false, dry_run: false })).await
+    })
+    .await
 }

@@ -4,7 +4,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use collective_api::{Request, Target, Wait};
+use collective_api::{Request, Target, Wait, call};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::GroupName;
 use serde_json::json;
@@ -27,19 +27,23 @@ const REAL_PROGRAM: &str = "command = [\"bmc\"";
 pub(super) async fn simulate(member: &DemoMember, dir: &Path) -> Outcome {
     let program = install(dir).map_err(words)?;
     for (action, definition) in definitions(&program) {
-        let share = Request::ShareAction { action: action.into(), definition: Some(definition), dry_run: false };
+        let share = Request::ShareAction(call::ShareAction {
+            action: action.into(),
+            definition: Some(definition),
+            dry_run: false,
+        });
         member.ask(share).await.map_err(words)?;
     }
     // A manager without the definitions would run the real actions.
     member.ask(Request::Converge).await.map_err(words)?;
-    let set_defaults = Request::SetAttributes {
+    let set_defaults = Request::SetAttributes(call::SetAttributes {
         target: Target::Group(GroupName::new(EVERYTHING).map_err(words)?),
         assignments: DEFAULTS.map(str::to_owned).into(),
         clear: Vec::new(),
         wait: Wait::Majority,
         dry_run: false,
         yes: true,
-    };
+    });
     member.ask(set_defaults).await.map_err(words)?;
     Ok("power, sensors, console and the other hardware commands work".into())
 }

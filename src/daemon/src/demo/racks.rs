@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use collective_api::{FileFormat, Import, Request};
+use collective_api::{FileFormat, Import, Request, call};
 use serde_json::{Map, json};
 
 use super::{DemoMember, NAMES, Outcome, hardware, manage, words};
@@ -32,7 +32,10 @@ pub(super) async fn add(members: &[DemoMember], dir: &Path) -> Outcome {
     member.ask(Request::Import(import)).await.map_err(words)?;
     let managers = manage(members, &NAMES).await?;
     let reason = "GPU driver upgrade".to_owned();
-    member.ask(Request::Reserve { nodes: "gpu[9-11]".into(), for_ms: 8 * 3_600_000, reason }).await.map_err(words)?;
+    member
+        .ask(Request::Reserve(call::Reserve { nodes: "gpu[9-11]".into(), for_ms: 8 * 3_600_000, reason }))
+        .await
+        .map_err(words)?;
     Ok(format!("{} racks; {managers}", RACKS.len()))
 }
 

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-use collective_api::{JobAction, JobReport, JobSpec, JobState, Request, Response};
+use collective_api::{JobAction, JobReport, JobSpec, JobState, Request, Response, call};
 
 use super::{DemoMember, Failure, Outcome, until, words};
 
@@ -25,7 +25,11 @@ impl Rollout {
 
     /// Submits the job to a member, for the nodes of the other members. Returns once the first node has begun.
     pub(super) async fn start(&self, member: &DemoMember) -> Outcome {
-        let share = Request::ShareAction { action: ACTION.into(), definition: Some(DEFINITION.into()), dry_run: false };
+        let share = Request::ShareAction(call::ShareAction {
+            action: ACTION.into(),
+            definition: Some(DEFINITION.into()),
+            dry_run: false,
+        });
         member.ask(share).await.map_err(words)?;
         let managers = member.managers().await?;
         let others = managers.iter().filter(|(_, manager)| manager.as_ref() != Some(&member.name));
@@ -36,7 +40,10 @@ impl Rollout {
             at_once: Some(NonZeroUsize::MIN),
             ..JobSpec::default()
         };
-        member.ask(Request::SubmitJob { job: Box::new(job), idempotency_key: None }).await.map_err(words)?;
+        member
+            .ask(Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: None }))
+            .await
+            .map_err(words)?;
         until(async || {
             let first = fs_err::read_to_string(&self.updated).map_err(words)?;
             let job = only_job(member).await?;
@@ -63,7 +70,7 @@ impl Rollout {
 }
 
 async fn only_job(member: &DemoMember) -> Result<JobReport, Failure> {
-    match member.ask(Request::Jobs { job: None, nodes: false, stale: false }).await.map_err(words)? {
+    match member.ask(Request::Jobs(call::Jobs { job: None, nodes: false, stale: false })).await.map_err(words)? {
         Response::Jobs(mut found) => found.jobs.pop().ok_or_else(|| "no job is stored".into()),
         _ => Err("unexpected response to jobs".into()),
     }

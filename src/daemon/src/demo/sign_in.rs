@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use collective_api::{Request, Response, Right};
+use collective_api::{Request, Response, Right, call};
 
 use super::{DemoMember, Failure, words};
 
@@ -21,8 +21,12 @@ pub(super) fn https_address(http: SocketAddr) -> Result<SocketAddr, Failure> {
 
 /// Creates a token, and prints how to sign in with it.
 pub(super) async fn print_instructions(member: &DemoMember, https: SocketAddr) -> Result<(), Failure> {
-    let create =
-        Request::CreateToken { name: "demo".into(), rights: vec![Right::All], nodes: None, ttl_ms: TOKEN_TTL_MS };
+    let create = Request::CreateToken(call::CreateToken {
+        name: "demo".into(),
+        rights: vec![Right::All],
+        nodes: None,
+        ttl_ms: TOKEN_TTL_MS,
+    });
     let Response::CreatedToken(created) = member.ask(create).await.map_err(words)? else {
         return Err("unexpected response to create-token".into());
     };

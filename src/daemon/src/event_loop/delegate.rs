@@ -6,7 +6,7 @@ mod tests;
 use std::time::Duration;
 
 use collective_api::call::Call;
-use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_api::{ErrorCode, Refusal, Request, Response, internal};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -50,7 +50,7 @@ impl Delegate {
     /// Waits until this member has every acknowledged write. That needs no right.
     pub(super) async fn pass_read_barrier(&self) -> Response {
         let daemon = Self { to_loop: self.to_loop.clone(), by: RequestOrigin::default(), ..*self };
-        daemon.pass_to_core(Request::CatchUp).await
+        daemon.pass_to_core(Request::from(internal::CatchUp)).await
     }
 
     async fn enter_at(&self, stage: fn(PendingRequest) -> LoopEvent, request: Request) -> Response {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{
-    Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting,
+    Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting, call,
 };
 use collective_core::core::Input;
 use collective_db::Requester;
@@ -63,8 +63,10 @@ impl EventLoop {
                     ("the list of discovered machines was cleared".into(), !forgotten.machines.is_empty());
                 Response::Done(Done { message, changed: Some(changed), ..Done::default() })
             }
-            Request::ReportSightings { sightings } => self.report(sightings).unwrap_or_else(Response::from),
-            Request::Scan { network, routed } => {
+            Request::ReportSightings(call::ReportSightings { sightings }) => {
+                self.report(sightings).unwrap_or_else(Response::from)
+            }
+            Request::Scan(call::Scan { network, routed }) => {
                 let (to_loop, interfaces) = (self.to_loop.clone(), self.machine.interfaces());
                 tokio::spawn(async move {
                     let result = tokio::select! {
@@ -179,7 +181,7 @@ impl Gatherer {
     /// Returns the merged list, matched to the nodes.
     async fn gather(&self) -> Discovered {
         let lists = self.members.iter().map(|member| {
-            let request = Request::At { member: member.clone(), question: Box::new(Request::Sightings) };
+            let request = Request::At(call::At { member: member.clone(), call: Box::new(Request::Sightings) });
             self.ask(request, RequestOrigin::default(), LIST_WITHIN)
         });
         let mut all = Discovered::default();
@@ -218,7 +220,7 @@ impl Gatherer {
         for adoption in machines.iter().filter_map(|machine| self.stored.automatic_adoption(machine)) {
             let node = adoption.node.clone();
             let by = Requester::new(POLICY, "discover adopt");
-            let request = Request::Adopt { machines: vec![adoption], replace: false, dry_run: false };
+            let request = Request::Adopt(call::Adopt { machines: vec![adoption], replace: false, dry_run: false });
             let response =
                 self.ask(request, RequestOrigin { requester: Some(by), ..RequestOrigin::default() }, ADOPT_WITHIN);
             if let Some(Err(refusal)) = response.await.map(Done::try_from) {

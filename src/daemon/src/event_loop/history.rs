@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{PastChanges, Request, Response};
+use collective_api::{PastChanges, Request, Response, call};
 use collective_core::event::Event;
 use collective_db::{PastChange, ReadHistory, ShardId, unpack};
 use collective_types::name::MemberName;
@@ -153,7 +153,7 @@ impl Copying {
     async fn copy_from(&self, member: &MemberName, shard: ShardId, if_whole: bool) -> Option<()> {
         let (mut after, mut known) = (0, None);
         loop {
-            let question = Request::PastChanges { document: shard.number(), after, if_whole };
+            let question = Request::PastChanges(call::PastChanges { document: shard.number(), after, if_whole });
             let Response::PastChanges(part) = self.ask(member, question).await? else { return None };
             let PastChanges { changes, next, lacks_some, .. } = part;
             let mut changes = unpack(&changes)?;
@@ -183,7 +183,7 @@ impl Copying {
     }
 
     async fn ask(&self, member: &MemberName, question: Request) -> Option<Response> {
-        let request = Request::At { member: member.clone(), question: Box::new(question) };
+        let request = Request::At(call::At { member: member.clone(), call: Box::new(question) });
         let (asked, answered) = PendingRequest::internal(request, ANSWERED_WITHIN);
         self.to_loop.send(LoopEvent::Asked(asked)).ok()?;
         answered.await.ok().map(|answer| answer.whole())

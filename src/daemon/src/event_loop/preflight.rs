@@ -64,8 +64,10 @@ async fn serve(delegate: &Delegate, request: Request) -> Result<Response, Refusa
 /// Returns the ID of the job that a request lets begin further nodes.
 fn resumed_job(request: &Request) -> Option<&String> {
     match request {
-        Request::ControlJob { order: JobOrder::Pause | JobOrder::Cancel, .. } => None,
-        Request::ControlJob { job, .. } | Request::RetryJobNodes { job, .. } => Some(job),
+        Request::ControlJob(call::ControlJob { order: JobOrder::Pause | JobOrder::Cancel, .. }) => None,
+        Request::ControlJob(call::ControlJob { job, .. }) | Request::RetryJobNodes(call::RetryJobNodes { job, .. }) => {
+            Some(job)
+        }
         _ => None,
     }
 }
@@ -82,10 +84,12 @@ async fn resumption(delegate: &Delegate, request: &Request) -> Result<Option<Pre
     let Some(deployment) = job.spec.deploy else { return Ok(None) };
     let mut named = BTreeSet::new();
     let repeated: &[JobNodeState] = match request {
-        Request::ControlJob { order: JobOrder::Retry, .. } => &[JobNodeState::Failed],
-        Request::ControlJob { order: JobOrder::RetryUnknown, .. } => &[JobNodeState::Failed, JobNodeState::Unknown],
-        Request::RetryJobNodes { nodes: None, skip_step: false, .. } => &[JobNodeState::Unknown],
-        Request::RetryJobNodes { nodes: Some(nodes), skip_step: false, .. } => {
+        Request::ControlJob(call::ControlJob { order: JobOrder::Retry, .. }) => &[JobNodeState::Failed],
+        Request::ControlJob(call::ControlJob { order: JobOrder::RetryUnknown, .. }) => {
+            &[JobNodeState::Failed, JobNodeState::Unknown]
+        }
+        Request::RetryJobNodes(call::RetryJobNodes { nodes: None, skip_step: false, .. }) => &[JobNodeState::Unknown],
+        Request::RetryJobNodes(call::RetryJobNodes { nodes: Some(nodes), skip_step: false, .. }) => {
             named.extend(delegate.call(call::Expand { expression: nodes.clone(), stale: true }).await?.nodes);
             &[]
         }

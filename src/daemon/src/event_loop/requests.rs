@@ -7,7 +7,8 @@ use std::time::Duration;
 use collective_api::answers::{Capabilities, Configuration};
 use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::{
-    ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, Target,
+    ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, Target, call,
+    internal,
 };
 use collective_core::event::{Event, Invocation, InvocationId, MachineTrouble, RequestId, Work};
 use collective_planner::lookups::streaming::Answer;
@@ -62,7 +63,7 @@ fn in_pieces(answer: Answer) -> Vec<String> {
 impl EventLoop {
     pub(super) fn on_request(&mut self, mut asked: PendingRequest) {
         // A query that is addressed to this member itself needs no remote call.
-        if let Request::At { member, question } = &asked.request
+        if let Request::At(call::At { member, call: question }) = &asked.request
             && question.is_about_member()
             && self.core.view().is_called(member)
         {
@@ -97,7 +98,7 @@ impl EventLoop {
                     Err(_) => drop(answer.send(internal("the system's random number generator failed").into())),
                 });
             }
-            Request::Join { server, token, replace, wait_ms } => {
+            Request::Join(call::Join { server, token, replace, wait_ms }) => {
                 let pending =
                     PendingJoin { answer, until: tokio::time::Instant::now() + Duration::from_millis(wait_ms) };
                 self.on_join_request(server, &token.0, replace, pending);
@@ -164,17 +165,17 @@ impl EventLoop {
                 self.serve_audit_files(request, answer);
             }
             Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),
-            Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
+            Request::Run(call::Run { nodes, action, .. }) if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
-            Request::Run { ref nodes, ref action, ref arguments, anyway, ref part_of, number }
+            Request::Run(call::Run { ref nodes, ref action, ref arguments, anyway, ref part_of, number })
                 if runs_as_job(Operation::from_call(action, arguments), part_of.is_some() || number.is_some()) =>
             {
                 let run = Some(JobAction { action: action.clone(), arguments: arguments.clone() });
                 let spec = JobSpec { nodes: nodes.clone(), run, anyway, ..JobSpec::default() };
                 self.run_as_job(spec, PendingRequest { request, by, within, answer });
             }
-            Request::Run { ref nodes, ref action, ref arguments, .. } => {
+            Request::Run(call::Run { ref nodes, ref action, ref arguments, .. }) => {
                 let copy = self.core.view().own_copy_without_quorum();
                 match copy.and_then(|copy| Some((self.invoker.look(action, arguments)?, copy))) {
                     Some((look, copy)) => look.begin(copy, nodes.clone(), within, answer),
@@ -194,14 +195,16 @@ impl EventLoop {
     /// Adds what this member knows about the actions of a job to its submission, or to the preview of that.
     fn describe_job(&mut self, request: Request) -> Request {
         match (request, self.core.view().name()) {
-            (Request::Preview { question }, _) => Request::Preview { question: Box::new(self.describe_job(*question)) },
-            (Request::SubmitJob { job, idempotency_key }, Some(me)) => {
+            (Request::Preview(call::Preview { question }), _) => {
+                Request::Preview(call::Preview { question: Box::new(self.describe_job(*question)) })
+            }
+            (Request::SubmitJob(call::SubmitJob { job, idempotency_key }), Some(me)) => {
                 // The core compares this member's files with those of the others.
                 self.note_machine_trouble();
                 let power = Some(JobAction::new(POWER_ACTION, &[]));
                 let calls = [&job.before, &job.run, &job.check, &job.after, &power].into_iter().flatten();
                 let actions = calls.filter_map(|call| self.invoker.describe(&me, call)).collect();
-                Request::SubmitDescribedJob { job, idempotency_key, actions }
+                Request::from(internal::SubmitDescribedJob { job, idempotency_key, actions })
             }
             (request, _) => request,
         }
@@ -210,18 +213,18 @@ impl EventLoop {
     /// Checks the text of a shared action or hook. Returns the response, unless the core has to store or preview it.
     fn check_shared(&self, request: &Request) -> Option<Response> {
         let (checked, hint) = match request.previewed() {
-            Request::ShareAction { action, definition: Some(text), .. } => (
+            Request::ShareAction(call::ShareAction { action, definition: Some(text), .. }) => (
                 self.invoker.check(action, text),
                 "an action is a TOML file that names a command or contains a script: collective help actions",
             ),
-            Request::ShareHook { hook, script: Some(text) } => {
+            Request::ShareHook(call::ShareHook { hook, script: Some(text) }) => {
                 (check_script(hook, text), "nothing was changed; correct the script and try again")
             }
             _ => return None,
         };
         match (checked, request) {
             (Err(reason), _) => Some(Refusal::new(ErrorCode::BadData, reason, hint).into()),
-            (Ok(()), Request::ShareAction { action, dry_run: true, .. }) => {
+            (Ok(()), Request::ShareAction(call::ShareAction { action, dry_run: true, .. })) => {
                 let message = format!("the definition of {action} is valid");
                 Some(Response::Done(Done { message, dry_run: true, ..Done::default() }))
             }
@@ -260,7 +263,7 @@ impl EventLoop {
         };
         let values = self.core.view().documents().values();
         match request {
-            Request::Console(ask) => {
+            Request::Console(call::Console(ask)) => {
                 let key = values.definition_key(&ask.node);
                 tokio::spawn(async move {
                     tokio::select! {
@@ -270,7 +273,7 @@ impl EventLoop {
                     }
                 });
             }
-            Request::ConsoleLog { node, since, last } => {
+            Request::ConsoleLog(call::ConsoleLog { node, since, last }) => {
                 let values = values.clone();
                 tokio::task::spawn_blocking(move || {
                     let _ = answer.send(consoles.log(&values, &node, &since, last).into());
@@ -330,7 +333,7 @@ impl EventLoop {
 
     /// Serves a request once this member has passed the read barrier.
     pub(super) fn catch_up_first(&mut self, asked: PendingRequest) {
-        let (catch_up, answered) = PendingRequest::internal(Request::CatchUp, asked.within);
+        let (catch_up, answered) = PendingRequest::internal(Request::from(internal::CatchUp), asked.within);
         self.pass_on(catch_up);
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {
@@ -344,10 +347,10 @@ impl EventLoop {
 
     /// Plans an undo outside the event loop, because that reads all documents, and passes the write to the core.
     fn undo(&mut self, mut asked: PendingRequest) {
-        let Request::Undo { change, nodes, dry_run } = asked.request.clone() else { return };
+        let Request::Undo(call::Undo { change, nodes, dry_run }) = asked.request.clone() else { return };
         // An undo reads the same documents as `PlanUndo`, so use the snapshot for that request.
         let target = Target::Nodes(String::new());
-        let plan = Request::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) };
+        let plan = Request::PlanUndo(call::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) });
         // Without quorum, the core refuses it.
         let Some(mut snapshot) = self.core.view().snapshot_for(&plan, self.machine.now()) else {
             return self.pass_on(asked);
@@ -360,7 +363,7 @@ impl EventLoop {
                     requester.set_undoes(&change);
                     requester.precondition = Some(Arc::new(snapshot.precondition_for(&inventory)));
                 }
-                let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run };
+                let request = Request::from(internal::ImportParsed { inventory: Box::new(inventory), dry_run });
                 drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, ..asked })));
             }
             Err(refusal) => drop(asked.answer.send(refusal.into())),

@@ -1,6 +1,6 @@
 //! Authorizes requests of users who are not administrators before they are processed, and filters their responses.
 
-use collective_api::{Named, Needs, Person, Request, Response, Right, Standing, Target};
+use collective_api::{Named, Needs, Person, Request, Response, Right, Standing, Target, call};
 use collective_core::core::Input;
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::identity;
@@ -77,7 +77,9 @@ impl EventLoop {
                 return drop(asked.answer.send(refusal.into()));
             }
             let nodes = match &asked.request {
-                Request::Reveal { target: Target::Nodes(nodes), .. } => stored.nodes(nodes).unwrap_or_default(),
+                Request::Reveal(call::Reveal { target: Target::Nodes(nodes), .. }) => {
+                    stored.nodes(nodes).unwrap_or_default()
+                }
                 _ => Vec::new(),
             };
             let _ = to_loop.send(LoopEvent::Authorized(asked, nodes));
@@ -101,7 +103,7 @@ impl EventLoop {
             asked = self.filtered(filter, asked);
         }
         match asked.request {
-            Request::Gencert { rotate: false } => drop(asked.answer.send(self.keeps_its_key().into())),
+            Request::Gencert(call::Gencert { rotate: false }) => drop(asked.answer.send(self.keeps_its_key().into())),
             Request::SetAttributes { .. } => self.batching.hold(asked),
             _ => self.on_request(asked),
         }

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use collective_api::answers::{AuditCoverage, AuditFile, AuditFiles, AuditRanges};
-use collective_api::{Done, ErrorCode, Refusal, Request, Response};
+use collective_api::{Done, ErrorCode, Refusal, Request, Response, call};
 use collective_store::{AuditAnswer, AuditQuestion, RestoredFile};
 use collective_types::count::count;
 use collective_types::memory::Shortage;
@@ -21,15 +21,15 @@ impl Records {
     pub(crate) async fn serve(self: Arc<Self>, request: Request, own_collective: String) -> Response {
         let _permit = TRANSFERS.acquire().await;
         let response = match request {
-            Request::AuditFile { file } => {
+            Request::AuditFile(call::AuditFile { file }) => {
                 let exported = self.access(move |records| records.audit_log.export(&file)).await;
                 exported.map(|content| AuditFile::new(content).into())
             }
-            Request::AuditRanges { split, fetch } => {
+            Request::AuditRanges(call::AuditRanges { split, fetch }) => {
                 self.audit_writer.write().await;
                 self.access(move |records| records.compare(&AuditQuestion { split, fetch }, &own_collective)).await
             }
-            Request::RestoreAuditFile { collective, content } => {
+            Request::RestoreAuditFile(call::RestoreAuditFile { collective, content }) => {
                 self.access(move |records| {
                     records.restore_file(RestoredFile { exported: &content, from: &collective, to: &own_collective })
                 })

@@ -20,11 +20,12 @@ pub mod versions;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use collective_api::internal::Internal;
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
     BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
-    OsProfile, Person, Phase, Refusal, Request, StateChange, overlay_names,
+    OsProfile, Person, Phase, Refusal, Request, StateChange, call, internal, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
@@ -69,13 +70,17 @@ impl Planner {
         let (election, _) = self.extras.as_ref().ok_or_else(unserved)?;
         let deployer = self.deployer()?;
         match request {
-            Request::AddProfile { profile } => deployer.add_profile(profile, Audience::Default),
-            Request::AddOverlayToAllVersions { profile } => deployer.add_profile(profile, Audience::All),
-            Request::ReleaseProfile { profile } => deployer.release(profile),
-            Request::AddProfileForDeployment { profile } => deployer.add_profile(profile, Audience::Staged),
-            Request::StageProfile { profile } => deployer.stage_profile(profile),
-            Request::RemoveProfile { profile } => deployer.remove_profile(profile),
-            Request::Deploy { nodes, profile, anyway, dry_run } => {
+            Request::AddProfile(call::AddProfile { profile }) => deployer.add_profile(profile, Audience::Default),
+            Request::AddOverlayToAllVersions(call::AddOverlayToAllVersions { profile }) => {
+                deployer.add_profile(profile, Audience::All)
+            }
+            Request::ReleaseProfile(call::ReleaseProfile { profile }) => deployer.release(profile),
+            Request::AddProfileForDeployment(call::AddProfileForDeployment { profile }) => {
+                deployer.add_profile(profile, Audience::Staged)
+            }
+            Request::StageProfile(call::StageProfile { profile }) => deployer.stage_profile(profile),
+            Request::RemoveProfile(call::RemoveProfile { profile }) => deployer.remove_profile(profile),
+            Request::Deploy(call::Deploy { nodes, profile, anyway, dry_run }) => {
                 let nodes = self.some_machines(nodes)?;
                 // A dry run may be that of a job which waits for the nodes.
                 if !(*anyway || *dry_run) {
@@ -96,13 +101,13 @@ impl Planner {
                 }
                 Ok(plan)
             }
-            Request::CancelDeployment { nodes } => {
+            Request::CancelDeployment(call::CancelDeployment { nodes }) => {
                 let nodes = self.some_nodes(nodes)?;
                 let mut plan = deployer.cancel(&nodes);
                 self.withdraw_from_jobs(Withdrawal::Cancellation, &nodes, &mut plan);
                 Ok(plan)
             }
-            Request::ArmForJob { nodes, job, write, .. } => {
+            Request::Internal(Internal::ArmForJob(internal::ArmForJob { nodes, job, write, .. })) => {
                 let nodes = self.some_nodes(nodes)?;
                 let job = find_job(&self.values, job, self.roster.version.generation, self.now)?;
                 let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..deployer };
@@ -113,41 +118,44 @@ impl Planner {
                     JobWrite::Promote => Ok(deployer.promote_checked(&nodes)),
                 }
             }
-            Request::RecordOverlayGroups { profile, sha256, groups } => {
+            Request::RecordOverlayGroups(call::RecordOverlayGroups { profile, sha256, groups }) => {
                 let puts = deployer.data.put_overlay_groups(profile, sha256, groups)?;
                 Ok(plan(puts, format!("the overlay of {profile} reads {}", count(groups.len(), "group"))))
             }
-            Request::RollBackProfile { profile, version, system, overlay } => {
+            Request::RollBackProfile(call::RollBackProfile { profile, version, system, overlay }) => {
                 deployer.roll_back(profile, version.as_deref(), rollbacks::NamedParts::new(*system, *overlay))
             }
-            Request::RecordSync { node, revision, omitted } => deployer.record_sync(node, revision, omitted),
-            Request::AllowPrivateFiles { profile, nodes } => {
+            Request::RecordSync(call::RecordSync { node, revision, omitted }) => {
+                deployer.record_sync(node, revision, omitted)
+            }
+            Request::AllowPrivateFiles(call::AllowPrivateFiles { profile, nodes }) => {
                 deployer.data.profile_named(profile)?;
                 let puts = private_files::allow(&self.values, &self.some_nodes(nodes)?, profile);
                 let message =
                     format!("the private files of {profile} are now allowed on {}", count(puts.len(), "more node"));
                 Ok(plan(puts, message))
             }
-            Request::TrustHostKeys { nodes } => deployer.trust_host_keys(&self.some_nodes(nodes)?),
-            Request::StartInstallation { node, client, ticket } => {
+            Request::TrustHostKeys(call::TrustHostKeys { nodes }) => deployer.trust_host_keys(&self.some_nodes(nodes)?),
+            Request::StartInstallation(call::StartInstallation { node, client, ticket }) => {
                 candidates_with(&self.name, election, &self.values, node)?;
                 deployer.start_installer(node, *client, &ticket.0)
             }
-            Request::StartBoot { node, client, ticket, version } => {
+            Request::StartBoot(call::StartBoot { node, client, ticket, version }) => {
                 candidates_with(&self.name, election, &self.values, node)?;
                 deployer.start_boot(node, *client, &ticket.0, version.as_deref())
             }
-            Request::ReportInstallation { node, ticket, report } => match deployer.data.boot_of_ticket(node, &ticket.0)
-            {
-                Some(boot) => deployer.report_boot(node, boot, report),
-                None => deployer.report_installation(node, &ticket.0, report),
-            },
-            Request::ExpireDeployment { node } => Ok(deployer.expire(node)),
-            Request::RegisterBootNetworks { networks, pools, dns } => {
+            Request::ReportInstallation(call::ReportInstallation { node, ticket, report }) => {
+                match deployer.data.boot_of_ticket(node, &ticket.0) {
+                    Some(boot) => deployer.report_boot(node, boot, report),
+                    None => deployer.report_installation(node, &ticket.0, report),
+                }
+            }
+            Request::ExpireDeployment(call::ExpireDeployment { node }) => Ok(deployer.expire(node)),
+            Request::RegisterBootNetworks(call::RegisterBootNetworks { networks, pools, dns }) => {
                 let put = put_networks(self.me, networks, pools, dns.as_ref())?;
                 Ok(plan(vec![put], format!("the boot service serves {}", count(networks.len(), "network"))))
             }
-            Request::RegisterBootServer { addresses } => register_server(self.me, addresses),
+            Request::RegisterBootServer(call::RegisterBootServer { addresses }) => register_server(self.me, addresses),
             _ => Err(unserved()),
         }
     }

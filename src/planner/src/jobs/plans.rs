@@ -7,10 +7,12 @@ pub mod validation;
 
 use std::collections::BTreeSet;
 
+use collective_api::internal::Internal;
 use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::revision::Channel;
 use collective_api::{
-    ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait,
+    ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait, call,
+    internal,
 };
 use collective_db::{Put, WriteOptions};
 use collective_types::bmc::REPLACE_SCHEDULED;
@@ -42,7 +44,7 @@ pub(crate) const fn is_job_request(request: &Request) -> bool {
     matches!(
         request,
         Request::SubmitJob { .. }
-            | Request::SubmitDescribedJob { .. }
+            | Request::Internal(Internal::SubmitDescribedJob(_))
             | Request::ControlJob { .. }
             | Request::AbortJob { .. }
             | Request::RetryJobNodes { .. }
@@ -53,15 +55,17 @@ impl Planner {
     /// Plans a request that writes the values of a job. Those belong to no node, so it needs no review.
     pub(crate) fn plan_job_request(&self, request: Request) -> Result<Plan, Refusal> {
         match request.previewed() {
-            Request::SubmitJob { job, idempotency_key } => {
+            Request::SubmitJob(call::SubmitJob { job, idempotency_key }) => {
                 self.plan_submission(&request, job, idempotency_key.as_deref(), &[])
             }
-            Request::SubmitDescribedJob { job, idempotency_key, actions } => {
-                self.plan_submission(&request, job, idempotency_key.as_deref(), actions)
-            }
-            Request::ControlJob { job, .. } | Request::AbortJob { job } | Request::RetryJobNodes { job, .. } => {
-                self.plan_order(&request, job)
-            }
+            Request::Internal(Internal::SubmitDescribedJob(internal::SubmitDescribedJob {
+                job,
+                idempotency_key,
+                actions,
+            })) => self.plan_submission(&request, job, idempotency_key.as_deref(), actions),
+            Request::ControlJob(call::ControlJob { job, .. })
+            | Request::AbortJob(call::AbortJob { job })
+            | Request::RetryJobNodes(call::RetryJobNodes { job, .. }) => self.plan_order(&request, job),
             _ => Err(unserved()),
         }
     }
@@ -69,10 +73,13 @@ impl Planner {
     /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
     pub(crate) fn owner_of_job_request(&self, request: &Request) -> Option<Result<Owners, Refusal>> {
         match request {
-            Request::SubmitJob { job, .. } | Request::SubmitDescribedJob { job, .. } => {
+            Request::SubmitJob(call::SubmitJob { job, .. })
+            | Request::Internal(Internal::SubmitDescribedJob(internal::SubmitDescribedJob { job, .. })) => {
                 Some(self.owner_of_new_job(&self.some_machines(&job.nodes).ok()?))
             }
-            Request::ControlJob { job, .. } | Request::AbortJob { job } | Request::RetryJobNodes { job, .. } => {
+            Request::ControlJob(call::ControlJob { job, .. })
+            | Request::AbortJob(call::AbortJob { job })
+            | Request::RetryJobNodes(call::RetryJobNodes { job, .. }) => {
                 let job = find_job(&self.values, job, self.roster.version.generation, self.now).ok()?;
                 Some(self.owner_of_job(job.name.site()))
             }

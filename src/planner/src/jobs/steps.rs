@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use collective_api::operation::{Operation, POWER_ACTION, PowerCommand};
 use collective_api::{
-    BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, JobAction, JobSpec, Request,
+    BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, JobAction, JobSpec, Request, call,
 };
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
@@ -188,7 +188,9 @@ pub(crate) fn requests_of(spec: &JobSpec, nodes: &str) -> Vec<Request> {
         // The right for the change covers these.
         Step::Run(Role::Inspect(_), _) => None,
         Step::Run(_, Call { action, .. }) => Some(Request::run(nodes, action.action, action.arguments)),
-        Step::Arm(profile) => Some(Request::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }),
+        Step::Arm(profile) => {
+            Some(Request::Deploy(call::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }))
+        }
         // The right to deploy or to reboot covers these.
         Step::Assign
         | Step::Promote

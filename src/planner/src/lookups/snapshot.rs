@@ -7,10 +7,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::internal::Internal;
 use collective_api::{
     AttributeValue, Attributes, Conflict, Conflicts, Done, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
-    RuledOut, SavedDocuments, Standing, Target, UndoPlan,
+    RuledOut, SavedDocuments, Standing, Target, UndoPlan, call, internal,
 };
 use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, Entity, Precondition, ReadHistory, Values};
@@ -89,10 +90,16 @@ impl ReadSnapshot {
                     && is_node(name)
                     && NodeName::new(name).is_ok_and(|node| is_small(&self.values, &node))
             }
-            Request::Managers { nodes: Some(name), why: false } => is_node(name),
-            Request::Resources { selection: ResourceSelection::Name(_) | ResourceSelection::Id(_), .. } => true,
-            Request::CheckExclusions { nodes, .. } => is_node(nodes) || cannot_exclude(&self.values, nodes),
-            Request::CheckToken(_) | Request::Jobs { job: Some(_), nodes: false, .. } => true,
+            Request::Managers(call::Managers { nodes: Some(name), why: false }) => is_node(name),
+            Request::Internal(Internal::Resources(internal::Resources {
+                selection: ResourceSelection::Name(_) | ResourceSelection::Id(_),
+                ..
+            })) => true,
+            Request::CheckExclusions(call::CheckExclusions { nodes, .. }) => {
+                is_node(nodes) || cannot_exclude(&self.values, nodes)
+            }
+            Request::Internal(Internal::CheckToken(_))
+            | Request::Jobs(call::Jobs { job: Some(_), nodes: false, .. }) => true,
             _ => false,
         }
     }
@@ -116,18 +123,20 @@ impl ReadSnapshot {
         self.managers.sort();
         if let Some(past) = self.past.take() {
             return match request {
-                Request::History { target, names, .. } => {
+                Request::History(call::History { target, names, .. }) => {
                     self.history(past, target, names).map_or_else(Answer::from, Answer::from)
                 }
-                Request::PlanUndo { target, names, change } => {
+                Request::PlanUndo(call::PlanUndo { target, names, change }) => {
                     let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
                     let plan = self.undo(past, target, names, change.as_deref());
                     let plan = plan.map(|plan| Response::UndoPlan(plan.with_author(|actor| authors.name(actor))));
                     plan.map_or_else(Answer::from, Answer::from)
                 }
-                Request::PastChanges { after, if_whole, .. } => past_changes(&past, *after, *if_whole).into(),
+                Request::PastChanges(call::PastChanges { after, if_whole, .. }) => {
+                    past_changes(&past, *after, *if_whole).into()
+                }
                 Request::Documents { .. } => Answer::Parts(AnswerStream::of_documents(self.frame_of_documents(), past)),
-                Request::AttributesAt { target, names, at_ms, .. } => {
+                Request::AttributesAt(call::AttributesAt { target, names, at_ms, .. }) => {
                     let Some(values) = past.values_at(WallTime(*at_ms)) else {
                         let message = "this member's history is incomplete for that time: it was offline, or \
                              the changes are too old";
@@ -158,89 +167,97 @@ impl ReadSnapshot {
     }
 
     fn try_answer(&self, request: &Request) -> Result<Found, Refusal> {
-        let response =
-            match request {
-                Request::Attributes { target, names, blame, .. } | Request::Reveal { target, names, blame, .. } => {
-                    if let Target::Nodes(nodes) = target {
-                        names
-                            .iter()
-                            .try_for_each(|name| attributes::check_of_node(name))
-                            .map_err(|error| refuse_attribute(&error))?;
-                        let nodes = self.nodes_or_all(Some(nodes))?;
-                        return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
-                    }
-                    let owners = owners(&self.values, target)?;
-                    let found = self.attributes(&owners, &Chosen::new(names, *blame)?);
-                    // A site may have added nodes to the group.
-                    let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
-                    Response::Attributes(Attributes {
-                        stale: found.stale || (lists_nodes && self.is_stale_for(&[])),
-                        ..found
-                    })
+        let response = match request {
+            Request::Attributes { target, names, blame, .. }
+            | Request::Reveal(call::Reveal { target, names, blame, .. }) => {
+                if let Target::Nodes(nodes) = target {
+                    names
+                        .iter()
+                        .try_for_each(|name| attributes::check_of_node(name))
+                        .map_err(|error| refuse_attribute(&error))?;
+                    let nodes = self.nodes_or_all(Some(nodes))?;
+                    return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
                 }
-                Request::Conflicts { groups: true, .. } => {
-                    Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
-                }
-                Request::Conflicts { nodes, .. } => {
-                    return Ok(Found::Each(Question::Conflicts, self.nodes_or_all(nodes.as_deref())?));
-                }
-                Request::Managers { nodes, why } => {
-                    return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
-                }
-                Request::FindNodes { text, names, partial, .. } => {
-                    let chosen = Chosen::new(names, false)?;
-                    let nodes = self.find_nodes(text, &chosen, *partial);
-                    return Ok(Found::Each(Question::Attributes(chosen), nodes));
-                }
-                Request::Overview => Response::Overview(self.overview()),
-                Request::PlanBalance { nodes } => Response::Balance(self.balance(nodes.as_deref())?),
-                Request::Machines { nodes, each } => Response::Machines(self.machines(nodes.as_deref(), *each)?),
-                Request::Rights { person, right, nodes } => {
-                    let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
-                    Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
-                }
-                Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
-                Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
-                Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
-                Request::ListNodes { nodes: range, .. } => {
-                    let nodes = self.nodes_or_all(range.as_deref())?;
-                    let stale = self.is_selection_stale(range.as_deref(), &nodes);
-                    Response::Nodes(Nodes { stale, ..named(nodes) })
-                }
-                Request::Expand { expression, .. } => {
-                    let nodes = nodes_of(&self.values, expression)?;
-                    let named_at = self.values.named_at(&nodes).map(|time| time.0);
-                    Response::Nodes(Nodes {
-                        named_at,
-                        not_machines: machines::skipped(&self.values, expression, &nodes).into_iter().collect(),
-                        stale: self.is_selection_stale(Some(expression), &nodes),
-                        ..named(nodes)
-                    })
-                }
-                Request::CheckExclusions { nodes, for_change } => {
-                    let notes = check_noderange(&self.values, nodes, *for_change)?;
-                    Response::Done(Done { message: "exclusions checked".to_owned(), notes, ..Done::default() })
-                }
-                Request::ListGroups { .. } => Response::Groups(self.groups()),
-                Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
-                Request::Resources { selection, effective, .. } => {
-                    Response::Resources(self.resources(request, selection, *effective)?)
-                }
-                Request::DeclaredInventory { nodes, .. } => {
-                    Response::DeclaredInventory(self.declared_inventory(nodes.as_deref())?)
-                }
-                Request::Renames => Response::Renames(renames::all(&self.values)),
-                Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
-                Request::Profiles => Response::Profiles(self.profiles()),
-                Request::ProfileSettings { profile, version, nodes } => Response::ProfileSettings(
-                    self.profile_settings(profile.as_deref(), version.as_deref(), nodes.as_deref())?,
-                ),
-                Request::Revisions { nodes } => self.revisions(nodes.as_deref())?.into(),
-                Request::ProfileVersions { job } => self.profile_versions(job.as_deref())?.into(),
-                Request::Deployments { nodes } => Response::Deployments(self.deployments(nodes.as_deref())?),
-                Request::BootNodes { member, known } => Response::BootNodes(self.boot_nodes(member, known)),
-                _ => return Err(unserved()),
-            };
+                let owners = owners(&self.values, target)?;
+                let found = self.attributes(&owners, &Chosen::new(names, *blame)?);
+                // A site may have added nodes to the group.
+                let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
+                Response::Attributes(Attributes {
+                    stale: found.stale || (lists_nodes && self.is_stale_for(&[])),
+                    ..found
+                })
+            }
+            Request::Conflicts(call::Conflicts { groups: true, .. }) => {
+                Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
+            }
+            Request::Conflicts(call::Conflicts { nodes, .. }) => {
+                return Ok(Found::Each(Question::Conflicts, self.nodes_or_all(nodes.as_deref())?));
+            }
+            Request::Managers(call::Managers { nodes, why }) => {
+                return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
+            }
+            Request::FindNodes(call::FindNodes { text, names, partial, .. }) => {
+                let chosen = Chosen::new(names, false)?;
+                let nodes = self.find_nodes(text, &chosen, *partial);
+                return Ok(Found::Each(Question::Attributes(chosen), nodes));
+            }
+            Request::Internal(Internal::Overview(_)) => Response::Overview(self.overview()),
+            Request::PlanBalance(call::PlanBalance { nodes }) => Response::Balance(self.balance(nodes.as_deref())?),
+            Request::Machines(call::Machines { nodes, each }) => {
+                Response::Machines(self.machines(nodes.as_deref(), *each)?)
+            }
+            Request::Rights(call::Rights { person, right, nodes }) => {
+                let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
+                Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
+            }
+            Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
+            Request::Internal(Internal::CheckToken(internal::CheckToken(token))) => {
+                Response::Tokens(rights::tokens::check(&self.values, token, self.time)?)
+            }
+            Request::WhatIf(call::WhatIf { lose }) => Response::Forecast(self.forecast(lose)?),
+            Request::ListNodes(call::ListNodes { nodes: range, .. }) => {
+                let nodes = self.nodes_or_all(range.as_deref())?;
+                let stale = self.is_selection_stale(range.as_deref(), &nodes);
+                Response::Nodes(Nodes { stale, ..named(nodes) })
+            }
+            Request::Expand(call::Expand { expression, .. }) => {
+                let nodes = nodes_of(&self.values, expression)?;
+                let named_at = self.values.named_at(&nodes).map(|time| time.0);
+                Response::Nodes(Nodes {
+                    named_at,
+                    not_machines: machines::skipped(&self.values, expression, &nodes).into_iter().collect(),
+                    stale: self.is_selection_stale(Some(expression), &nodes),
+                    ..named(nodes)
+                })
+            }
+            Request::CheckExclusions(call::CheckExclusions { nodes, for_change }) => {
+                let notes = check_noderange(&self.values, nodes, *for_change)?;
+                Response::Done(Done { message: "exclusions checked".to_owned(), notes, ..Done::default() })
+            }
+            Request::ListGroups { .. } => Response::Groups(self.groups()),
+            Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
+            Request::Internal(Internal::Resources(internal::Resources { selection, effective, .. })) => {
+                Response::Resources(self.resources(request, selection, *effective)?)
+            }
+            Request::DeclaredInventory(call::DeclaredInventory { nodes, .. }) => {
+                Response::DeclaredInventory(self.declared_inventory(nodes.as_deref())?)
+            }
+            Request::Renames => Response::Renames(renames::all(&self.values)),
+            Request::Jobs(call::Jobs { job, nodes, .. }) => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
+            Request::Profiles => Response::Profiles(self.profiles()),
+            Request::ProfileSettings(call::ProfileSettings { profile, version, nodes }) => Response::ProfileSettings(
+                self.profile_settings(profile.as_deref(), version.as_deref(), nodes.as_deref())?,
+            ),
+            Request::Revisions(call::Revisions { nodes }) => self.revisions(nodes.as_deref())?.into(),
+            Request::ProfileVersions(call::ProfileVersions { job }) => self.profile_versions(job.as_deref())?.into(),
+            Request::Deployments(call::Deployments { nodes }) => {
+                Response::Deployments(self.deployments(nodes.as_deref())?)
+            }
+            Request::BootNodes(call::BootNodes { member, known }) => {
+                Response::BootNodes(self.boot_nodes(member, known))
+            }
+            _ => return Err(unserved()),
+        };
         Ok(Found::Whole(response))
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Named, Request, Target, Wait};
+use collective_api::{Named, Request, Target, Wait, call};
 use collective_db::internal_keys::MOVED;
 use collective_db::{Entity, Requester};
 use collective_nodes::addresses::Address;
@@ -76,14 +76,15 @@ pub fn may_share_turn(subject: &Subject) -> bool {
     // The commands of a turn are confirmed together.
     let waits_for_all = matches!(
         request,
-        Request::SetAttributes { wait: Wait::All, .. } | Request::SetAttributesIf { wait: Wait::All, .. }
+        Request::SetAttributes(call::SetAttributes { wait: Wait::All, .. })
+            | Request::SetAttributesIf(call::SetAttributesIf { wait: Wait::All, .. })
     );
     !waits_for_all && noderange_of(request).is_some_and(|nodes| nodes.len() <= NODERANGE_BYTES_MAX)
 }
 
 /// Returns the noderange to which the effect of a request is limited, if there is one.
 fn noderange_of(request: &Request) -> Option<&str> {
-    if let Request::SetAttributes { target: Target::Group(_), assignments, clear, .. } = request
+    if let Request::SetAttributes(call::SetAttributes { target: Target::Group(_), assignments, clear, .. }) = request
         && let ([assignment], []) = (&assignments[..], &clear[..])
     {
         // Adding nodes to a group writes the group lists of those nodes.

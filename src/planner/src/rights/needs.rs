@@ -1,8 +1,10 @@
 //! Authorizes requests: maps each request to the right that it requires. `review.rs` also checks the resulting changes.
 
+use collective_api::internal::Internal;
 use collective_api::revision::Channel;
 use collective_api::{
-    BOOT_USER, CONSOLE_ACTION, JobOrder, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target,
+    BOOT_USER, CONSOLE_ACTION, JobOrder, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target, call,
+    internal,
 };
 use collective_db::Values;
 use collective_import::{Inventory, Replace};
@@ -54,44 +56,49 @@ impl Held<'_> {
         let everywhere = |right: Right, what: &str| self.check_everywhere(&right, what);
         let somewhere = |right: Right, what: &str| self.check_somewhere(&right, what);
         match request {
-            Request::At { question, .. } | Request::May { question } | Request::Preview { question } => {
-                self.check_request(values, question)
-            }
+            Request::At(call::At { call: question, .. })
+            | Request::May(call::May { question })
+            | Request::Preview(call::Preview { question }) => self.check_request(values, question),
             _ if request.is_read_only() => Ok(()),
             _ if self.person.user == BOOT_USER && is_for_boot_service(request) => Ok(()),
             // Queries.
             Request::Actions => somewhere(Look, "use actions"),
-            Request::Ping { .. } | Request::Voters { ideal: None, replace_after_ms: None } => {
+            Request::Ping { .. } | Request::Voters(call::Voters { ideal: None, replace_after_ms: None }) => {
                 somewhere(Look, "query members")
             }
             Request::Changing { .. } | Request::RunSoFar { .. } => somewhere(Look, "see running actions"),
             Request::Running { .. } => everywhere(Look, "see the actions on all nodes"),
-            Request::Log { nodes: Some(nodes), .. } => self.check_history(values, "read the log of", nodes),
-            Request::Log { nodes: None, .. } => everywhere(Look, "read the log of all nodes").map_err(|refusal| {
-                let range = self.giving(&Look).find_map(|grant| grant.noderange);
-                let hint = range.map_or(refusal.hint, |range| format!("add the nodes to the command: '{range}'"));
-                Refusal { hint, ..refusal }
-            }),
-            Request::History { target, .. } | Request::AttributesAt { target, .. } => match target {
+            Request::Log(call::Log { nodes: Some(nodes), .. }) => self.check_history(values, "read the log of", nodes),
+            Request::Log(call::Log { nodes: None, .. }) => {
+                everywhere(Look, "read the log of all nodes").map_err(|refusal| {
+                    let range = self.giving(&Look).find_map(|grant| grant.noderange);
+                    let hint = range.map_or(refusal.hint, |range| format!("add the nodes to the command: '{range}'"));
+                    Refusal { hint, ..refusal }
+                })
+            }
+            Request::History(call::History { target, .. })
+            | Request::AttributesAt(call::AttributesAt { target, .. }) => match target {
                 Target::Nodes(nodes) => self.check_history(values, "read the history of", nodes),
                 Target::Group(group) => self.check_history(values, "read the history of", &format!("@{group}")),
             },
-            Request::ConsoleLog { node, .. } => self.check_nodes(values, &Look, "read the console of", [node]),
-            Request::Console(ask) if ask.watch && !ask.take && ask.typed.is_empty() => {
+            Request::ConsoleLog(call::ConsoleLog { node, .. }) => {
+                self.check_nodes(values, &Look, "read the console of", [node])
+            }
+            Request::Console(call::Console(ask)) if ask.watch && !ask.take && ask.typed.is_empty() => {
                 self.check_nodes(values, &Look, "watch the console of", [&ask.node])
             }
             // Actions.
-            Request::Console(ask) => {
+            Request::Console(call::Console(ask)) => {
                 self.check_nodes(values, &Look, "watch the console of", [&ask.node])?;
                 let hint = format!("for read-only access: collective console {} --watch", ask.node);
                 let may_type = self.check_nodes(values, &Switch, "type on the console of", [&ask.node]);
                 let may_run = || self.check_nodes(values, &Right::Run(CONSOLE_ACTION.to_owned()), "", [&ask.node]);
                 may_type.or_else(|refusal| may_run().map_err(|_| Refusal { hint, ..refusal }))
             }
-            Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
+            Request::Run(call::Run { nodes, action, .. }) if nodes.is_empty() && action == LIST_ACTIONS => {
                 somewhere(Look, "list actions")
             }
-            Request::Run { nodes, action, arguments, .. } => {
+            Request::Run(call::Run { nodes, action, arguments, .. }) => {
                 let right = Right::of_action(action, arguments);
                 // The arguments of other actions may be long, or secret.
                 let word = arguments.first().filter(|word| right == Switch && word.len() < 20);
@@ -99,16 +106,19 @@ impl Held<'_> {
                 on(right, &what, nodes).or_else(|refusal| on(Right::Run(action.clone()), "", nodes).or(Err(refusal)))
             }
             // Jobs.
-            Request::SubmitJob { job, .. } | Request::SubmitDescribedJob { job, .. } => {
+            Request::SubmitJob(call::SubmitJob { job, .. })
+            | Request::Internal(Internal::SubmitDescribedJob(internal::SubmitDescribedJob { job, .. })) => {
                 somewhere(Look, "submit jobs")?;
                 requests_of(job, &job.nodes).iter().try_for_each(|step| self.check_request(values, step))
             }
             Request::Jobs { .. } => somewhere(Look, "list jobs"),
-            Request::ControlJob { job, order: JobOrder::Pause } if self.could_submit(values, job) => Ok(()),
-            Request::ControlJob { job, .. }
-            | Request::AbortJob { job }
-            | Request::RetryJobNodes { job, .. }
-            | Request::JobOutput { job, .. } => {
+            Request::ControlJob(call::ControlJob { job, order: JobOrder::Pause }) if self.could_submit(values, job) => {
+                Ok(())
+            }
+            Request::ControlJob(call::ControlJob { job, .. })
+            | Request::AbortJob(call::AbortJob { job })
+            | Request::RetryJobNodes(call::RetryJobNodes { job, .. })
+            | Request::JobOutput(call::JobOutput { job, .. }) => {
                 match JobName::find(values, job).and_then(|job| job.definition(values)) {
                     Some(job) if !job.belongs_to(&self.person.user) => {
                         everywhere(All, "control the jobs of other users")
@@ -116,10 +126,10 @@ impl Held<'_> {
                     _ => Ok(()),
                 }
             }
-            Request::Reserve { nodes, .. } => on(Switch, "reserve", nodes),
-            Request::Release { nodes, .. } => on(Switch, "release", nodes),
+            Request::Reserve(call::Reserve { nodes, .. }) => on(Switch, "reserve", nodes),
+            Request::Release(call::Release { nodes, .. }) => on(Switch, "release", nodes),
             // OS deployment.
-            Request::Deploy { nodes, profile, .. } => {
+            Request::Deploy(call::Deploy { nodes, profile, .. }) => {
                 on(Right::Deploy, "deploy", nodes)?;
                 let (profile, _) = Channel::split(profile);
                 // The plan reports a profile that does not exist.
@@ -128,7 +138,7 @@ impl Held<'_> {
                 }
                 crate::rights::private_files::check(self, values, &Right::Deploy, profile)
             }
-            Request::CancelDeployment { nodes } => on(Right::Deploy, "deploy", nodes),
+            Request::CancelDeployment(call::CancelDeployment { nodes }) => on(Right::Deploy, "deploy", nodes),
             Request::AddProfile { .. }
             | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }
@@ -137,18 +147,26 @@ impl Held<'_> {
             | Request::AddOverlayToAllVersions { .. }
             | Request::RecordOverlayGroups { .. }
             | Request::RemoveProfile { .. } => everywhere(Programs, "change OS profiles"),
-            Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),
+            Request::ProfileSettings(call::ProfileSettings { profile: None, nodes: None, .. }) => {
+                somewhere(Look, "read the SSH authority")
+            }
             Request::ProfileSettings { .. } if self.has_everywhere(&Programs) => Ok(()),
-            Request::ProfileSettings { profile: None, nodes: Some(nodes), .. } => on(Look, "show", nodes),
-            Request::ProfileSettings { nodes: Some(nodes), .. } => on(Right::Deploy, "read the OS settings of", nodes),
-            Request::ProfileSettings { nodes: None, .. } => somewhere(Right::Deploy, "read OS profiles"),
+            Request::ProfileSettings(call::ProfileSettings { profile: None, nodes: Some(nodes), .. }) => {
+                on(Look, "show", nodes)
+            }
+            Request::ProfileSettings(call::ProfileSettings { nodes: Some(nodes), .. }) => {
+                on(Right::Deploy, "read the OS settings of", nodes)
+            }
+            Request::ProfileSettings(call::ProfileSettings { nodes: None, .. }) => {
+                somewhere(Right::Deploy, "read OS profiles")
+            }
             Request::AllowPrivateFiles { .. } => everywhere(Secrets, "give private files to nodes"),
             Request::TrustHostKeys { .. } => everywhere(Secrets, "trust host keys"),
             // Discovery. A reported address decides where a BMC password is sent.
             Request::Discover | Request::Sightings => somewhere(Look, "list discovered machines"),
             Request::Scan { .. } | Request::ForgetSightings => everywhere(Edit, "scan for machines"),
             Request::ReportSightings { .. } => everywhere(Secrets, "report machines"),
-            Request::Adopt { machines, .. } => {
+            Request::Adopt(call::Adopt { machines, .. }) => {
                 somewhere(Edit, "adopt machines")?;
                 let has_bmc = machines.iter().any(|machine| machine.sighting.kind.is_bmc());
                 if has_bmc { everywhere(Secrets, "adopt a BMC") } else { Ok(()) }
@@ -158,8 +176,8 @@ impl Held<'_> {
                 somewhere(Look, "use API tokens")
             }
             // Nodes and groups.
-            Request::SetAttributes { target, assignments, .. }
-            | Request::SetAttributesIf { target, assignments, .. } => {
+            Request::SetAttributes(call::SetAttributes { target, assignments, .. })
+            | Request::SetAttributesIf(call::SetAttributesIf { target, assignments, .. }) => {
                 match target {
                     Target::Nodes(nodes) => on(Edit, "change", nodes)?,
                     Target::Group(_) => somewhere(Edit, "change groups")?,
@@ -167,22 +185,24 @@ impl Held<'_> {
                 self.check_secrets(assignments.iter().any(|text| attributes::sets_secret(text)))
             }
             Request::DefineNodes { assignments, .. }
-            | Request::DefineGroups { assignments, .. }
-            | Request::Claim { assignments, .. } => {
+            | Request::DefineGroups(call::DefineGroups { assignments, .. })
+            | Request::Claim(call::Claim { assignments, .. }) => {
                 somewhere(Edit, "define nodes and groups")?;
                 self.check_secrets(assignments.iter().any(|text| attributes::sets_secret(text)))
             }
-            Request::RemoveNodes { nodes, .. } => on(Edit, "remove", nodes),
-            Request::RenameNode { node, .. } => on(Edit, "rename", node.as_str()),
-            Request::Move { nodes, .. } => on(Edit, "move", nodes),
-            Request::HandOver { nodes, .. } => self.check_nodes(values, &Edit, "move", nodes),
+            Request::RemoveNodes(call::RemoveNodes { nodes, .. }) => on(Edit, "remove", nodes),
+            Request::RenameNode(call::RenameNode { node, .. }) => on(Edit, "rename", node.as_str()),
+            Request::Move(call::Move { nodes, .. }) => on(Edit, "move", nodes),
+            Request::HandOver(call::HandOver { nodes, .. }) => self.check_nodes(values, &Edit, "move", nodes),
             Request::RemoveGroups { .. } | Request::RenameGroup { .. } => everywhere(Edit, "remove or rename groups"),
-            Request::PlanUndo { target: Target::Nodes(name), .. }
+            Request::PlanUndo(call::PlanUndo { target: Target::Nodes(name), .. })
                 if NodeName::new(name).is_ok_and(|node| values.node_exists(&node)) =>
             {
                 on(Edit, "change", name)
             }
-            Request::PlanUndo { target: Target::Nodes(nodes), change: None, .. } if nodes_of(values, nodes).is_ok() => {
+            Request::PlanUndo(call::PlanUndo { target: Target::Nodes(nodes), change: None, .. })
+                if nodes_of(values, nodes).is_ok() =>
+            {
                 somewhere(Edit, "undo changes")?;
                 on(Edit, "change", nodes)
             }
@@ -191,9 +211,13 @@ impl Held<'_> {
             Request::RestoreSettings { .. } => somewhere(Edit, "restore settings"),
             // Every user may read what a check compares, once the planner has removed the secrets.
             Request::Import(import) if import.dry_run && import.reading.is_check() => somewhere(Look, "check files"),
-            Request::ImportParsed { inventory, dry_run: true } if inventory.is_check => somewhere(Look, "check files"),
+            Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, dry_run: true }))
+                if inventory.is_check =>
+            {
+                somewhere(Look, "check files")
+            }
             Request::Import(_) => somewhere(Edit, "import nodes"),
-            Request::ImportParsed { inventory, .. } => {
+            Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) => {
                 somewhere(Edit, "import nodes")?;
                 self.check_secrets(!inventory.is_undo() && sets_secret(inventory, values))
             }
@@ -265,7 +289,7 @@ impl Held<'_> {
 fn is_for_boot_service(request: &Request) -> bool {
     match request {
         // The action itself sends secrets only to a trusted host key.
-        Request::Run { action, .. } => action == SYNC_ACTION,
+        Request::Run(call::Run { action, .. }) => action == SYNC_ACTION,
         _ => matches!(
             request,
             Request::BootSettings { .. }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{History, Log, Machines, Person, Refusal, Request, Response, Right, Target, UndoPlan};
+use collective_api::{History, Log, Machines, Person, Refusal, Request, Response, Right, Target, UndoPlan, call};
 use collective_db::internal_keys::NAME;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{self, Nodes, PRESENT};
@@ -44,7 +44,7 @@ impl ReadFilter {
         let dry_run = |request: &Request| match request {
             // The definition may contain secrets, which this user can only restore from the history.
             Request::DefineNodes { nodes, .. } => {
-                Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes.clone()), dry_run: true }
+                Request::Undo(call::Undo { change: plan.undoes.clone(), nodes: Some(nodes.clone()), dry_run: true })
             }
             other => other.to_dry_run(),
         };
@@ -81,23 +81,26 @@ impl ReadFilter {
     fn keep_visible(&self, held: &Held<'_>, response: &mut Response) -> Result<(), Refusal> {
         let visible = Visible::new(held, &self.values);
         match (&self.request, response) {
-            (Request::AttributesAt { target: Target::Nodes(_), at_ms, .. }, Response::Attributes(found)) => {
+            (
+                Request::AttributesAt(call::AttributesAt { target: Target::Nodes(_), at_ms, .. }),
+                Response::Attributes(found),
+            ) => {
                 let time = time_text(WallTime(*at_ms));
                 found.nodes.retain(|entity| visible.has_at(&entity.node, &time));
             }
-            (Request::History { target: Target::Nodes(_), names, .. }, Response::History(history)) => {
+            (Request::History(call::History { target: Target::Nodes(_), names, .. }), Response::History(history)) => {
                 if !visible.has(&history.node) {
                     return held.check_everywhere(&Right::Look, "read the history of removed nodes");
                 }
                 visible.trim_history(history, names.is_empty());
             }
-            (Request::PlanUndo { target: Target::Nodes(node), .. }, Response::UndoPlan(plan))
+            (Request::PlanUndo(call::PlanUndo { target: Target::Nodes(node), .. }), Response::UndoPlan(plan))
                 if visible.has(node)
                     && plan.undone.as_ref().is_some_and(|it| !visible.had_defined(node, &it.written_at)) =>
             {
                 return held.check_everywhere(&Right::Look, &format!("undo a change from before {node} was defined"));
             }
-            (Request::Log { nodes: Some(range), .. }, Response::Log(log)) => {
+            (Request::Log(call::Log { nodes: Some(range), .. }), Response::Log(log)) => {
                 visible.trim_log(log, self.has_only_visible_groups(&visible, range));
             }
             // A user without any right gets the public view of the status socket.
@@ -107,7 +110,7 @@ impl ReadFilter {
                 let definition = JobName::find(&self.values, &job.id).and_then(|name| name.definition(&self.values));
                 job.owner == self.person.user || definition.is_some_and(|it| it.belongs_to(&self.person.user))
 // Whoever may pause a job must see it stop.
-|| (matches!(self.request, Request::Jobs { job: Some(_), .. }) && held.could_submit(&self.values, &job.id))
+|| (matches!(self.request, Request::Jobs(call::Jobs { job: Some(_), .. })) && held.could_submit(&self.values, &job.id))
             }),
             (_, Response::Discovered(found)) => {
                 let known =
@@ -140,9 +143,9 @@ impl ReadFilter {
 /// Replaces the encrypted secrets in the requests of a plan. The user may not send such a request anyway.
 fn hide_secrets(plan: &mut UndoPlan) {
     for request in &mut plan.requests {
-        if let Request::SetAttributes { assignments, .. }
+        if let Request::SetAttributes(call::SetAttributes { assignments, .. })
         | Request::DefineNodes { assignments, .. }
-        | Request::DefineGroups { assignments, .. } = request
+        | Request::DefineGroups(call::DefineGroups { assignments, .. }) = request
         {
             for assignment in assignments {
                 if let Some((name, value)) = assignment.split_once('=') {

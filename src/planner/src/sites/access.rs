@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Named, Refusal, Request};
+use collective_api::internal::Internal;
+use collective_api::{ErrorCode, Named, Refusal, Request, internal};
 use collective_db::internal_keys::{IMPORT_PREFIX, MOVED, PROFILE_PREFIX, RENAMED_FROM};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::{self, Assignment, NODES, PRESENT};
@@ -77,7 +78,7 @@ impl Planner {
     /// # Errors
     /// A refusal if a partitioned site finds no node for a noderange, which may select nodes outside by now.
     fn named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
-        if let Request::ImportParsed { inventory, .. } = request {
+        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = request {
             let nodes = inventory.named_nodes();
             return Ok(nodes
                 .filter(|node| !(inventory.skip_unreachable && self.is_unreachable(node)))

@@ -1,6 +1,6 @@
 //! Plans the end of a site, and the writes around its loss and its return (R20).
 
-use collective_api::{Done, ErrorCode, LostSite, Refusal, Request, Response};
+use collective_api::{Done, ErrorCode, LostSite, Refusal, Request, Response, call};
 use collective_nodes::addresses::{AddressIndex, AddressReader};
 use collective_types::name::SiteName;
 use collective_types::roster::{Change, Roster, Site, SitePhase};
@@ -32,7 +32,7 @@ impl Planner {
         }
 
         // The nodes must wait before any member learns that the site has ended.
-        let request = Request::EndSite { site: name.clone(), is_gone, dry_run };
+        let request = Request::EndSite(call::EndSite { site: name.clone(), is_gone, dry_run });
         let puts = if is_gone { puts_for_loss(&self.values, &self.roster, site) } else { Vec::new() };
         if !puts.is_empty() {
             return self.write_first(puts, Subject::Request(request));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{Done, ErrorCode, Refusal, Request};
+use collective_api::{Done, ErrorCode, Refusal, Request, call};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
@@ -24,11 +24,11 @@ impl Planner {
     /// Returns the site that a request adds or changes, and the response.
     pub(crate) fn plan_site(&self, request: &Request) -> Result<(Site, Done), Refusal> {
         match request {
-            Request::AddSite { site: name, members, nodes, dry_run } => {
+            Request::AddSite(call::AddSite { site: name, members, nodes, dry_run }) => {
                 let site = self.new_site(name, self.site_members(members, None)?, self.site_nodes(nodes)?);
                 self.check_site(&site, &Change::AddSite { site: site.clone() }, *dry_run).map(|done| (site, done))
             }
-            Request::ChangeSite { site: name, members, nodes, dry_run } => {
+            Request::ChangeSite(call::ChangeSite { site: name, members, nodes, dry_run }) => {
                 let present = self.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
                 if let Some(unreachable) = self.sites.unreachable.get(name) {
                     return Err(cannot_hand_back(unreachable));

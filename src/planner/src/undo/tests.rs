@@ -1,5 +1,6 @@
 //! Tests of undo, with documents in memory.
 
+use collective_api::call;
 use collective_db::{Documents, NewChange, Put, Requester};
 use collective_nodes::secrets::DataKey;
 use collective_types::identity::Actor;
@@ -136,7 +137,7 @@ fn undo_restores_the_previous_values() {
     }
     let plan = member.plan("n1", Some(&changes[0])).expect("a plan");
     assert_eq!(plan.message, "n1 was defined by this change; undoing it would remove n1");
-    assert!(matches!(&plan.requests[..], [Request::RemoveNodes { yes: false, .. }]), "{plan:?}");
+    assert!(matches!(&plan.requests[..], [Request::RemoveNodes(call::RemoveNodes { yes: false, .. })]), "{plan:?}");
 }
 
 #[test]
@@ -206,7 +207,9 @@ fn undo_skips_the_internal_writes_of_members() {
     member.write(1, None, &[&line(anew), "n1 !manager mgt1"]);
     member.write(1, Some("rename"), &["n1 collective.manager mgt9"]);
     let plan = member.plan("n1", None).expect("a plan");
-    let [Request::SetAttributes { assignments, .. }] = &plan.requests[..] else { panic!("{plan:?}") };
+    let [Request::SetAttributes(call::SetAttributes { assignments, .. })] = &plan.requests[..] else {
+        panic!("{plan:?}")
+    };
     assert_eq!(*assignments, [format!("secret.hardwaremanagementpassword={}", sealed(1, "first"))]);
     assert!(plan.message.ends_with("=********"), "{}", plan.message);
 }
@@ -220,7 +223,9 @@ fn undo_goes_further_back_each_time() {
     let changes = member.changes("n1");
     for value in ["two", "one"] {
         let plan = member.plan("n1", None).expect("a plan");
-        let [Request::SetAttributes { assignments, .. }] = &plan.requests[..] else { panic!("{plan:?}") };
+        let [Request::SetAttributes(call::SetAttributes { assignments, .. })] = &plan.requests[..] else {
+            panic!("{plan:?}")
+        };
         assert_eq!(*assignments, [format!("custom.x={value}")]);
         member.write(1, Some(&format!("attrib undo {}", plan.undoes)), &[&format!("n1 custom.x {value}")]);
     }
@@ -273,7 +278,7 @@ fn a_renamed_node_gets_its_name_back() {
     for name in ["web1", "n1"] {
         let plan = member.plan(name, None).expect("a plan");
         let (node, to) = (NodeName::new("web1").expect("a name"), NodeName::new("n1").expect("a name"));
-        assert_eq!(plan.requests, [Request::RenameNode { node, to }], "{name}");
+        assert_eq!(plan.requests, [Request::RenameNode(call::RenameNode { node, to })], "{name}");
     }
     // The previous release did not record the other name.
     let mut older = Member::default();
@@ -302,7 +307,9 @@ fn the_nodes_of_a_group_belong_to_its_history() {
     assert_eq!(member.changes("@g").len(), 4);
     let plan = member.plan("@g", None).expect("a plan");
     assert_eq!(plan.message, "g would be restored to: nodes,=n[1:2], nodes^=n3");
-    let [_, Request::SetAttributes { target, assignments, .. }] = &plan.requests[..] else { panic!("{plan:?}") };
+    let [_, Request::SetAttributes(call::SetAttributes { target, assignments, .. })] = &plan.requests[..] else {
+        panic!("{plan:?}")
+    };
     assert_eq!((target, &assignments[..]), (&Target::Nodes("n2".to_owned()), &["groups=a,g".to_owned()][..]));
 
     member.ask(&["n1 groups g", "n3 groups -"]);
@@ -371,7 +378,7 @@ fn removed_nodes_come_back_with_the_last_change_of_their_group() {
     member.ask(&["g1 !present -", "g1 groups -", "g1 custom.x -", "g2 !present -", "g2 groups -"]);
     let plan = member.plan("@gpu", None).expect("a plan");
     assert!(plan.message.starts_with("2 nodes would be restored to the state before change "), "{}", plan.message);
-    assert!(matches!(&plan.requests[..], [Request::Undo { change, .. }] if *change == plan.undoes));
+    assert!(matches!(&plan.requests[..], [Request::Undo(call::Undo { change, .. })] if *change == plan.undoes));
 
     let command = format!("attrib undo {}", plan.undoes);
     member.write(

@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal, Request, UndoPlan};
+use collective_api::{ErrorCode, Refusal, Request, UndoPlan, call};
 use collective_db::internal_keys::{NAME, RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, Entity, Summary, Writing};
 use collective_import::Inventory;
@@ -281,16 +281,20 @@ impl CommandUndo {
         let mut message = Vec::new();
         if !restored.is_empty() {
             message.push(format!("{} would be restored to the state before change {label}", self.describe_restored()));
-            requests.push(Request::Undo { change: change.to_owned(), nodes, dry_run: false });
+            requests.push(Request::Undo(call::Undo { change: change.to_owned(), nodes, dry_run: false }));
         }
         if !defined.is_empty() {
             message.push(format!("{} that it defined would be removed", count(defined.len(), "node")));
-            requests.push(Request::RemoveNodes { nodes: fold(&defined), dry_run: false, yes: false });
+            requests.push(Request::RemoveNodes(call::RemoveNodes {
+                nodes: fold(&defined),
+                dry_run: false,
+                yes: false,
+            }));
         }
         if !groups_defined.is_empty() {
             message.push(format!("{} that it defined would be removed", count(groups_defined.len(), "group")));
             let groups = groups_defined.iter().map(GroupName::as_str).collect::<Vec<_>>().join(",");
-            requests.push(Request::RemoveGroups { groups, dry_run: false });
+            requests.push(Request::RemoveGroups(call::RemoveGroups { groups, dry_run: false }));
         }
         UndoPlan {
             node: String::new(),

@@ -1,6 +1,6 @@
 //! Tests the checks before a deployment.
 
-use collective_api::{JobDeployment, JobSpec};
+use collective_api::{JobDeployment, JobSpec, call};
 
 use super::*;
 use crate::bootable::login_host;
@@ -218,10 +218,15 @@ fn every_request_that_changes_what_nodes_boot_is_checked_and_so_is_its_preview()
     let profile = Bench::new().image().clone();
     let job = JobSpec { deploy: Some(JobDeployment::default()), ..JobSpec::default() };
     for request in [
-        Request::Deploy { nodes: "ant".to_owned(), profile: "compute".to_owned(), anyway: false, dry_run: false },
-        Request::SubmitJob { job: Box::new(job), idempotency_key: None },
-        Request::AddProfile { profile: profile.clone() },
-        Request::AddProfileForDeployment { profile },
+        Request::Deploy(call::Deploy {
+            nodes: "ant".to_owned(),
+            profile: "compute".to_owned(),
+            anyway: false,
+            dry_run: false,
+        }),
+        Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: None }),
+        Request::AddProfile(call::AddProfile { profile: profile.clone() }),
+        Request::AddProfileForDeployment(call::AddProfileForDeployment { profile }),
     ] {
         assert!(Preflight::for_request(&request).is_some(), "{request:?}");
         assert!(Preflight::for_request(&request.to_dry_run()).is_some(), "{request:?}");

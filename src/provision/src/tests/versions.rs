@@ -1,5 +1,6 @@
 //! Tests the checks before a profile gets another version.
 
+use collective_api::call;
 use collective_boot::overlay::NAMED_MAX;
 
 use super::*;
@@ -22,7 +23,12 @@ fn unbootable_record() -> Record {
 }
 
 fn rollback() -> Request {
-    Request::RollBackProfile { profile: "compute".to_owned(), version: None, system: false, overlay: false }
+    Request::RollBackProfile(call::RollBackProfile {
+        profile: "compute".to_owned(),
+        version: None,
+        system: false,
+        overlay: false,
+    })
 }
 
 #[test]

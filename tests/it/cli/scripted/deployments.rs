@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::symlink;
 
-use collective_api::{ActionResult, Deployments, Nodes, Ran};
+use collective_api::{ActionResult, Deployments, Nodes, Ran, call};
 
 use super::*;
 
@@ -70,7 +70,7 @@ fn refusing_jobs() -> ScriptedMember {
 /// Runs a command, and returns the arguments of the job that it has submitted.
 fn submitted(member: &ScriptedMember, line: &str) -> Option<Vec<String>> {
     member.run(line);
-    let Request::SubmitJob { job, .. } = member.received("submit-job").pop()? else { return None };
+    let Request::SubmitJob(call::SubmitJob { job, .. }) = member.received("submit-job").pop()? else { return None };
     Some(job.run?.arguments)
 }
 

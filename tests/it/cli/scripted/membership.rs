@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use collective_api::{ActionResult, Forecast, Health, Invited, QuorumReport, Ran, Show, TokenText};
+use collective_api::{ActionResult, Forecast, Health, Invited, QuorumReport, Ran, Show, TokenText, call};
 use collective_types::roster::Role;
 
 use super::*;
@@ -92,7 +92,7 @@ fn a_role_change_is_awaited_unless_there_is_no_vote_for_the_member() {
 #[test]
 fn a_replacement_keeps_its_role_unless_the_invitation_names_one() {
     let member = ScriptedMember::start(|request| {
-        let Request::Invite { name, .. } = request else { return None };
+        let Request::Invite(call::Invite { name, .. }) = request else { return None };
         Some(Response::Invited(Invited {
             schema: Default::default(),
             member: name.clone(),

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use collective_api::{Forecast, Groups, ManagerStatus, Managers};
+use collective_api::{Forecast, Groups, ManagerStatus, Managers, call};
 use collective_types::roster::Role;
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ fn start(status: Status, voter_settings: &'static str) -> ScriptedMember {
     let groups = ["everything", "rack-1", "last", "unused"].map(|group| json!({ "group": group, "nodes": 1 }));
     let groups = Groups { groups: from_value(json!(groups)).expect("groups"), ..Groups::default() };
     ScriptedMember::start(move |request| match request {
-        Request::Managers { nodes: group, .. } => {
+        Request::Managers(call::Managers { nodes: group, .. }) => {
             let nodes = if group.as_deref() == Some("last") { &nodes[2..] } else { &nodes[..] };
             Some(Response::Managers(Managers { nodes: nodes.to_vec(), ..Managers::default() }))
         }

@@ -1,6 +1,6 @@
 //! Boots the machines of an operator: from an image, into an installer, or from the disk.
 
-use collective_api::{BootClient, InstallerReport, ProfileKind, Request, Response};
+use collective_api::{BootClient, InstallerReport, ProfileKind, Request, Response, call};
 
 use super::ledger::{Breakdown, Flaw, Ledger};
 use crate::machine::State;
@@ -23,7 +23,7 @@ impl<P: Platform> Runner<P> {
         loop {
             let member = self.draw_member(boot)?;
             let rollback = self.in_ledger(boot, |ledger| ledger.rollback)?;
-            let request = Request::BootSettings { node: boot.node.clone(), ticket: None };
+            let request = Request::BootSettings(call::BootSettings { node: boot.node.clone(), ticket: None });
             if let Some(Response::BootSettings(settings)) = self.request(member, request, WITHIN).await {
                 self.during(boot, |_| ())?;
                 match settings.profile {
@@ -48,8 +48,12 @@ impl<P: Platform> Runner<P> {
     async fn start_installer(&self, boot: &Boot, member: usize) -> Option<bool> {
         let had_consent = self.in_ledger(boot, |ledger| ledger.has_consent(&boot.node))?;
         let client = BootClient { address: boot.address, hwaddr: None };
-        let start = Request::StartInstallation { node: boot.node.clone(), client, ticket: boot.ticket() };
-        let fetch = Request::BootSettings { node: boot.node.clone(), ticket: Some(boot.ticket()) };
+        let start = Request::StartInstallation(call::StartInstallation {
+            node: boot.node.clone(),
+            client,
+            ticket: boot.ticket(),
+        });
+        let fetch = Request::BootSettings(call::BootSettings { node: boot.node.clone(), ticket: Some(boot.ticket()) });
         let has_started = matches!(self.request(member, start, WITHIN).await, Some(Response::Done(_)))
             && matches!(self.request(member, fetch, WITHIN).await, Some(Response::BootSettings(_)));
         if has_started {
@@ -89,7 +93,11 @@ impl<P: Platform> Runner<P> {
     }
 
     async fn send_report(&self, boot: &Boot, report: InstallerReport) -> Option<()> {
-        let request = Request::ReportInstallation { node: boot.node.clone(), ticket: boot.ticket(), report };
+        let request = Request::ReportInstallation(call::ReportInstallation {
+            node: boot.node.clone(),
+            ticket: boot.ticket(),
+            report,
+        });
         // The ticket is void if the node has been deployed again.
         self.until_acknowledged(self.draw_member(boot)?, &request, u64::MAX).await
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use collective_api::answers::{NodeRevisions, ProfileVersions, Revision, VersionState};
 use collective_api::revision::VersionStatus;
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, Response, call};
 
 use super::Operator;
 use super::ledger::{Build, Rollback, Scope};
@@ -111,7 +111,8 @@ impl<P: Platform> Operator<P> {
         let before = self.newest;
         let system = matches!(named, Some(Scope::System | Scope::Whole));
         let overlay = matches!(named, Some(Scope::Overlay | Scope::Whole));
-        let request = Request::RollBackProfile { profile: name.clone(), version, system, overlay };
+        let request =
+            Request::RollBackProfile(call::RollBackProfile { profile: name.clone(), version, system, overlay });
         let response = self.order(&request).await?;
         self.tell(&format!("orders {request:?}: {response:?}"));
         let newest = self.newest_version(&name).await?;
@@ -144,7 +145,7 @@ impl<P: Platform> Operator<P> {
     }
 
     async fn stored_versions(&mut self) -> Option<Vec<VersionStatus>> {
-        let response = self.query(&Request::ProfileVersions { job: None }).await?;
+        let response = self.query(&Request::ProfileVersions(call::ProfileVersions { job: None })).await?;
         let mut versions = ProfileVersions::try_from(response).ok()?.versions;
         versions.retain(|it| it.name == self.image_name());
         Some(versions)
@@ -188,7 +189,7 @@ impl<P: Platform> Operator<P> {
 
     /// Returns whether the last deployment of a node is an installation, which has replaced its assignment.
     async fn has_installer(&mut self, node: &str) -> Option<bool> {
-        let request = Request::Deployments { nodes: Some(node.to_owned()) };
+        let request = Request::Deployments(call::Deployments { nodes: Some(node.to_owned()) });
         let Response::Deployments(found) = self.query(&request).await? else { return None };
         Some(found.nodes.iter().any(|deployment| deployment.profile == self.installer_name()))
     }

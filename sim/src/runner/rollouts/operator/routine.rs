@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use collective_api::answers::{NodeRevisions, Revisions};
 use collective_api::revision::{Channel, Revision};
-use collective_api::{BOOT_SCRIPT, OVERLAY_FILE, OsProfile, Phase, ProfileFile, ProfileKind, Request, Response};
+use collective_api::{BOOT_SCRIPT, OVERLAY_FILE, OsProfile, Phase, ProfileFile, ProfileKind, Request, Response, call};
 use collective_types::name::NodeName;
 
 use super::ledger::{Breakdown, Build, Part};
@@ -66,7 +66,7 @@ impl<P: Platform> Operator<P> {
     }
 
     pub(super) async fn revisions(&mut self, nodes: String) -> Option<Vec<NodeRevisions>> {
-        let request = Request::Revisions { nodes: Some(nodes) };
+        let request = Request::Revisions(call::Revisions { nodes: Some(nodes) });
         Some(Revisions::try_from(self.query(&request).await?).ok()?.nodes)
     }
 
@@ -89,7 +89,7 @@ impl<P: Platform> Operator<P> {
         self.accounts = profile.version();
         self.account_numbers.insert(self.accounts.clone(), self.draws);
         self.tell(&format!("changes the accounts to {}", self.accounts));
-        matches!(self.order(&Request::AddProfile { profile }).await?, Response::Done(_)).then_some(())
+        matches!(self.order(&Request::AddProfile(call::AddProfile { profile })).await?, Response::Done(_)).then_some(())
     }
 
     /// Syncs the running machines, with the requests that the action `os-sync` would send.
@@ -105,7 +105,11 @@ impl<P: Platform> Operator<P> {
                 continue;
             }
             self.tell(&format!("syncs {node} to {sent}"));
-            let record = Request::RecordSync { node: node.clone(), revision: sent.to_string(), omitted: String::new() };
+            let record = Request::RecordSync(call::RecordSync {
+                node: node.clone(),
+                revision: sent.to_string(),
+                omitted: String::new(),
+            });
             self.order(&record).await?;
             self.runner.lock().count("operator sync");
             // The machine may have rebooted before the sync was recorded.
@@ -139,7 +143,7 @@ impl<P: Platform> Operator<P> {
             boots.extend(self.running_boot(node).map(|boot| (node.clone(), boot)));
         }
         self.ledger(|ledger| boots.retain(|boot| !ledger.degraded_boots.contains(boot)));
-        let request = Request::Deployments { nodes: Some(self.noderange()) };
+        let request = Request::Deployments(call::Deployments { nodes: Some(self.noderange()) });
         let Response::Deployments(deployments) = self.query(&request).await? else { return None };
         let revisions = self.revisions(self.noderange()).await?;
         boots.retain(|(node, boot)| {
@@ -165,7 +169,11 @@ impl<P: Platform> Operator<P> {
         self.newest.overlay = overlay;
         let profile = self.ledger(|ledger| ledger.on_published(self.newest, &self.image_name()));
         self.tell(&format!("gives the overlay of {} to all versions", profile.version()));
-        let Response::Done(_) = self.order(&Request::AddOverlayToAllVersions { profile }).await? else { return None };
+        let Response::Done(_) =
+            self.order(&Request::AddOverlayToAllVersions(call::AddOverlayToAllVersions { profile })).await?
+        else {
+            return None;
+        };
         let builds = self.assigned_builds().await?;
         let what = format!("after {overlay:?} was given to all versions, nodes are assigned {builds:?}");
         self.require(builds.iter().all(|build| build.overlay == overlay), Rule::SyncDelivers, &what)
@@ -176,7 +184,8 @@ impl<P: Platform> Operator<P> {
         if !self.ledger(|ledger| ledger.good.contains(&self.newest)) {
             return Some(());
         }
-        let response = self.order(&Request::ReleaseProfile { profile: self.image_name() }).await?;
+        let response =
+            self.order(&Request::ReleaseProfile(call::ReleaseProfile { profile: self.image_name() })).await?;
         self.tell(&format!("releases: {response:?}"));
         // One of its parts may have failed together with a bad one.
         let Response::Done(_) = response else { return Some(()) };
@@ -210,7 +219,8 @@ impl<P: Platform> Operator<P> {
         let channel = if self.newest.is_sound() { Channel::Newest } else { Channel::Released };
         let profile = channel.name_for(&self.image_name());
         self.tell(&format!("prepares {profile} on {node}"));
-        self.order(&Request::Deploy { nodes: node.to_string(), profile, anyway: false, dry_run: false }).await?;
+        self.order(&Request::Deploy(call::Deploy { nodes: node.to_string(), profile, anyway: false, dry_run: false }))
+            .await?;
         if channel == Channel::Released {
             self.give_up_staged_overlay(node.as_str()).await?;
         }

@@ -103,7 +103,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     let mut is_idle = true;
     for (step, request) in plan.requests.iter().cloned().enumerate() {
         let request = match request {
-            Request::RemoveNodes { nodes, dry_run, .. } => Request::RemoveNodes { nodes, dry_run, yes: true },
+            Request::RemoveNodes(call::RemoveNodes { nodes, dry_run, .. }) => {
+                Request::RemoveNodes(call::RemoveNodes { nodes, dry_run, yes: true })
+            }
             request => request,
         };
         let answer = if step == 0 { begin(cx, args, &plan, &request) } else { cx.request(&request, HISTORY_TIMEOUT) };
@@ -114,7 +116,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
                 if refusal.code == ErrorCode::Permission =>
             {
                 cx.request(
-                    &Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false },
+                    &Request::Undo(call::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false }),
                     HISTORY_TIMEOUT,
                 )
             }

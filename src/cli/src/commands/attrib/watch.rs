@@ -57,7 +57,9 @@ fn read(cx: &mut Context<'_, '_>, request: &Request) -> Result<Attributes, Failu
 /// Reads the attributes of those nodes that still exist, after a node that the request names was removed.
 fn read_remaining(cx: &mut Context<'_, '_>, request: &Request, shown: &Attributes) -> Result<Attributes, Failure> {
     let mut request = request.clone();
-    let (Request::Attributes { target, stale, .. } | Request::Reveal { target, stale, .. }) = &mut request else {
+    let (Request::Attributes { target, stale, .. } | Request::Reveal(call::Reveal { target, stale, .. })) =
+        &mut request
+    else {
         return Err(refuse(ErrorCode::Internal, "only current attributes can be watched", ""));
     };
     let found = cx.call(call::ListNodes { nodes: None, stale: *stale }, ANSWER_TIMEOUT)?;

@@ -278,7 +278,11 @@ impl Backup {
         let others = self.values.settings_to_restore().filter(|(name, _)| profile_of(name).is_none());
         let mut requests = settings_requests(others, dry_run);
         let settings = to_map(self.profile_settings());
-        requests.push(Request::RestoreRevisions { settings, records: BTreeMap::new(), dry_run });
+        requests.push(Request::RestoreRevisions(call::RestoreRevisions {
+            settings,
+            records: BTreeMap::new(),
+            dry_run,
+        }));
         // The same collective has newer records, even of removed nodes.
         if here.collective == self.about.collective {
             return requests;
@@ -306,7 +310,11 @@ impl Backup {
         let mut requests = Vec::new();
         for part in nodes.chunks(REVISION_NODES_MAX) {
             let records = part.iter().cloned().collect();
-            requests.push(Request::RestoreRevisions { settings: BTreeMap::new(), records, dry_run });
+            requests.push(Request::RestoreRevisions(call::RestoreRevisions {
+                settings: BTreeMap::new(),
+                records,
+                dry_run,
+            }));
         }
         requests
     }
@@ -349,7 +357,7 @@ fn settings_requests<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>, dry
             }
         }
     }
-    parts.into_iter().map(|settings| Request::RestoreSettings { settings, dry_run }).collect()
+    parts.into_iter().map(|settings| Request::RestoreSettings(call::RestoreSettings { settings, dry_run })).collect()
 }
 
 fn import_of(fleet: &Fleet, noderange: Option<&str>, dry_run: bool) -> Request {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Done, LostSite, Request, SiteStatus, Status};
+use collective_api::{Done, LostSite, Request, SiteStatus, Status, call};
 use collective_nodes::attributes::Source;
 use collective_nodes::noderange;
 use collective_nodes::schema::CANDIDATES;
@@ -61,7 +61,7 @@ pub fn restore_sites(sites: &[LostSite], dry_run: bool) -> Request {
         let json = serde_json::to_string(site).unwrap_or_default(); // A site consists of text.
         settings.insert(format!("{}{}", LostSite::SETTING_PREFIX, site.name), json);
     }
-    Request::RestoreSettings { settings, dry_run }
+    Request::RestoreSettings(call::RestoreSettings { settings, dry_run })
 }
 
 /// Restores the sites that the import of the nodes needs, unless that would be refused.

@@ -94,7 +94,10 @@ fn redeploy(cx: &mut Context<'_, '_>, noderange: &str, words: &ArgMatches) -> Re
             confirm_node_limit(cx, options.maxnodes.or(Some(NODES_UNASKED_MAX)), &machines)?;
         }
         for (profile, nodes) in noderanges.clone() {
-            cx.request(&Request::Deploy { nodes, profile, anyway: options.anyway, dry_run: true }, MANY_TIMEOUT)?;
+            cx.request(
+                &Request::Deploy(call::Deploy { nodes, profile, anyway: options.anyway, dry_run: true }),
+                MANY_TIMEOUT,
+            )?;
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, network: Option<&str>) -> Result<u8,
 
 /// Scans a network, or only by SSDP. Returns the number of malformed responses.
 pub(super) fn scan(cx: &mut Context<'_, '_>, network: Option<Subnet>) -> Result<u64, Failure> {
-    check_permission(cx, Request::Scan { network: None, routed: false })?;
+    check_permission(cx, Request::Scan(call::Scan { network: None, routed: false }))?;
     let members: Vec<_> = live_members(cx)?.into_iter().flatten().collect();
     let parts = network.map_or_else(|| vec![None], |network| split(network).into_iter().map(Some).collect());
     let (runtime, dialer, limit) = (runtime()?, cx.dialer(), cx.timeout.unwrap_or(PART_TIMEOUT));
@@ -67,7 +67,10 @@ async fn scan_from(
     network: Option<String>,
     limit: Duration,
 ) -> Result<Discovered, Refusal> {
-    let request = Request::At { member: member.clone(), question: Box::new(Request::Scan { network, routed: false }) };
+    let request = Request::At(call::At {
+        member: member.clone(),
+        call: Box::new(Request::Scan(call::Scan { network, routed: false })),
+    });
     dialer.connect().await?.request(&request, limit).await?.try_into()
 }
 

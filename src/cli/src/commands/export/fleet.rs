@@ -85,7 +85,7 @@ fn attributes(
 ) -> Result<Vec<EntityAttributes>, Failure> {
     let is_of_nodes = matches!(target, Target::Nodes(_));
     let request = if args.has_secrets() {
-        Request::Reveal { target, names, blame: false, stale: args.stale }
+        Request::Reveal(call::Reveal { target, names, blame: false, stale: args.stale })
     } else {
         Request::Attributes { target, names, blame: false, stale: args.stale }
     };

@@ -1,7 +1,7 @@
 //! `collective group define`: creates groups with initial attributes.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::attribute_names::expand_short_names;
 use crate::context::{Context, Failure};
@@ -25,7 +25,7 @@ pub(crate) struct DefineArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DefineArgs) -> Result<u8, Failure> {
     let DefineArgs { groups, mut assignments, yes } = args;
     expand_short_names(cx, &mut assignments)?;
-    let request = Request::DefineGroups { groups, assignments };
+    let request = Request::DefineGroups(call::DefineGroups { groups, assignments });
     if !yes {
         confirm_warnings(cx, &request, WRITE_TIMEOUT)?;
     }

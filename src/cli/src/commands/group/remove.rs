@@ -31,13 +31,16 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RemoveArgs) -> Result<u8, Fail
     let RemoveArgs { groups, dry_run, yes } = args;
     if is_interactive(cx) && !yes && !dry_run {
         // An impossible removal fails before the user is asked for confirmation.
-        cx.request(&Request::RemoveGroups { groups: groups.clone(), dry_run: true }, WRITE_TIMEOUT)?;
+        cx.request(
+            &Request::RemoveGroups(call::RemoveGroups { groups: groups.clone(), dry_run: true }),
+            WRITE_TIMEOUT,
+        )?;
         let first = question(cx, &groups)?;
         if !first.subject.is_empty() && !cx.confirm_current(first, |cx| question(cx, &groups))? {
             return Err(refuse(ErrorCode::NeedsForce, "nothing was removed", "confirm with --yes"));
         }
     }
-    cx.change(&Request::RemoveGroups { groups, dry_run }, WRITE_TIMEOUT)
+    cx.change(&Request::RemoveGroups(call::RemoveGroups { groups, dry_run }), WRITE_TIMEOUT)
 }
 
 fn question(cx: &mut Context<'_, '_>, groups: &str) -> Result<Question<Vec<String>>, Failure> {

@@ -1,7 +1,7 @@
 //! `collective group rename`: renames a group.
 
 use clap::Args;
-use collective_api::{ErrorCode, Request};
+use collective_api::{ErrorCode, Request, call};
 use collective_types::name::GroupName;
 
 use crate::context::{Context, Failure, refuse};
@@ -21,5 +21,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Fail
         GroupName::new(text)
             .map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "list the groups: collective group list"))
     };
-    cx.change(&Request::RenameGroup { group: name(&args.group)?, to: name(&args.to)? }, WRITE_TIMEOUT)
+    cx.change(
+        &Request::RenameGroup(call::RenameGroup { group: name(&args.group)?, to: name(&args.to)? }),
+        WRITE_TIMEOUT,
+    )
 }

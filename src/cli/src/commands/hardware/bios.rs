@@ -258,5 +258,12 @@ fn assignment(name: &str, value: &str) -> String {
 }
 
 const fn write(target: Target, assignments: Vec<String>, dry_run: bool) -> Request {
-    Request::SetAttributes { target, assignments, clear: Vec::new(), wait: Wait::Majority, dry_run, yes: true }
+    Request::SetAttributes(call::SetAttributes {
+        target,
+        assignments,
+        clear: Vec::new(),
+        wait: Wait::Majority,
+        dry_run,
+        yes: true,
+    })
 }

@@ -1,7 +1,7 @@
 //! `collective node remove`: removes nodes, after a confirmation if they are many.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Request, call};
 
 use crate::changes::change_many;
 use crate::context::{Context, Failure};
@@ -27,7 +27,12 @@ pub(crate) struct RemoveArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RemoveArgs) -> Result<u8, Failure> {
     let RemoveArgs { noderange: nodes, dry_run, yes, maxnodes } = args;
     let is_allowed = yes || !dry_run && confirm_node_limit(cx, maxnodes, &nodes)?;
-    let code = change_many(cx, &nodes, |yes| Request::RemoveNodes { nodes: nodes.clone(), dry_run, yes }, is_allowed)?;
+    let code = change_many(
+        cx,
+        &nodes,
+        |yes| Request::RemoveNodes(call::RemoveNodes { nodes: nodes.clone(), dry_run, yes }),
+        is_allowed,
+    )?;
     if !dry_run {
         // The name of a node also hid the group with the same name.
         note_expansion(cx, &nodes, "now selects")?;

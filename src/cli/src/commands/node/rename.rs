@@ -44,7 +44,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Fail
             vec![(name(nodes)?, name(to)?)]
         }
     };
-    let request = |node: &NodeName, to: &NodeName| Request::RenameNode { node: node.clone(), to: to.clone() };
+    let request =
+        |node: &NodeName, to: &NodeName| Request::RenameNode(call::RenameNode { node: node.clone(), to: to.clone() });
     for (node, to) in &renames {
         // One confirmation covers all nodes.
         if args.yes || confirm_warnings(cx, &request(node, to), WRITE_TIMEOUT)? {

@@ -213,7 +213,7 @@ fn value<'a>(node: &'a EntityAttributes, attribute: &str) -> Option<&'a str> {
 
 fn write(node: &str, assignments: Vec<String>, clear: Vec<String>, dry_run: bool) -> Request {
     let target = Target::Nodes(node.to_owned());
-    Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run, yes: true }
+    Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run, yes: true })
 }
 
 fn run_action(cx: &mut Context<'_, '_>, node: &str, action: &str, arguments: &[&str]) -> Result<Ran, Failure> {

@@ -46,7 +46,7 @@ pub(super) struct Publisher {
 impl Publisher {
     /// Fails early if the user may not change profiles, or if there is nowhere to store files.
     pub(super) fn prepare(cx: &mut Context<'_, '_>, name: &str, has_files: bool) -> Result<Self, Failure> {
-        check_permission(cx, Request::RemoveProfile { profile: name.to_owned() })?;
+        check_permission(cx, Request::RemoveProfile(call::RemoveProfile { profile: name.to_owned() }))?;
         Ok(Self {
             service: if has_files { Some(own_service(cx)?) } else { None },
             only_for_deployments: false,
@@ -80,11 +80,11 @@ impl Publisher {
     fn switch(&self, cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
         let (profile, is_firmware) = (profile.clone(), profile.is_firmware());
         let request = if self.only_for_deployments {
-            Request::AddProfileForDeployment { profile }
+            Request::AddProfileForDeployment(call::AddProfileForDeployment { profile })
         } else if self.for_all_versions {
-            Request::AddOverlayToAllVersions { profile }
+            Request::AddOverlayToAllVersions(call::AddOverlayToAllVersions { profile })
         } else {
-            Request::AddProfile { profile }
+            Request::AddProfile(call::AddProfile { profile })
         };
         let added = cx.request(&request, MANY_TIMEOUT)?;
         // Storing firmware is only the first step of its command.

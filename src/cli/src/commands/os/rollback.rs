@@ -39,17 +39,17 @@ pub(crate) struct ReleaseArgs {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &RollbackArgs) -> Result<u8, Failure> {
-    let request = Request::RollBackProfile {
+    let request = Request::RollBackProfile(call::RollBackProfile {
         profile: args.profile.clone(),
         version: args.version.clone(),
         system: args.system,
         overlay: args.overlay,
-    };
+    });
     if args.dry_run { preview(cx, request) } else { switch(cx, &request, &args.profile) }
 }
 
 pub(super) fn release(cx: &mut Context<'_, '_>, args: &ReleaseArgs) -> Result<u8, Failure> {
-    let request = Request::ReleaseProfile { profile: args.profile.clone() };
+    let request = Request::ReleaseProfile(call::ReleaseProfile { profile: args.profile.clone() });
     if args.dry_run { preview(cx, request) } else { switch(cx, &request, &args.profile) }
 }
 

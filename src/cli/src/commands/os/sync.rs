@@ -1,7 +1,7 @@
 //! `collective os sync`: has the managers of running nodes send them their overlays and secrets.
 
 use clap::Args;
-use collective_api::{DIFF_ACTION, Request, SYNC_ACTION};
+use collective_api::{DIFF_ACTION, Request, SYNC_ACTION, call};
 
 use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure};
@@ -37,7 +37,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: SyncArgs) -> Result<u8, Failur
     if args.trust {
         let nodes = run.nodes(cx, &args.noderange)?;
         let nodes = collective_nodes::noderange::fold(nodes.iter().map(|node| node.as_str()));
-        cx.request(&Request::TrustHostKeys { nodes }, MANY_TIMEOUT)?;
+        cx.request(&Request::TrustHostKeys(call::TrustHostKeys { nodes }), MANY_TIMEOUT)?;
     }
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)

@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use collective_api::{
-    ActionResult, ErrorCode, JobSpec, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Request, Response, RunSoFar,
+    ActionResult, ErrorCode, JobSpec, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Request, Response, RunSoFar, call,
 };
 use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
@@ -100,7 +100,7 @@ impl Run {
         let (dialer, deadline, limit) = (cx.dialer(), self.deadline, cx.timeout.unwrap_or(RUN_TIMEOUT));
         let with_request = |(arguments, nodes): (&[String], Vec<_>)| {
             let folded = failover::fold(nodes.iter().copied());
-            let expand = Request::Expand { expression: folded.clone(), stale: true };
+            let expand = Request::Expand(call::Expand { expression: folded.clone(), stale: true });
             (expand, self.request(&ActionCall::new(&folded, action, arguments), folded, None), nodes)
         };
         let parts: Vec<_> = parts.into_iter().map(with_request).collect();

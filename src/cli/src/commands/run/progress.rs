@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
+use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar, call};
 use collective_client::Client;
 use collective_types::name::NodeName;
 
@@ -75,7 +75,7 @@ impl Progress {
         limit: Duration,
     ) -> Result<Response, Failure> {
         let reply = cx.request_with_progress(request, limit, PERIOD, async |client: &mut Client, io: &mut Io<'_>| {
-            let question = Request::RunSoFar { number: self.number, after: self.after };
+            let question = Request::RunSoFar(call::RunSoFar { number: self.number, after: self.after });
             if let Ok(Response::RunSoFar(found)) = client.request(&question, ANSWER_TIMEOUT).await {
                 self.show(found, io);
             }

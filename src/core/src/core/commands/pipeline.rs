@@ -10,7 +10,8 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{Done, ErrorCode, Lock, Needs, Refusal, Request, Response, Wait};
+use collective_api::internal::Internal;
+use collective_api::{Done, ErrorCode, Lock, Needs, Refusal, Request, Response, Wait, call};
 use collective_db::{ChangeId, LogicalTime};
 use collective_planner::lookups::unserved;
 use collective_planner::planner::Planner;
@@ -180,7 +181,7 @@ impl Core {
     }
 
     fn after_barrier(&mut self, command: Command, subject: Subject, began: LogicalTime) {
-        if matches!(subject, Subject::Request(Request::CatchUp)) {
+        if matches!(subject, Subject::Request(Request::Internal(Internal::CatchUp(_)))) {
             self.cx.reply(command.id, Response::done("this member has all acknowledged changes"));
         } else if let Some((request, write)) = self.view().as_plain_write(command.id, &subject) {
             let written =
@@ -236,7 +237,7 @@ impl Core {
         if self.cx.limited(command.id).is_some() {
             return Ok(None);
         }
-        if matches!(request, Request::SetAttributes { wait: Wait::Local, .. }) {
+        if matches!(request, Request::SetAttributes(call::SetAttributes { wait: Wait::Local, .. })) {
             let plan = self.plan_plain(command.id, request, &write)?;
             return Ok(Some(Stage::Writing(self.write_plain(command, plan)?, None)));
         }

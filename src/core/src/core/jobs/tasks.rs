@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::revision::JobWrite;
-use collective_api::{ActionResult, ErrorCode, JobAction, Refusal, Request, Response};
+use collective_api::{ActionResult, ErrorCode, JobAction, Refusal, Request, Response, internal};
 use collective_db::{Entity, Precondition, Requester, Values};
 use collective_nodes::attributes::PRESENT;
 use collective_planner::jobs::outcome::Outcome;
@@ -230,7 +230,12 @@ impl Core {
         let names: Vec<_> = tasks.keys().cloned().collect();
         let profile = driver.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.clone());
         let command = if profile.is_some() { "deploy" } else { "os sync" };
-        let request = Request::ArmForJob { nodes: fold(&names), job: driver.name.id().to_owned(), profile, write };
+        let request = Request::from(internal::ArmForJob {
+            nodes: fold(&names),
+            job: driver.name.id().to_owned(),
+            profile,
+            write,
+        });
         // R19: the request has names, which may pass to other nodes while it waits for the write lock.
         // Their deployments may be cancelled in that time, too.
         let keys = vec![PRESENT.to_owned(), CANCELLED_JOBS.to_owned()];

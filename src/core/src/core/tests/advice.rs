@@ -1,6 +1,6 @@
 //! Tests of the errors and hints about actions, addresses and lost quorum, and of yielding to waiting events.
 
-use collective_api::EventKind;
+use collective_api::{EventKind, call};
 use collective_types::roster::testing::voters;
 
 use crate::core::Input;
@@ -97,7 +97,8 @@ fn a_loopback_address_is_rejected_unless_all_members_share_a_host() {
     let mut set = |own: [u8; 4], address: &str| {
         lone.handle(Event::Addresses { addresses: vec![SocketAddr::from((own, 7000))], names: Vec::new() });
         let member = MemberName::new("m2").expect("a valid name");
-        match lone.ask(Request::SetAddresses { member, addresses: vec![address.to_owned()] }, 1_000) {
+        match lone.ask(Request::SetAddresses(call::SetAddresses { member, addresses: vec![address.to_owned()] }), 1_000)
+        {
             Some(Response::Error(refused)) => Some((refused.error.exit, refused.error.message)),
             _ => None,
         }

@@ -1,6 +1,6 @@
 //! Tests that an action which changes a node gets an audit record before it starts and after it ends.
 
-use collective_api::{AuditQuery, AuditRecord, Refusal};
+use collective_api::{AuditQuery, AuditRecord, Refusal, call};
 
 use super::*;
 
@@ -72,8 +72,8 @@ fn an_action_that_only_reads_leaves_no_audit_record() {
 #[test]
 fn the_log_is_read_from_the_disk() {
     let mut lone = Lone::start();
-    let Some(Response::Log(log)) =
-        lone.ask(Request::Log { nodes: None, since_ms: 7, last: Some(5), filter: Default::default() }, 1_000)
+    let Some(Response::Log(log)) = lone
+        .ask(Request::Log(call::Log { nodes: None, since_ms: 7, last: Some(5), filter: Default::default() }), 1_000)
     else {
         panic!("no log")
     };
@@ -86,10 +86,12 @@ fn the_log_is_read_from_the_disk() {
 #[test]
 fn a_shared_action_is_a_setting_of_the_collective() {
     let mut lone = Lone::start();
-    let share = |definition: Option<&str>| Request::ShareAction {
-        action: "where".to_owned(),
-        definition: definition.map(str::to_owned),
-        dry_run: false,
+    let share = |definition: Option<&str>| {
+        Request::ShareAction(call::ShareAction {
+            action: "where".to_owned(),
+            definition: definition.map(str::to_owned),
+            dry_run: false,
+        })
     };
     lone.ask(share(Some("text")), 1_000);
     lone.finish_saves();

@@ -3,21 +3,21 @@
 mod saves;
 mod updates;
 
-use collective_api::EventKind;
+use collective_api::{EventKind, call};
 
 use crate::core::Input;
 
 use super::*;
 
 fn set(number: u64, assignment: &str) -> Event {
-    let request = Request::SetAttributes {
+    let request = Request::SetAttributes(call::SetAttributes {
         target: Target::Nodes(format!("n{}", number % 3 + 1)),
         assignments: vec![assignment.to_owned()],
         clear: Vec::new(),
         wait: Wait::Majority,
         dry_run: false,
         yes: false,
-    };
+    });
     Event::Request {
         id: RequestId(100 + number),
         request,

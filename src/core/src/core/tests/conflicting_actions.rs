@@ -1,6 +1,6 @@
 //! Tests of which actions may begin on a node that an action, a job or a user has reserved, and which ones start it.
 
-use collective_api::{JobAction, JobSpec};
+use collective_api::{JobAction, JobSpec, call};
 use collective_db::Requester;
 use collective_planner::jobs::holds::{Hold, held_nodes};
 
@@ -21,7 +21,7 @@ pub(super) fn with_managed_nodes() -> Lone {
 fn with_job(anyway: bool) -> Lone {
     let mut lone = with_managed_nodes();
     let job = JobSpec { nodes: "n1".into(), run: Some(JobAction::new("tick", &[])), anyway, ..JobSpec::default() };
-    lone.request(Request::SubmitJob { job: Box::new(job), idempotency_key: None });
+    lone.request(Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: None }));
     lone.pass_seconds(2);
     assert_eq!(lone.ran.len(), 1);
     lone
@@ -31,7 +31,7 @@ fn with_job(anyway: bool) -> Lone {
 fn power(command: &str, anyway: bool, part_of: Option<&str>) -> Request {
     let part_of = part_of.map(|node| node.parse().expect("a name"));
     let arguments = vec![command.to_owned()];
-    Request::Run { nodes: "n1".into(), action: "power".into(), arguments, number: None, anyway, part_of }
+    Request::Run(call::Run { nodes: "n1".into(), action: "power".into(), arguments, number: None, anyway, part_of })
 }
 
 /// Returns whether an action begins. Otherwise it must be refused as a conflict.
@@ -71,7 +71,7 @@ fn a_step_passes_a_job_only_while_an_action_runs_on_its_node() {
 #[test]
 fn the_step_of_a_read_only_action_respects_the_reservation_of_another_user() {
     let mut lone = with_managed_nodes();
-    let request = Request::Reserve { nodes: "n1".into(), for_ms: 600_000, reason: "repair".into() };
+    let request = Request::Reserve(call::Reserve { nodes: "n1".into(), for_ms: 600_000, reason: "repair".into() });
     let requester = Some(Requester::new("alice", "reserve"));
     lone.handle(Event::Request {
         id: RequestId(99),
@@ -137,7 +137,7 @@ fn an_urgent_action_starts_while_ordinary_ones_are_at_their_concurrency_limit() 
 fn a_power_off_reports_that_it_has_withdrawn_its_node_from_a_job() {
     let mut lone = with_managed_nodes();
     let job = JobSpec { nodes: "n1".into(), run: Some(JobAction::new("power", &["on"])), ..JobSpec::default() };
-    lone.request(Request::SubmitJob { job: Box::new(job), idempotency_key: None });
+    lone.request(Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: None }));
     lone.pass_seconds(2);
     lone.request(power("off", true, None));
     lone.pass_seconds(1);
@@ -261,7 +261,7 @@ fn after_a_power_off_by_a_user_no_step_starts_until_the_hold_of_the_job_changes(
 fn a_reservation_blocks_only_the_changes_of_other_users() {
     let mut lone = with_managed_nodes();
     // `does` sends its requests as ann.
-    lone.does(Request::Reserve { nodes: "n1".into(), for_ms: 600_000, reason: "repair".into() });
+    lone.does(Request::Reserve(call::Reserve { nodes: "n1".into(), for_ms: 600_000, reason: "repair".into() }));
     for (user, command, begins) in [("ann", "tick", true), ("ben", "tick", false), ("ben", "console", true)] {
         let mut request = order(command);
         request.by.user = Some(user.to_owned());

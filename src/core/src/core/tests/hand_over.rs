@@ -1,6 +1,6 @@
 //! Tests of handing over nodes to another member while an action runs on them or is about to start.
 
-use collective_api::{Balance, MemberLoad, Ran};
+use collective_api::{Balance, MemberLoad, Ran, call};
 
 use crate::core::Input;
 
@@ -23,7 +23,7 @@ impl Lone {
     fn order(&mut self, wait: bool) -> Option<Response> {
         let nodes = ["n1", "n2"].map(|name| NodeName::new(name).expect("a valid name")).to_vec();
         let to = MemberName::new("mgt1").expect("a valid name");
-        self.ask_for(7, Request::HandOver { nodes, to, wait })
+        self.ask_for(7, Request::HandOver(call::HandOver { nodes, to, wait }))
     }
 
     fn run_on(&mut self, nodes: &str) {
@@ -94,7 +94,7 @@ fn no_action_starts_on_a_node_that_is_leaving() {
 #[test]
 fn a_single_member_has_nothing_to_rebalance() {
     let mut lone = prepared();
-    let Some(Response::Balance(plan)) = lone.ask_for(3, Request::PlanBalance { nodes: None }) else {
+    let Some(Response::Balance(plan)) = lone.ask_for(3, Request::PlanBalance(call::PlanBalance { nodes: None })) else {
         panic!("a plan is expected");
     };
     let member = MemberName::new("mgt1").expect("a valid name");

@@ -1,6 +1,6 @@
 //! Tests of how many jobs are stored, and for how long.
 
-use collective_api::{JobAction, JobSpec, JobState};
+use collective_api::{JobAction, JobSpec, JobState, call};
 use collective_planner::jobs::record::JobName;
 
 use super::*;
@@ -24,11 +24,11 @@ impl Lone {
     fn submit(&mut self, node: &str) -> Response {
         let job = JobSpec { nodes: node.to_owned(), run: Some(JobAction::new("flash", &[])), ..JobSpec::default() };
         let idempotency_key = Some(self.requests.to_string());
-        self.response_to(Request::SubmitJob { job: Box::new(job), idempotency_key })
+        self.response_to(Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key }))
     }
 
     fn listed_jobs(&self) -> Vec<JobState> {
-        let request = Request::Jobs { job: None, nodes: false, stale: true };
+        let request = Request::Jobs(call::Jobs { job: None, nodes: false, stale: true });
         let snapshot = self.core.view().snapshot_for(&request, self.now).expect("a read");
         let Response::Jobs(found) = snapshot.answer(&request) else { panic!("no jobs") };
         found.jobs.iter().map(|job| job.state).collect()

@@ -5,6 +5,7 @@ mod joins;
 mod replacement;
 mod seeds;
 
+use collective_api::call;
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_protocols::facts::Facts;
 use collective_protocols::invite::{JoinHello, JoinProof, Transcript, prove};
@@ -38,7 +39,7 @@ fn foreign_token() -> InviteToken {
 }
 
 fn invitation(name: &str, role: Role, uses: u32) -> Request {
-    Request::Invite { name: name.parse().expect("a name"), role, ttl_ms: 600_000, uses }
+    Request::Invite(call::Invite { name: name.parse().expect("a name"), role, ttl_ms: 600_000, uses })
 }
 
 /// Returns a sole voter whose collective has a nonvoting member, and the entry of that member.
@@ -219,7 +220,7 @@ fn a_replacement_inherits_even_if_an_earlier_attempt_has_removed_the_member() {
         lone.core.data.write_in_background(&mut lone.core.cx, vec![drain]);
         let token = lone.try_invite(other.name.as_str(), invited_as).expect("the member is down");
         if is_removed {
-            lone.request(Request::Delete { member: other.name, force: true, dry_run: false });
+            lone.request(Request::Delete(call::Delete { member: other.name, force: true, dry_run: false }));
             assert!(lone.last_outcome().is_ok());
         }
         let successor = lone.admit_with(&token).expect("admitted");
@@ -309,7 +310,7 @@ fn an_unused_first_seed_waits_for_init_when_an_unknown_peer_rejects_its_key() {
     assert_eq!(lone.severity_of("unknown-peer").as_deref(), Some("warning"));
     assert_eq!(lone.try_write(), Err(ErrorCode::TryAgain));
 
-    lone.request(Request::Init { name: None, advertise: None });
+    lone.request(Request::Init(call::Init { name: None, advertise: None }));
     assert!(lone.last_outcome().is_ok());
     assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Standalone);
     assert_eq!(lone.try_write(), Ok(()));

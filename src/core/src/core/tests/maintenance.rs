@@ -1,20 +1,22 @@
 //! Tests of draining a member before an administrator stops it.
 
-use collective_api::ActionResult;
+use collective_api::{ActionResult, call};
 
 use super::*;
 
 impl Lone {
     fn drain(&mut self, now: bool) {
         let member = MemberName::new("mgt1").expect("a valid name");
-        self.ask(Request::Drain { member, drain: true, now }, 10_000);
+        self.ask(Request::Drain(call::Drain { member, drain: true, now }), 10_000);
         self.finish_saves();
     }
 
     /// Returns the actions that are in progress, as an administrator sees them.
     fn running(&mut self) -> Vec<String> {
         let member = MemberName::new("mgt1").expect("a valid name");
-        let Some(Response::Ran(ran)) = self.ask(Request::Running { member }, 10_000) else { panic!("no list") };
+        let Some(Response::Ran(ran)) = self.ask(Request::Running(call::Running { member }), 10_000) else {
+            panic!("no list")
+        };
         ran.results.into_iter().flat_map(|result| result.output).collect()
     }
 
@@ -65,7 +67,7 @@ fn a_member_that_is_drained_now_gives_its_nodes_up_at_once() {
 fn a_removed_node_is_given_up_although_an_action_runs_on_it() {
     let mut lone = Lone::start();
     lone.run_on_its_node(60_000);
-    lone.ask(Request::RemoveNodes { nodes: "n1".into(), dry_run: false, yes: true }, 10_000);
+    lone.ask(Request::RemoveNodes(call::RemoveNodes { nodes: "n1".into(), dry_run: false, yes: true }), 10_000);
     lone.finish_saves();
     assert_eq!(lone.core.view().acting().count(), 0);
 }

@@ -22,7 +22,7 @@ mod tour;
 
 use std::collections::BTreeSet;
 
-use collective_api::Done;
+use collective_api::{Done, call};
 use collective_protocols::epoch::EpochMessage;
 use collective_protocols::facts::Facts;
 use collective_protocols::lease::Stamp;
@@ -267,11 +267,11 @@ impl Mesh {
     }
 
     fn set_role(&mut self, number: u8, role: Role) -> Done {
-        self.execute(Request::SetRole { member: name(number), role })
+        self.execute(Request::SetRole(call::SetRole { member: name(number), role }))
     }
 
     fn set_ideal_voters(&mut self, ideal: usize) {
-        self.execute(Request::Voters { ideal: Some(ideal), replace_after_ms: None });
+        self.execute(Request::Voters(call::Voters { ideal: Some(ideal), replace_after_ms: None }));
     }
 
     fn managed_by(&self, number: u8) -> usize {

@@ -1,5 +1,6 @@
 //! Tests of members and joiners that run another release.
 
+use collective_api::call;
 use collective_protocols::epoch::EpochMessage;
 use collective_protocols::facts::Facts;
 use collective_protocols::invite::{JoinHello, JoinProof, Transcript, prove};
@@ -24,7 +25,7 @@ fn ask(lone: &mut Lone, request: Request) -> Response {
 
 /// Requests a profile, and returns the error code if it is refused.
 fn set_timing(lone: &mut Lone, profile: &str) -> Option<ErrorCode> {
-    match ask(lone, Request::SetTiming { profile: profile.to_owned(), force: false }) {
+    match ask(lone, Request::SetTiming(call::SetTiming { profile: profile.to_owned(), force: false })) {
         Response::Error(refused) => Some(refused.error.code),
         _ => None,
     }
@@ -33,7 +34,9 @@ fn set_timing(lone: &mut Lone, profile: &str) -> Option<ErrorCode> {
 /// Lets a server of this version join as mgt2, and returns the exit code if it is refused.
 fn join(lone: &mut Lone, software: &str) -> Option<u8> {
     let role = Role::Nonvoting;
-    let Response::Invited(invited) = ask(lone, Request::Invite { name: mgt2(), role, ttl_ms: 60_000, uses: 1 }) else {
+    let Response::Invited(invited) =
+        ask(lone, Request::Invite(call::Invite { name: mgt2(), role, ttl_ms: 60_000, uses: 1 }))
+    else {
         panic!("no invitation")
     };
     let token = InviteToken::parse(&invited.token.0).expect("a token");

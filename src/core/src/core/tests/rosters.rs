@@ -1,5 +1,6 @@
 //! Tests that nodes keep their candidate managers across roster changes.
 
+use collective_api::call;
 use collective_planner::placement::coverage::Allowed;
 
 use super::*;
@@ -40,7 +41,7 @@ fn a_renamed_member_uses_its_new_name_and_keeps_its_nodes() {
     lone.set("n1", "collective.managercandidates=mgt1");
     lone.finish_saves();
     let [member, to] = ["mgt1", "head"].map(|name| MemberName::new(name).expect("a name"));
-    lone.request(Request::RenameMember { member, to: to.clone() });
+    lone.request(Request::RenameMember(call::RenameMember { member, to: to.clone() }));
     lone.pass_seconds(1);
     assert_eq!(lone.core.cx.name, Some(to));
     let n1 = Entity::Node(NodeName::new("n1").expect("a name"));

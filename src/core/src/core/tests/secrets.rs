@@ -1,5 +1,6 @@
 //! Tests that secrets are encrypted before they are stored, however they are set, and that members can decrypt them.
 
+use collective_api::{call, internal};
 use collective_db::ShardId;
 use collective_inventory::{FileFormat, Replace};
 use collective_protocols::facts::Facts;
@@ -24,7 +25,7 @@ impl Lone {
     /// Returns the password of a node or group in clear.
     fn revealed(&self, target: Target) -> Option<String> {
         let names = vec!["bmcpass".to_owned()];
-        let request = Request::Reveal { target, names, blame: false, stale: false };
+        let request = Request::Reveal(call::Reveal { target, names, blame: false, stale: false });
         let now = Now { boot: self.now.boot, wall: WallTime(1_000_000) };
         let Response::Attributes(found) = self.core.view().snapshot_for(&request, now)?.answer(&request) else {
             return None;
@@ -33,21 +34,21 @@ impl Lone {
     }
 
     fn set_all(&mut self, target: &Target, assignments: &[&str]) -> bool {
-        self.does(Request::SetAttributes {
+        self.does(Request::SetAttributes(call::SetAttributes {
             target: target.clone(),
             assignments: assignments.iter().map(|text| (*text).to_owned()).collect(),
             clear: Vec::new(),
             wait: Wait::Majority,
             dry_run: false,
             yes: false,
-        })
+        }))
     }
 
     fn take_in(&mut self, line: &str, replace: Replace) -> bool {
         let table = format!("node,custom.a,bmcpass\n{line}\n");
         let mut inventory = Box::new(collective_inventory::parse(FileFormat::Csv, &table).expect("an inventory"));
         inventory.replace = replace;
-        self.does(Request::ImportParsed { inventory, dry_run: false })
+        self.does(Request::from(internal::ImportParsed { inventory, dry_run: false }))
     }
 }
 
@@ -58,7 +59,9 @@ fn a_secret_is_sealed_whichever_way_it_is_set() {
     // An ordinary value comes first each time.
     let set = |way: &str| vec![format!("custom.a=ordinary-{way}"), format!("bmcpass=hush-{way}")];
     assert!(lone.does(Request::DefineNodes { nodes: "n1".to_owned(), assignments: set("defined") }));
-    assert!(lone.does(Request::DefineGroups { groups: "g1".to_owned(), assignments: set("of-group") }));
+    assert!(
+        lone.does(Request::DefineGroups(call::DefineGroups { groups: "g1".to_owned(), assignments: set("of-group") }))
+    );
     assert_eq!(lone.revealed(node("n1")).as_deref(), Some("hush-defined"));
     assert_eq!(lone.revealed(Target::Group(group("g1"))).as_deref(), Some("hush-of-group"));
     for (target, way) in [(node("n1"), "set"), (Target::Group(group("g1")), "set-on-group")] {
@@ -73,8 +76,8 @@ fn a_secret_is_sealed_whichever_way_it_is_set() {
     lone.undo("n2");
     assert_eq!(lone.revealed(node("n2")).as_deref(), Some("hush-restored"));
     let name = |name: &str| NodeName::new(name).expect("a valid name");
-    assert!(lone.does(Request::RenameNode { node: name("n2"), to: name("n3") }));
-    assert!(lone.does(Request::RenameGroup { group: group("g1"), to: group("g2") }));
+    assert!(lone.does(Request::RenameNode(call::RenameNode { node: name("n2"), to: name("n3") })));
+    assert!(lone.does(Request::RenameGroup(call::RenameGroup { group: group("g1"), to: group("g2") })));
     assert_eq!(lone.revealed(node("n3")).as_deref(), Some("hush-restored"));
     assert_eq!(lone.revealed(Target::Group(group("g2"))).as_deref(), Some("hush-set-on-group"));
 
@@ -133,7 +136,7 @@ fn a_restore_replaces_neither_the_key_of_overlays_nor_the_former_authority() {
         let mut inventory = Box::new(collective_inventory::parse(format, &dump).expect("a dump"));
         assert!(format!("{inventory:?}").contains(name));
         inventory.replace = Replace::All;
-        assert!(lone.does(Request::ImportParsed { inventory, dry_run: false }), "{:?}", lone.replies);
+        assert!(lone.does(Request::from(internal::ImportParsed { inventory, dry_run: false })), "{:?}", lone.replies);
         assert_eq!(stored(&lone), before, "{name}");
     }
 }

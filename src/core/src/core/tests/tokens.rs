@@ -1,6 +1,7 @@
 //! Tests that fencing tokens increase for every node and every node name, whatever administrators do. Otherwise a
 //! device that remembers the highest token would reject the legitimate manager.
 
+use collective_api::{call, internal};
 use collective_db::Requester;
 use collective_inventory::Replace;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
@@ -37,7 +38,7 @@ impl Lone {
     }
 
     fn remove(&mut self, name: &str) -> bool {
-        self.does(Request::RemoveNodes { nodes: name.to_owned(), dry_run: false, yes: true })
+        self.does(Request::RemoveNodes(call::RemoveNodes { nodes: name.to_owned(), dry_run: false, yes: true }))
     }
 
     fn id(&self, name: &str) -> NodeName {
@@ -61,12 +62,16 @@ impl Lone {
             1 => inventory.replace = Replace::Nothing,
             _ => inventory.replace = Replace::All,
         }
-        self.does(Request::ImportParsed { inventory: Box::new(inventory), dry_run: false })
+        self.does(Request::from(internal::ImportParsed { inventory: Box::new(inventory), dry_run: false }))
     }
 
     /// Undoes the last change of a node, if there is one.
     pub(super) fn undo(&mut self, name: &str) {
-        let request = Request::PlanUndo { target: Target::Nodes(name.to_owned()), names: Vec::new(), change: None };
+        let request = Request::PlanUndo(call::PlanUndo {
+            target: Target::Nodes(name.to_owned()),
+            names: Vec::new(),
+            change: None,
+        });
         let now = Now { boot: self.now.boot, wall: WallTime(1_000_000) };
         let snapshot = self.core.view().snapshot_for(&request, now).expect("a question");
         if let Response::UndoPlan(plan) = snapshot.answer(&request) {
@@ -122,7 +127,7 @@ fn fencing_tokens_increase_under_any_sequence_of_operations_on_a_name() {
             match what {
                 0..3 if !lone.exists(name) => assert!(lone.define_somehow(name, what), "{done:?}: {:?}", lone.replies),
                 0..3 => assert!(lone.remove(name), "{done:?}: {:?}", lone.replies),
-                3 => drop(lone.does(Request::RenameNode { node: node(name), to: node(other) })),
+                3 => drop(lone.does(Request::RenameNode(call::RenameNode { node: node(name), to: node(other) }))),
                 4 => lone.undo(name),
                 _ => lone.restart(run),
             }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use collective_api::{CONSOLE_ACTION, ChangeLine, LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
+use collective_api::{CONSOLE_ACTION, ChangeLine, LineKind, Log, LogFilter, LogLine, Outcome, Request, Response, call};
 use collective_nodes::noderange;
 use collective_types::power::PowerCommand;
 use collective_types::time::millis;
@@ -47,7 +47,7 @@ async fn read(viewer: Viewer) -> Option<Markup> {
     };
     let since_ms = millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(SINCE));
     let filter = LogFilter { lines_only: true, ..LogFilter::default() };
-    let request = Request::Log { nodes, since_ms, last: Some(LINES_READ), filter };
+    let request = Request::Log(call::Log { nodes, since_ms, last: Some(LINES_READ), filter });
     Some(match viewer.query(request, READ_WITHIN).await {
         Some(Response::Log(log)) => list(&log, viewer.is_signed_in()),
         Some(Response::Error(refused)) if viewer.is_signed_in() => {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use collective_api::call::Call;
-use collective_api::{ApiToken, ErrorCode, Overview, Refusal, Request, Response};
+use collective_api::call::{self, Call};
+use collective_api::{ApiToken, ErrorCode, Overview, Refusal, Request, Response, internal};
 use collective_nodes::noderange;
 use maud::Markup;
 use tokio::time::Instant;
@@ -97,14 +97,16 @@ impl Viewer {
 
     /// Reads all nodes. Every token may read their states, but a tenant only the reservations of its own nodes.
     pub(super) async fn overview(&self) -> Option<Overview> {
-        let Response::Overview(mut overview) = self.api.ask_as_daemon(Request::Overview, MAX_AGE).await? else {
+        let Response::Overview(mut overview) =
+            self.api.ask_as_daemon(Request::from(internal::Overview), MAX_AGE).await?
+        else {
             return None;
         };
         if !matches!(self.scope, Scope::Noderanges(_)) || overview.summary.reserved.is_empty() {
             return Some(overview);
         }
         let reserved: Vec<_> = overview.summary.reserved.iter().map(|nodes| nodes.folded.as_str()).collect();
-        let request = Request::Machines { nodes: Some(reserved.join(",")), each: false };
+        let request = Request::Machines(call::Machines { nodes: Some(reserved.join(",")), each: false });
         let Response::Machines(visible) = self.query(request, MAX_AGE).await? else { return None };
         let mut names = BTreeSet::new();
         for nodes in &visible.summary.reserved {

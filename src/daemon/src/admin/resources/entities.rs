@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{
     AttributeChanges, Done, ErrorCode, FoundResources, RESOURCE_ID_PREFIX, Refusal, Request, Resource, ResourceEdit,
-    ResourceSelection, ResourceVersion, Target, Wait,
+    ResourceSelection, ResourceVersion, Target, Wait, call,
 };
 use collective_nodes::attributes::Owner;
 use collective_nodes::noderange;
@@ -272,7 +272,7 @@ fn define(owner: &Owner, edit: &ResourceEdit) -> Result<Request, Refusal> {
     let assignments = edit.replace(&Resource::default())?.assignments;
     Ok(match owner {
         Owner::Node(_) => Request::DefineNodes { nodes: name, assignments },
-        Owner::Group(_) => Request::DefineGroups { groups: name, assignments },
+        Owner::Group(_) => Request::DefineGroups(call::DefineGroups { groups: name, assignments }),
     })
 }
 
@@ -282,7 +282,14 @@ fn set_attributes(owner: &Owner, changes: AttributeChanges) -> Request {
         Owner::Group(group) => Target::Group(group.clone()),
     };
     let AttributeChanges { assignments, clear } = changes;
-    Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: false }
+    Request::SetAttributes(call::SetAttributes {
+        target,
+        assignments,
+        clear,
+        wait: Wait::Majority,
+        dry_run: false,
+        yes: false,
+    })
 }
 
 fn rename(current: &Current, to: &str, edit: &ResourceEdit) -> Result<Request, Refusal> {
@@ -292,16 +299,18 @@ fn rename(current: &Current, to: &str, edit: &ResourceEdit) -> Result<Request, R
         return Err(Refusal::new(ErrorCode::BadData, message, "send one PATCH for each"));
     }
     Ok(match current.version.owner.clone() {
-        Owner::Node(node) => Request::RenameNode { node, to: to.parse().map_err(invalid_name)? },
-        Owner::Group(group) => Request::RenameGroup { group, to: to.parse().map_err(invalid_name)? },
+        Owner::Node(node) => Request::RenameNode(call::RenameNode { node, to: to.parse().map_err(invalid_name)? }),
+        Owner::Group(group) => Request::RenameGroup(call::RenameGroup { group, to: to.parse().map_err(invalid_name)? }),
     })
 }
 
 fn remove(owner: &Owner) -> Result<Request, Refusal> {
     Ok(match owner {
         // In a noderange, the name of a node that exists stands for that node alone.
-        Owner::Node(node) => Request::RemoveNodes { nodes: node.to_string(), dry_run: false, yes: false },
-        Owner::Group(_) => Request::RemoveGroups { groups: as_noderange(owner)?, dry_run: false },
+        Owner::Node(node) => {
+            Request::RemoveNodes(call::RemoveNodes { nodes: node.to_string(), dry_run: false, yes: false })
+        }
+        Owner::Group(_) => Request::RemoveGroups(call::RemoveGroups { groups: as_noderange(owner)?, dry_run: false }),
     })
 }
 

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
-use collective_api::call::unexpected_response;
+use collective_api::call::{self, unexpected_response};
 use collective_api::{ErrorCode, JobEdit, JobOrder, JobPage, JobReport, JobResource, Refusal, Request, StoredJobs};
 
 use super::conditions::{Conditions, etag_of};
@@ -60,7 +60,8 @@ pub(in crate::admin) async fn submit(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let mut request = Request::SubmitJob { job: read_json(body, JOB_EXAMPLE).await?, idempotency_key: None };
+    let mut request =
+        Request::SubmitJob(call::SubmitJob { job: read_json(body, JOB_EXAMPLE).await?, idempotency_key: None });
     set_idempotency_key(&mut request, &headers)?;
     let warnings = exclusions::check(&api, &caller, &request).await?;
     let job = write(&api, &caller, request, &uri, &headers).await?;
@@ -77,7 +78,7 @@ pub(in crate::admin) async fn patch(
     body: Body,
 ) -> Reply {
     let JobEdit { order } = read_json(body, ORDER_EXAMPLE).await?;
-    let request = Request::ControlJob { job: parse_id(id)?, order };
+    let request = Request::ControlJob(call::ControlJob { job: parse_id(id)?, order });
     Ok(json_response(StatusCode::ACCEPTED, &write(&api, &caller, request, &uri, &headers).await?))
 }
 
@@ -90,7 +91,7 @@ pub(in crate::admin) async fn cancel(
     body: Body,
 ) -> Reply {
     refuse_body(&body)?;
-    let request = Request::ControlJob { job: parse_id(id)?, order: JobOrder::Cancel };
+    let request = Request::ControlJob(call::ControlJob { job: parse_id(id)?, order: JobOrder::Cancel });
     Ok(json_response(StatusCode::ACCEPTED, &write(&api, &caller, request, &uri, &headers).await?))
 }
 
@@ -100,7 +101,7 @@ async fn read(api: &Api, caller: &Caller, job: Option<String>, parameters: &Para
     if !stale {
         api.pass_read_barrier(caller).await?;
     }
-    api.call(Request::Jobs { job, nodes, stale }, caller).await
+    api.call(Request::Jobs(call::Jobs { job, nodes, stale }), caller).await
 }
 
 async fn write(

@@ -3,7 +3,7 @@
 //! A cursor is the last name of the previous page. It needs no state, so it never expires and works on every member.
 
 use axum::http::{StatusCode, Uri};
-use collective_api::{FoundResources, GroupPage, Groups, NodePage, Nodes, Request, ResourceSelection};
+use collective_api::{FoundResources, GroupPage, Groups, NodePage, Nodes, Request, ResourceSelection, call};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
@@ -17,7 +17,9 @@ use crate::admin::routes::with_warnings;
 pub(in crate::admin) async fn nodes(api: &Api, caller: &Caller, uri: &Uri) -> Reply {
     let parameters = Parameters::parse(uri, &["cursor", "effective", "limit", "nodes", "stale"])?;
     let range = parameters.text("nodes").map(str::to_owned);
-    let warnings = exclusions::check(api, caller, &Request::ListNodes { nodes: range.clone(), stale: true }).await?;
+    let warnings =
+        exclusions::check(api, caller, &Request::ListNodes(call::ListNodes { nodes: range.clone(), stale: true }))
+            .await?;
     let selection = ResourceSelection::Nodes { range, after: parameters.cursor()?, limit: parameters.limit()? };
     let found = api.read_resources(selection, parameters.flag("effective")?, parameters.flag("stale")?, caller).await?;
     let nodes: Vec<NodeName> = found.items.iter().filter_map(|node| node.name.parse().ok()).collect();
@@ -32,7 +34,7 @@ pub(in crate::admin) async fn groups(api: &Api, caller: &Caller, uri: &Uri) -> R
     let stale = parameters.flag("stale")?;
     let selection = ResourceSelection::Groups { after: parameters.cursor()?, limit: parameters.limit()? };
     let found = api.read_resources(selection, false, stale, caller).await?;
-    let mut names: Groups = api.call(Request::ListGroups { stale }, caller).await?;
+    let mut names: Groups = api.call(Request::ListGroups(call::ListGroups { stale }), caller).await?;
     names.groups.retain(|summary| found.items.iter().any(|group| group.name == summary.group.as_str()));
     Ok(json_response(StatusCode::OK, &GroupPage { names, next_cursor: next_cursor(&found), items: found.items }))
 }

@@ -9,7 +9,8 @@ use async_trait::async_trait;
 use axum::Router;
 use axum::body::Body;
 use axum::http::Response as HttpResponse;
-use collective_api::{ApiToken, ErrorCode, Events, LoggedEvent, Refusal, Request, Response, Tokens};
+use collective_api::internal::Internal;
+use collective_api::{ApiToken, ErrorCode, Events, LoggedEvent, Refusal, Request, Response, Tokens, call, internal};
 use collective_client::transport::USER_HEADER;
 use collective_planner::lookups::streaming::Answer;
 use http_body_util::BodyExt;
@@ -69,17 +70,19 @@ impl Member {
 impl Handler for Member {
     async fn request(&self, request: Request, by: RequestOrigin, _: Duration) -> Answer {
         let response = match request {
-            Request::CatchUp if self.is_partitioned.load(SeqCst) => Refusal::new(ErrorCode::TryAgain, "", "").into(),
-            Request::CatchUp => {
+            Request::Internal(Internal::CatchUp(_)) if self.is_partitioned.load(SeqCst) => {
+                Refusal::new(ErrorCode::TryAgain, "", "").into()
+            }
+            Request::Internal(Internal::CatchUp(_)) => {
                 self.knows_revocation.store(self.is_revoked.load(SeqCst), SeqCst);
                 Response::done("")
             }
-            Request::CheckToken(text) => self.check(&text.0).await,
+            Request::Internal(Internal::CheckToken(internal::CheckToken(text))) => self.check(&text.0).await,
             Request::RevokeToken { .. } => {
                 self.is_revoked.store(true, SeqCst);
                 Response::done("")
             }
-            Request::Events { after, .. } => {
+            Request::Events(call::Events { after, .. }) => {
                 let event =
                     json!({"schema": "collective.event/1", "seq": 1, "time": "", "kind": "quorum-lost", "message": ""});
                 let event: LoggedEvent = serde_json::from_value(event).expect("an event");

@@ -1,5 +1,7 @@
 //! Tests a delegate with a function in place of the event loop.
 
+use collective_api::call;
+
 use super::*;
 
 impl Delegate {
@@ -20,7 +22,8 @@ impl Delegate {
 
 #[tokio::test]
 async fn only_a_write_has_an_unknown_outcome_if_the_daemon_stops() {
-    let write = Request::Deploy { nodes: "n1".into(), profile: "compute".into(), anyway: false, dry_run: false };
+    let write =
+        Request::Deploy(call::Deploy { nodes: "n1".into(), profile: "compute".into(), anyway: false, dry_run: false });
     for (request, code) in [
         (Request::Profiles, ErrorCode::Unreachable),
         (write.to_dry_run(), ErrorCode::Unreachable),

@@ -1,6 +1,6 @@
 //! Tests which nodes are checked before a deployment job goes on.
 
-use collective_api::{JobCounts, JobReport, Nodes, StoredJobs};
+use collective_api::{JobCounts, JobReport, Nodes, StoredJobs, call};
 use serde_json::json;
 
 use super::*;
@@ -14,7 +14,7 @@ async fn checked_nodes(state: JobState, order: &Request) -> Option<String> {
     let delegate = Delegate::answered_by(move |request| {
         Some(match request {
             Request::Jobs { .. } => Response::Jobs(StoredJobs { jobs: vec![job.clone()], ..StoredJobs::default() }),
-            Request::Expand { expression, .. } => Response::Nodes(Nodes {
+            Request::Expand(call::Expand { expression, .. }) => Response::Nodes(Nodes {
                 nodes: expression.split(',').map(|name| name.parse().expect("a name")).collect(),
                 ..Nodes::default()
             }),
@@ -28,15 +28,13 @@ async fn checked_nodes(state: JobState, order: &Request) -> Option<String> {
 }
 
 fn control(order: JobOrder) -> Request {
-    Request::ControlJob { job: "1".to_owned(), order }
+    Request::ControlJob(call::ControlJob { job: "1".to_owned(), order })
 }
 
 #[tokio::test]
 async fn an_order_is_checked_for_the_nodes_that_it_lets_begin() {
-    let retry = |nodes: Option<&str>, skip_step| Request::RetryJobNodes {
-        job: "1".to_owned(),
-        nodes: nodes.map(str::to_owned),
-        skip_step,
+    let retry = |nodes: Option<&str>, skip_step| {
+        Request::RetryJobNodes(call::RetryJobNodes { job: "1".to_owned(), nodes: nodes.map(str::to_owned), skip_step })
     };
     for (order, expected) in [
         (control(JobOrder::Resume), "waiting"),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::Request;
+use collective_api::{Request, call};
 use collective_types::roster::testing::name;
 
 use super::*;
@@ -30,7 +30,7 @@ impl Members {
         let event_loop = LoopHandle::scripted(move |call| {
             let LoopCall::Request(asked) = call else { panic!("only requests are expected") };
             let PendingRequest { request, answer, .. } = *asked;
-            let Request::At { member, question } = request else { panic!("it is for a peer") };
+            let Request::At(call::At { member, call: question }) = request else { panic!("it is for a peer") };
             seen.lock().expect("not poisoned").push(question.kind());
             let response = Arc::clone(&peers[&member]).serve(*question, COLLECTIVE.to_owned());
             tokio::spawn(async move { drop(answer.send(response.await.into())) });

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Refusal, Request, Right};
+use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Refusal, Request, Right, call};
 use collective_db::{Entity, ReservationRecord};
 use collective_import::{Coverage, Inventory, Pruning, Scope};
 use collective_nodes::attributes::{self, EVERYTHING, GROUPS, Owner, Source, listed};
@@ -248,7 +248,7 @@ impl Planner {
         let mut removal = PlannedWrite::default();
         if !report.removed_nodes.is_empty() {
             let nodes = fold(&report.removed_nodes);
-            removal = self.plan(Request::RemoveNodes { nodes, dry_run: plan.dry_run, yes: true })?;
+            removal = self.plan(Request::RemoveNodes(call::RemoveNodes { nodes, dry_run: plan.dry_run, yes: true }))?;
         }
 
         if !report.removed_groups.is_empty() {

@@ -3,7 +3,7 @@
 //! Each rename is a change of its own, which the client requests. An import is planned as if they were made, so that
 //! all its refusals precede the first of them.
 
-use collective_api::{ErrorCode, ImportReport, NodeRename, Refusal, Request, WARNING_PREFIX};
+use collective_api::{ErrorCode, ImportReport, NodeRename, Refusal, Request, WARNING_PREFIX, call};
 use collective_import::{Inventory, Rename};
 use collective_types::count::count;
 use collective_types::name::NodeName;
@@ -45,7 +45,7 @@ impl Planner {
             return self.plan_rename(from, to).map(|_| Vec::new());
         }
 
-        let request = Request::RenameNode { node: from.clone(), to: to.clone() };
+        let request = Request::RenameNode(call::RenameNode { node: from.clone(), to: to.clone() });
         if let Some(person) = self.person() {
             check_rights(&self.values, person, &request)?;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, JobOrder, JobState, Refusal, Request};
+use collective_api::{ErrorCode, JobOrder, JobState, Refusal, Request, call};
 use collective_db::Put;
 
 use crate::jobs::firmware_files::has_wrong_file;
@@ -27,12 +27,12 @@ impl Planner {
         let mut order = Order::new(self.time.0.max(last_term + 1), JobOrder::Pause, self.user());
         let mut word = "retry";
         match request {
-            Request::RetryJobNodes { nodes, skip_step, .. } => {
+            Request::RetryJobNodes(call::RetryJobNodes { nodes, skip_step, .. }) => {
                 word = if *skip_step { "continue" } else { word };
                 order.selected =
                     Some(Selected { nodes: self.select_for_retry(&job, nodes.as_deref())?, skips_step: *skip_step });
             }
-            Request::ControlJob { order: kind, .. } => {
+            Request::ControlJob(call::ControlJob { order: kind, .. }) => {
                 order.order = *kind;
                 word = kind.word().trim_end_matches("-unknown");
             }
@@ -109,7 +109,7 @@ impl Planner {
 
     /// Returns what an order changes on the nodes that have not succeeded.
     fn puts_on_nodes(&self, job: &StoredJob, order: &Order, request: &Request) -> Result<Vec<Put>, Refusal> {
-        let names_nodes = matches!(request, Request::RetryJobNodes { nodes: Some(_), .. });
+        let names_nodes = matches!(request, Request::RetryJobNodes(call::RetryJobNodes { nodes: Some(_), .. }));
         let mut puts = Vec::new();
         let mut armed = Vec::new();
         let steps = job.definition.steps();

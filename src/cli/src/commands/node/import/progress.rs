@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use collective_api::{Request, Response};
+use collective_api::{Request, Response, call};
 use collective_client::Client;
 use collective_types::name::NodeName;
 use tokio::runtime::Runtime;
@@ -100,7 +100,7 @@ impl Counter {
         }
         let runtime = runtime().ok()?;
         let mut client = runtime.block_on(daemon.connect()).ok()?;
-        let request = Request::ListNodes { nodes: None, stale: true };
+        let request = Request::ListNodes(call::ListNodes { nodes: None, stale: true });
         let Ok(Response::Nodes(found)) = runtime.block_on(client.request(&request, ANSWER_TIMEOUT)) else {
             return None;
         };

@@ -1,6 +1,6 @@
 //! How actions start and end on their manager, and what the driver of a job learns about its attempts.
 
-use collective_api::{AuditRecord, Refusal};
+use collective_api::{AuditRecord, Refusal, call};
 use collective_planner::attributes::state_records::StateRecord;
 use collective_planner::jobs::rollout::reboots::Rebooted;
 
@@ -229,7 +229,7 @@ fn a_rename_keeps_a_running_action_but_ends_consoles_and_queued_actions() {
     lone.core.actions.hold_steps();
     lone.begin_order(step("tick", 1));
     let token = lone.core.ownership.token(&node("n1"));
-    lone.request(Request::RenameNode { node: node("n1"), to: node("web") });
+    lone.request(Request::RenameNode(call::RenameNode { node: node("n1"), to: node("web") }));
     lone.pass_seconds(1);
     assert_eq!(lone.take_action_outcomes(), [Err(ErrorCode::NotFound)]);
     assert_eq!(lone.ended, [lone.jobs[1]]);

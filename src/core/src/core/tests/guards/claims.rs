@@ -1,5 +1,6 @@
 //! When a member claims a node, under which term, and when it begins to act for it (R5, R10).
 
+use collective_api::call;
 use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema::CANDIDATES;
 use collective_protocols::facts::Facts;
@@ -337,7 +338,7 @@ fn a_member_claims_no_node_while_it_cannot_store_the_manager_record() {
 #[test]
 fn a_renamed_node_is_released_under_its_id() {
     let mut lone = with_managed_nodes();
-    assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
+    assert!(lone.does(Request::RenameNode(call::RenameNode { node: node("n1"), to: node("web") })));
     let core = &mut lone.core;
     assert!(core.leases.holder.claims().any(|claim| claim.node.as_str() == "n1"));
     core.ownership.give_up(&mut core.cx, &mut core.leases, &mut core.services, &node("web"));
@@ -420,8 +421,8 @@ fn the_election_is_repeated_when_another_member_releases_or_records_the_node() {
 #[test]
 fn the_answers_of_voters_follow_a_node_that_is_renamed_and_renamed_back() {
     let mut lone = with_managed_nodes();
-    assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
+    assert!(lone.does(Request::RenameNode(call::RenameNode { node: node("n1"), to: node("web") })));
     assert_eq!(lone.core.ownership.claimed_as(&node("n1")), node("web"));
-    assert!(lone.does(Request::RenameNode { node: node("web"), to: node("n1") }));
+    assert!(lone.does(Request::RenameNode(call::RenameNode { node: node("web"), to: node("n1") })));
     assert_eq!(lone.core.ownership.claimed_as(&node("n1")), node("n1"));
 }

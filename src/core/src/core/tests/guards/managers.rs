@@ -1,5 +1,6 @@
 //! Which other members count as available, and which one counts as the manager of a node.
 
+use collective_api::call;
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_protocols::facts::Facts;
 use collective_protocols::lease::LeaseRequest;
@@ -159,7 +160,7 @@ fn gossip_makes_a_member_of_the_same_site_available_only_during_the_quiet_start(
 #[test]
 fn the_former_name_of_a_node_has_no_manager() {
     let mut lone = conflicting_actions::with_managed_nodes();
-    assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
+    assert!(lone.does(Request::RenameNode(call::RenameNode { node: node("n1"), to: node("web") })));
     let mut core = candidate(voters(3));
     core.data.documents = lone.core.data.documents;
     hear_claims(&mut core, 2, &[("n1", 9)]);

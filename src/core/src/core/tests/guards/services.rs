@@ -1,5 +1,6 @@
 //! When a manager starts, restarts and stops the services of its nodes (R15).
 
+use collective_api::call;
 use collective_db::internal_keys::{SERVICE_FAILURES, SERVICES_STOPPED};
 use collective_nodes::schema::CANDIDATES;
 use collective_protocols::fitness::Fitness;
@@ -208,7 +209,7 @@ fn the_service_of_a_renamed_node_starts_once_it_has_stopped_under_the_former_nam
     let mut lone = with_managed_nodes();
     put(&mut lone, "n1", WEB, Some("a"));
     let former = lone.last_service;
-    assert!(lone.does(Request::RenameNode { node: node("n1"), to: node("web") }));
+    assert!(lone.does(Request::RenameNode(call::RenameNode { node: node("n1"), to: node("web") })));
     put(&mut lone, "n2", WEB, Some("b"));
     assert_eq!(lone.services, 2);
     lone.handle(Event::Service { id: former, news: STOPPED });

@@ -1,5 +1,6 @@
 //! Tests of the admitting side of a join: what is stored of an invitation, and how a joiner is answered.
 
+use collective_api::call;
 use collective_protocols::invite::{ATTEMPTS_MAX, JoinRefusal};
 
 use super::*;
@@ -24,7 +25,7 @@ fn open_invitations(lone: &Lone) -> usize {
 }
 
 fn revoke(lone: &mut Lone) {
-    lone.request(Request::RevokeInvite { name: "mgt2".parse().expect("a name") });
+    lone.request(Request::RevokeInvite(call::RevokeInvite { name: "mgt2".parse().expect("a name") }));
 }
 
 /// Returns a member without quorum that knows the invitations of `inviter` only from the documents.

@@ -1,5 +1,6 @@
 //! Tests of which members an invitation replaces, and of what becomes of their settings and invitations.
 
+use collective_api::call;
 use collective_db::internal_keys::{INVITE_PREFIX, ORDERED_VOTER_PREFIX, REPLACES_PREFIX, STANDBY_PREFIX};
 use collective_protocols::invite::InviteTerms;
 use collective_types::identity::SessionId;
@@ -79,7 +80,7 @@ fn revoking_an_invitation_deletes_the_record_of_whom_it_replaces() {
     let (mut lone, other) = with_nonvoter();
     let record = format!("{REPLACES_PREFIX}{}", lone.try_invite("m2", Role::Voter).expect("an invitation").id);
     assert!(lone.has_setting(&record));
-    lone.request(Request::RevokeInvite { name: other.name });
+    lone.request(Request::RevokeInvite(call::RevokeInvite { name: other.name }));
     assert!(lone.last_outcome().is_ok());
     assert!(!lone.has_setting(&record));
 }
@@ -157,7 +158,7 @@ fn a_replacement_gets_no_vote_if_its_predecessor_was_made_nonvoting_after_the_in
     let (mut lone, other) = with_nonvoter();
     lone.store_unchecked(flag(STANDBY_PREFIX));
     let token = lone.try_invite("m2", Role::Voter).expect("the member is down");
-    assert!(lone.does(Request::SetRole { member: other.name, role: Role::Nonvoting }));
+    assert!(lone.does(Request::SetRole(call::SetRole { member: other.name, role: Role::Nonvoting })));
     assert_eq!(lone.admit_with(&token).expect("admitted").role, Role::Nonvoting);
 }
 
@@ -166,6 +167,6 @@ fn a_revoked_invitation_is_no_longer_shared_with_the_other_members() {
     let (mut lone, other) = with_nonvoter();
     let shared = format!("{INVITE_PREFIX}{}", lone.try_invite("m2", Role::Voter).expect("an invitation").id);
     assert!(lone.has_setting(&shared));
-    assert!(lone.does(Request::RevokeInvite { name: other.name }));
+    assert!(lone.does(Request::RevokeInvite(call::RevokeInvite { name: other.name })));
     assert!(!lone.has_setting(&shared));
 }

@@ -1,6 +1,6 @@
 //! Tests of a server that has seeds: when `init` founds a collective, and what it reports until it has joined.
 
-use collective_api::Needs;
+use collective_api::{Needs, call};
 
 use crate::core::Input;
 
@@ -16,7 +16,7 @@ impl Lone {
 
     /// Runs `init`, and returns its only reply.
     fn init(&mut self) -> Result<String, ErrorCode> {
-        self.request(Request::Init { name: None, advertise: None });
+        self.request(Request::Init(call::Init { name: None, advertise: None }));
         let Response::Done(done) = self.last_outcome()? else { panic!("no message") };
         assert_eq!(self.replies, []);
         Ok(done.message)
@@ -162,12 +162,12 @@ fn an_invitation_founds_no_collective_on_a_reinstalled_member() {
     for (callers, milestone) in [(vec![], Milestone::Founded), (vec![caller], Milestone::Created)] {
         let mut lone = Lone::start().with_seeds(SeedIntent::AwaitToken);
         lone.apply(Input::KeyMismatches(callers));
-        lone.request(Request::Invite {
+        lone.request(Request::Invite(call::Invite {
             name: "m2".parse().expect("a name"),
             role: Role::Voter,
             ttl_ms: 60_000,
             uses: 1,
-        });
+        }));
         assert_eq!(lone.core.view().milestone(), milestone);
     }
 }

@@ -1,5 +1,6 @@
 //! Tests that secrets are sealed with a new key after a member is deleted.
 
+use collective_api::call;
 use collective_db::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
 use collective_nodes::secrets::sealed_with;
 
@@ -14,7 +15,7 @@ impl Mesh {
         mesh.define("n1", &["bmcpass=hush"]);
         let old = mesh.sealed_password();
         mesh.stop(3);
-        mesh.execute(Request::Delete { member: name(3), force: true, dry_run: false });
+        mesh.execute(Request::Delete(call::Delete { member: name(3), force: true, dry_run: false }));
         mesh.until(|mesh| sealed_with(&mesh.sealed_password()) != sealed_with(&old));
         (mesh, old)
     }

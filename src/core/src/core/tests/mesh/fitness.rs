@@ -1,6 +1,6 @@
 //! Tests of members that renew their leases, but cannot do their work.
 
-use collective_api::Refusal;
+use collective_api::{Refusal, call};
 use collective_protocols::fitness::Fitness;
 
 use super::*;
@@ -299,7 +299,7 @@ fn a_pin_holds_with_an_alert_that_ends_if_no_member_reaches_the_bmc() {
 #[test]
 fn a_silent_boot_service_is_critical_if_it_is_the_last_one() {
     let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
-    mesh.execute(Request::RegisterBootServer { addresses: vec![address(1)] });
+    mesh.execute(Request::RegisterBootServer(call::RegisterBootServer { addresses: vec![address(1)] }));
     for (number, severity) in [(3, "warning"), (1, "critical")] {
         mesh.report(number, &[Fault::BootServiceDown]);
         assert_eq!(mesh.alert(2, "boot-service-down").expect("an alert").severity, severity);
@@ -340,9 +340,9 @@ fn no_healthy_voter_gives_up_a_vote_that_a_hung_one_cannot_replace() {
     assert_eq!(view.leases.reach(view.cx, view.peers).failed, BTreeSet::from([id(3)]));
     for (via, request) in [
         (1, Request::Leave),
-        (1, Request::SetRole { member: name(2), role: Role::Nonvoting }),
-        (1, Request::Delete { member: name(2), force: true, dry_run: false }),
-        (3, Request::Invite { name: name(4), role: Role::Voter, ttl_ms: 60_000, uses: 1 }),
+        (1, Request::SetRole(call::SetRole { member: name(2), role: Role::Nonvoting })),
+        (1, Request::Delete(call::Delete { member: name(2), force: true, dry_run: false })),
+        (3, Request::Invite(call::Invite { name: name(4), role: Role::Voter, ttl_ms: 60_000, uses: 1 })),
     ] {
         mesh.member(via).request(request);
         mesh.until(|mesh| !mesh.running[&via].replies.is_empty());
@@ -369,7 +369,7 @@ fn a_move_to_an_unfit_member_waits_for_its_repair() {
 fn an_invitation_that_waits_for_a_disk_ends_at_its_deadline() {
     let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
     mesh.hung_disks.insert(3);
-    mesh.member(3).request(Request::Invite { name: name(4), role: Role::Voter, ttl_ms: 60_000, uses: 1 });
+    mesh.member(3).request(Request::Invite(call::Invite { name: name(4), role: Role::Voter, ttl_ms: 60_000, uses: 1 }));
     mesh.until(|mesh| !mesh.running[&3].replies.is_empty());
     let Response::Error(refused) = mesh.member(3).replies.remove(0) else { panic!("it was confirmed") };
     assert_eq!(refused.error.code, ErrorCode::Indeterminate);

@@ -1,5 +1,6 @@
 //! Tests of how missing links are detected, and of the alerts and forecasts that follow from them.
 
+use collective_api::call;
 use collective_types::roster::testing::site;
 
 use super::*;
@@ -238,8 +239,8 @@ fn links_over_a_bmc_network_raise_an_alert_unless_an_administrator_has_chosen_it
 #[test]
 fn concurrent_calls_over_one_link_are_each_answered() {
     let mut mesh = Mesh::start(&[Voter, Nonvoting], &[]);
-    mesh.member(1).request(Request::Ping { member: name(2) });
-    mesh.member(1).request(Request::Running { member: name(2) });
+    mesh.member(1).request(Request::Ping(call::Ping { member: name(2) }));
+    mesh.member(1).request(Request::Running(call::Running { member: name(2) }));
     mesh.deliver();
     assert!(matches!(mesh.member(1).replies[..], [Response::Ping(_), Response::Ran(_)]));
 }

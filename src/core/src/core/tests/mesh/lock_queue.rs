@@ -2,6 +2,7 @@
 
 mod barriers;
 
+use collective_api::call;
 use collective_db::{LOCK_PREFIX, LogicalTime};
 use collective_protocols::lease::LockQueue;
 
@@ -33,14 +34,14 @@ impl Lone {
 
 fn write(assignment: &str, wait: Wait) -> Request {
     let assignments = vec![assignment.to_owned()];
-    Request::SetAttributes {
+    Request::SetAttributes(call::SetAttributes {
         target: Target::Nodes("n1".into()),
         assignments,
         clear: Vec::new(),
         wait,
         dry_run: false,
         yes: true,
-    }
+    })
 }
 
 #[test]

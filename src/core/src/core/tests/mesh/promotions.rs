@@ -1,5 +1,7 @@
 //! Tests of when a learner gets its vote, and which member promotes it.
 
+use collective_api::call;
+
 use super::*;
 
 /// More time than a learner needs to get its vote if nothing prevents that.
@@ -78,8 +80,8 @@ fn only_the_leader_puts_a_member_on_standby() {
 #[test]
 fn only_the_leader_completes_a_change_of_the_timing() {
     let mut mesh = Mesh::start(&[Voter, Voter], &[]);
-    mesh.execute(Request::SetTiming { profile: "wan".to_owned(), force: false });
-    mesh.execute(Request::SetTiming { profile: "lan".to_owned(), force: true });
+    mesh.execute(Request::SetTiming(call::SetTiming { profile: "wan".to_owned(), force: false }));
+    mesh.execute(Request::SetTiming(call::SetTiming { profile: "lan".to_owned(), force: true }));
     mesh.until(|mesh| mesh.view(1).roster().former_timing().is_none());
     assert_eq!(mesh.proposers, [1].into());
 }
@@ -131,7 +133,7 @@ fn each_promotion_waits_at_most_one_lease_for_the_link_reports_of_live_members()
     let is_delayed = |mesh: &mut Mesh| {
         mesh.set_role(2, Role::Nonvoting);
         mesh.pass(PROMOTED_WITHIN);
-        mesh.member(1).request(Request::SetRole { member: name(2), role: Role::Voter });
+        mesh.member(1).request(Request::SetRole(call::SetRole { member: name(2), role: Role::Voter }));
         let time = mesh.until(|mesh| mesh.has_vote(2));
         mesh.await_reply();
         assert!(time < LEASE * 2, "{time:?}");
@@ -149,7 +151,12 @@ fn each_promotion_waits_at_most_one_lease_for_the_link_reports_of_live_members()
 fn the_replacement_of_a_lost_voter_gets_its_vote_only_after_syncing() {
     let mut mesh = Mesh::start(&[Voter; 3], &[]);
     mesh.stop(3);
-    mesh.member(1).request(Request::Invite { name: name(3), role: Role::Voter, ttl_ms: 600_000, uses: 1 });
+    mesh.member(1).request(Request::Invite(call::Invite {
+        name: name(3),
+        role: Role::Voter,
+        ttl_ms: 600_000,
+        uses: 1,
+    }));
     mesh.deliver();
     let token = mesh.member(1).last_token().expect("the member is down");
     mesh.member(1).present(&token);

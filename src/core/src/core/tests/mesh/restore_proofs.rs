@@ -1,5 +1,6 @@
 //! R21: tests of when a member stores a restore proof, and where the others present it.
 
+use collective_api::call;
 use collective_db::internal_keys::RESTORE_PROOF_PREFIX;
 use collective_protocols::restore_proof::{Proof, Statement, verify};
 use collective_types::roster::{REMOVED_MAX, Removed};
@@ -86,7 +87,7 @@ fn a_proof_is_presented_only_where_no_member_responds() {
 fn only_current_voters_probe_the_last_address_of_a_deleted_member() {
     let mut mesh = Mesh::with_author(&[Voter, Nonvoting, Nonvoting], 3, Milestone::Founded);
     mesh.stop(3);
-    mesh.execute(Request::Delete { member: name(3), force: true, dry_run: false });
+    mesh.execute(Request::Delete(call::Delete { member: name(3), force: true, dry_run: false }));
     assert_eq!(mesh.probed_by(1), [address(3)]);
     assert_eq!(mesh.probed_by(2), []);
     mesh.member(1).handle(Event::Removed { notice: "deleted".into() });
@@ -100,7 +101,7 @@ fn only_the_three_members_that_were_deleted_last_are_probed() {
     mesh.pass(LEASE * 3 / 2);
     for number in [3, 2, 5, 4] {
         mesh.stop(number);
-        mesh.execute(Request::Delete { member: name(number), force: true, dry_run: false });
+        mesh.execute(Request::Delete(call::Delete { member: name(number), force: true, dry_run: false }));
     }
     assert_eq!(mesh.probed_by(1), [4, 5, 2].map(address));
 }

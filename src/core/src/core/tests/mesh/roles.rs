@@ -1,5 +1,6 @@
 //! Tests of `member role`, and of the reasons that are given for a missing vote.
 
+use collective_api::call;
 use collective_db::internal_keys::{IDEAL_VOTERS, NONVOLUNTEER_PREFIX, STANDBY_PREFIX};
 
 use super::*;
@@ -48,7 +49,7 @@ fn the_role_voter_waits_for_the_vote_of_a_learner() {
 #[test]
 fn a_delayed_vote_is_explained_before_the_request_times_out() {
     let mut mesh = Mesh::start(&[Voter, Learner], &[]);
-    let request = Request::SetRole { member: name(2), role: Role::Voter };
+    let request = Request::SetRole(call::SetRole { member: name(2), role: Role::Voter });
     let entropy = Box::new([0; 40]);
     let deadline = mesh.elapsed + Duration::from_secs(1);
     mesh.member(1).handle(Event::Request { id: RequestId(1), request, requester: None, within_ms: 1_000, entropy });

@@ -1,6 +1,6 @@
 //! Tests of who controls the jobs and runs the actions of a site, before and during its partition (R20).
 
-use collective_api::{JobAction, JobOrder, JobSpec};
+use collective_api::{JobAction, JobOrder, JobSpec, call};
 use collective_planner::jobs::record::JobName;
 
 use super::*;
@@ -33,7 +33,7 @@ fn outcome(mesh: &mut Mesh, member: u8, request: Request) -> Result<(), ErrorCod
 fn submit_jobs(mesh: &mut Mesh) -> [String; 2] {
     for nodes in ["n1", "n2"] {
         let job = JobSpec { nodes: nodes.into(), run: Some(JobAction::new("tick", &[])), ..JobSpec::default() };
-        let request = Request::SubmitJob { job: Box::new(job), idempotency_key: Some(nodes.into()) };
+        let request = Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: Some(nodes.into()) });
         assert_eq!(outcome(mesh, 1, request), Ok(()));
     }
     [false, true].map(|of_site| {
@@ -43,7 +43,7 @@ fn submit_jobs(mesh: &mut Mesh) -> [String; 2] {
 }
 
 fn control(job: &str, order: JobOrder) -> Request {
-    Request::ControlJob { job: job.to_owned(), order }
+    Request::ControlJob(call::ControlJob { job: job.to_owned(), order })
 }
 
 #[test]

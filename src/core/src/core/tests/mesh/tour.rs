@@ -8,6 +8,7 @@ mod links;
 mod recorder;
 mod transcript;
 
+use collective_api::call;
 use collective_protocols::liveness::Liveness;
 
 use self::recorder::{Recorder, STEP};
@@ -166,20 +167,20 @@ fn manager(mesh: &Mesh) -> Option<u8> {
 }
 
 fn set_owner(mesh: &mut Recorder, on: u8, owner: &str) {
-    let request = Request::SetAttributes {
+    let request = Request::SetAttributes(call::SetAttributes {
         target: Target::Nodes("n1".into()),
         assignments: vec![format!("{OWNER}={owner}")],
         clear: Vec::new(),
         wait: Wait::Majority,
         dry_run: false,
         yes: false,
-    };
+    });
     mesh.request(on, &format!("attrib n1 {OWNER}={owner}"), request);
 }
 
 /// Sets the owner by a compare-and-set.
 fn replace_owner(mesh: &mut Recorder, on: u8, expected: &str, owner: &str) {
-    let request = Request::SetAttributesIf {
+    let request = Request::SetAttributesIf(call::SetAttributesIf {
         conditions: vec![format!("{OWNER}={expected}")],
         target: Target::Nodes("n1".into()),
         assignments: vec![format!("{OWNER}={owner}")],
@@ -187,7 +188,7 @@ fn replace_owner(mesh: &mut Recorder, on: u8, expected: &str, owner: &str) {
         wait: Wait::Majority,
         dry_run: false,
         yes: false,
-    };
+    });
     mesh.request(on, &format!("attrib n1 --if {OWNER}={expected} {OWNER}={owner}"), request);
 }
 

@@ -174,7 +174,7 @@ fn a_dry_run_does_not_wait_for_the_lock() {
 #[test]
 fn a_query_of_members_is_planned_without_quorum() {
     let mut lone = Lone::start_in(collective_types::roster::testing::voters(3));
-    lone.request(collective_api::Request::Members { expression: Some("m[1-2]".into()) });
+    lone.request(collective_api::Request::Members(collective_api::call::Members { expression: Some("m[1-2]".into()) }));
     assert!(lone.last_outcome().is_ok());
 }
 

@@ -207,7 +207,9 @@ fn an_update_needs_the_right_for_power_control_only_with_a_reboot() {
     {
         let mut actions = Vec::new();
         for request in requests_of(&Harness::screened(operation, &[Differs]).definition.spec, "n1") {
-            let collective_api::Request::Run { action, .. } = request else { panic!("{request:?}") };
+            let collective_api::Request::Run(collective_api::call::Run { action, .. }) = request else {
+                panic!("{request:?}")
+            };
             actions.push(action);
         }
         assert_eq!(actions.join(" "), expected);

@@ -1,5 +1,7 @@
 //! When the end of a site is proposed or reported as failed, and what a member's seat in a site starts and ends (R20).
 
+use collective_api::call;
+
 use super::*;
 use crate::leases::write_lock::{Demand, LockName};
 
@@ -69,7 +71,7 @@ fn the_member_of_a_site_is_deleted_only_if_the_site_can_hand_its_nodes_back() {
         let mut core = unlinked(with_site(&[4], Active));
         core.link(links);
         let member = core.cx.name_of(id(4));
-        request(&mut core, Request::Delete { member, force: true, dry_run: false }, LEASE);
+        request(&mut core, Request::Delete(call::Delete { member, force: true, dry_run: false }), LEASE);
         assert_eq!(failure(&mut core), expected);
     }
 }

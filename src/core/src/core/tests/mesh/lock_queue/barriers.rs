@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use collective_api::Person;
+use collective_api::{Person, call, internal};
 use collective_db::{Precondition, Requester};
 use collective_protocols::sync::SyncMessage;
 
@@ -66,7 +66,7 @@ fn execute_unnoticed(mesh: &mut Mesh, request: Request) {
 #[test]
 fn every_reply_waits_for_the_barrier_but_that_of_a_local_write() {
     let mut mesh = pair();
-    for request in [Request::CatchUp, plain_write(), plain_write(), locked_write()] {
+    for request in [Request::from(internal::CatchUp), plain_write(), plain_write(), locked_write()] {
         begin(&mut mesh, request, 1_000);
         assert_eq!(outcome(&mut mesh), None);
         release(&mut mesh);
@@ -160,10 +160,10 @@ fn a_plain_write_needs_a_second_barrier_if_it_was_slow_or_its_node_was_renamed()
         mesh.member(1).set("n1", &format!("custom.a={}", delay.as_millis()));
         mesh.deliver();
         if is_renamed {
-            mesh.member(2).request(Request::RenameNode {
+            mesh.member(2).request(Request::RenameNode(call::RenameNode {
                 node: "n1".parse().expect("a name"),
                 to: "web".parse().expect("a name"),
-            });
+            }));
         }
         mesh.running.values_mut().for_each(|member| member.wake_after(delay));
         mesh.deliver();
@@ -182,7 +182,7 @@ fn a_plain_write_needs_a_second_barrier_if_it_was_slow_or_its_node_was_renamed()
 fn a_timeout_at_the_barrier_is_indeterminate_only_for_a_write_that_is_stored() {
     let mut mesh = pair();
     for (request, expected) in [
-        (Request::CatchUp, ErrorCode::TryAgain),
+        (Request::from(internal::CatchUp), ErrorCode::TryAgain),
         (plain_write(), ErrorCode::Indeterminate),
         (locked_write(), ErrorCode::TryAgain),
     ] {
@@ -197,7 +197,7 @@ fn a_timeout_at_the_barrier_is_indeterminate_only_for_a_write_that_is_stored() {
 #[test]
 fn a_command_at_the_barrier_fails_with_the_quorum_even_if_the_answer_arrives() {
     for (request, is_answered, expected) in [
-        (Request::CatchUp, true, ErrorCode::NoQuorum),
+        (Request::from(internal::CatchUp), true, ErrorCode::NoQuorum),
         (locked_write(), true, ErrorCode::NoQuorum),
         (plain_write(), true, ErrorCode::Indeterminate),
         (plain_write(), false, ErrorCode::Indeterminate),
@@ -215,7 +215,7 @@ fn a_command_at_the_barrier_fails_with_the_quorum_even_if_the_answer_arrives() {
 #[test]
 fn a_command_at_the_barrier_waits_for_the_first_grants_under_a_new_roster() {
     let mut mesh = pair();
-    for (number, request) in [(3, plain_write()), (4, Request::CatchUp), (5, locked_write())] {
+    for (number, request) in [(3, plain_write()), (4, Request::from(internal::CatchUp)), (5, locked_write())] {
         begin(&mut mesh, request, 9_000);
         let change = Change::Rename { id: id(2), name: name(number) };
         let roster = mesh.view(1).roster().next(&change, WallTime(0)).expect("an unused name");
@@ -231,7 +231,7 @@ fn a_command_at_the_barrier_waits_for_the_first_grants_under_a_new_roster() {
 #[test]
 fn a_barrier_fails_at_once_if_a_full_disk_cannot_store_the_missing_changes() {
     for (request, expected) in [
-        (Request::CatchUp, ErrorCode::TryAgain),
+        (Request::from(internal::CatchUp), ErrorCode::TryAgain),
         (locked_write(), ErrorCode::TryAgain),
         (plain_write(), ErrorCode::Indeterminate),
     ] {

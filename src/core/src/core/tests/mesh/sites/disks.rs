@@ -1,5 +1,6 @@
 //! Tests of what the status and refusals say when full or hung disks stop the collective or a site.
 
+use collective_api::call;
 use collective_protocols::fitness::Faults;
 
 use super::*;
@@ -90,7 +91,8 @@ fn a_forecast_promises_no_failover_at_a_site_while_the_voters_renew_leases_but_c
     // Returns how many groups of nodes move, and how many get no manager.
     let forecast = |mesh: &Mesh, lost: &[&str]| {
         let lose = lost.iter().map(|name| name.parse().expect("a name")).collect();
-        let Ok(Response::Forecast(forecast)) = mesh.view(2).look_up(&Request::WhatIf { lose }, None) else {
+        let Ok(Response::Forecast(forecast)) = mesh.view(2).look_up(&Request::WhatIf(call::WhatIf { lose }), None)
+        else {
             panic!("no forecast");
         };
         [forecast.moves.len(), forecast.stranded.len()]

@@ -2,6 +2,8 @@
 //!
 //! A message takes one step, so that round trips can be counted. Disks and planners answer at once.
 
+use collective_api::call;
+
 use super::describe::{self, State};
 use super::transcript::Transcript;
 use super::*;
@@ -47,7 +49,7 @@ impl Recorder {
 
     /// Lets m1 invite a server, plays that server's side of the handshake, and starts it with the roster that it gets.
     pub(super) fn join(&mut self, number: u8) {
-        let invite = Request::Invite { name: name(number), role: Role::Voter, ttl_ms: 600_000, uses: 1 };
+        let invite = Request::Invite(call::Invite { name: name(number), role: Role::Voter, ttl_ms: 600_000, uses: 1 });
         self.request(1, &format!("invite m{number}"), invite);
         self.until(|mesh| !mesh.running[&1].replies.is_empty());
         let token = self.mesh.member(1).last_token().expect("an invitation");
