@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Target, call};
+use collective_api::{ErrorCode, Request, Target};
 
 use super::stub::{Stub, refused, stub, under};
 use crate::runner::Platform as _;
