@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures commands at a head office and at two sites, over links with a round trip of 150 ms.
 
-usage: BIN=target/release benches/wan.py
+usage: BIN=target/release benches/wan.py [ROUNDS]
 
 Needs root. The exit code is 0 if busy sites slow a conditional write at the head office by at most a fifth, and a site's
 own edit takes two round trips, apart from the work at both ends.
@@ -27,9 +27,9 @@ from servers import Site, apart, sh
 
 ROUND_TRIP = 0.150
 SITES = {"north": 4, "south": 5}
-# The latency drifts over seconds, so a median covers about 20 s. The sites edit for longer than that.
-OFFICE_WRITES = 3000
-SITE_EDITS = 90
+# The latency drifts over seconds, so short measurements alternate, and each is compared only with its neighbor.
+ROUNDS = 11
+MEASURED_SECONDS = 3
 TUNSETIFF, TAP_WITHOUT_HEADER = 0x400454CA, 0x1002
 
 
@@ -57,13 +57,14 @@ def forward(near: int, far: int):
             os.write(tap, frame)
 
 
-def swap_seconds(lab: str, member: int, node: str, count: int, pause: float = 0.0) -> float:
-    """Returns the median time of conditional writes on a node."""
+def swap_seconds(lab: str, member: int, node: str, pause: float = 0.0) -> float:
+    """Writes to a node for a while, each time with a condition, and returns the median time of a write."""
     connection = http.client.HTTPConnection("collective")
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.connect(f"{lab}/mgt{member}/run/admin.sock")
     times = []
-    for _ in range(count):
+    end = time.monotonic() + MEASURED_SECONDS
+    while time.monotonic() < end:
         request = {"request": "set-attributes-if", "target": {"nodes": node}, "conditions": ["custom.never="]}
         body = json.dumps({**request, "assignments": [f"custom.time={time.time_ns()}"]})
         began = time.monotonic()
@@ -77,30 +78,45 @@ def swap_seconds(lab: str, member: int, node: str, count: int, pause: float = 0.
     return statistics.median(times)
 
 
+def measure_round(site: Site) -> tuple[float, float, float]:
+    """Returns the time of a write at the head office without sites, the same with busy sites, and that of a site's edit."""
+    alone = swap_seconds(site.lab, 1, "office", 0.005)
+
+    for name, member in SITES.items():
+        site.ok(1, "site", "add", name, "--members", f"mgt{member}", "--nodes", f"{name}1", "--timeout", "2m")
+    site.ok(1, "wait", "--converged", "--managed", "--timeout", "2m")
+    with multiprocessing.get_context("fork").Pool(len(SITES)) as pool:
+        editing = pool.starmap_async(swap_seconds, [(site.lab, member, f"{name}1") for name, member in SITES.items()])
+        busy = swap_seconds(site.lab, 1, "office", 0.005)
+        own = max(editing.get())
+
+    for name in SITES:
+        site.ok(1, "site", "end", name, "--timeout", "2m")
+    site.ok(1, "wait", "--converged", "--managed", "--timeout", "2m")
+    return alone, busy, own
+
+
 def main() -> int:
+    count = int(sys.argv[1]) if len(sys.argv) > 1 else ROUNDS
     with Site(5) as site:
         for member in SITES.values():
             site.ok(1, "role", f"mgt{member}", "nonvoting")
         site.ok(1, "node", "define", "office,north1,south1", "--timeout", "1m")
         relays = [delay_link(member) for member in SITES.values()]
         # The first writes wait for the new voters, and for the links to learn their round trip.
-        swap_seconds(site.lab, 1, "office", 200, 0.02)
-        alone = swap_seconds(site.lab, 1, "office", OFFICE_WRITES, 0.005)
-        for name, member in SITES.items():
-            site.ok(1, "site", "add", name, "--members", f"mgt{member}", "--nodes", f"{name}1")
-        with multiprocessing.get_context("fork").Pool(len(SITES)) as pool:
-            edits = [(site.lab, member, f"{name}1", SITE_EDITS) for name, member in SITES.items()]
-            editing = pool.starmap_async(swap_seconds, edits)
-            busy = swap_seconds(site.lab, 1, "office", OFFICE_WRITES, 0.005)
-            assert not editing.ready(), "the sites finished before the head office; raise SITE_EDITS"
-            own = max(editing.get())
+        swap_seconds(site.lab, 1, "office", 0.02)
+        rounds = [measure_round(site) for _ in range(count)]
         for relay in relays:
             relay.kill()
+
+    alone, busy, own = map(statistics.median, zip(*rounds, strict=True))
+    ratios = sorted(with_sites / without for without, with_sites, _ in rounds)
+    ratio = statistics.median(ratios)
     print(f"head office: {alone * 1e3:.2f} ms without sites, {busy * 1e3:.2f} ms with two busy ones")
-    print(f"  ratio {busy / alone:.2f} (target: 1.2)")
+    print(f"  ratio {ratio:.2f} (target: 1.2), the median of {' '.join(f'{each:.2f}' for each in ratios)}")
     print(f"a site's own edit: {own * 1e3:.0f} ms, or {own / ROUND_TRIP:.2f} round trips (target: 2)")
     # Each end also spends a few milliseconds on its disk.
-    return int(busy > 1.2 * alone or own > 2 * ROUND_TRIP + 3 * alone)
+    return int(ratio > 1.2 or own > 2 * ROUND_TRIP + 3 * alone)
 
 
 if __name__ == "__main__":
