@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/system"))
-from members import BIN, Daemon, wait_until
+from members import BIN, SUPPORT, Daemon, wait_until
 
 
 def apart():
@@ -23,6 +23,10 @@ def sh(line):
     subprocess.run(line, shell=True, check=True)
 
 
+def network(*words: str) -> None:
+    subprocess.run([SUPPORT / "network", *words], check=True)
+
+
 class Site:
     """Members 1 to N at 10.77.0.N. This script is 10.77.0.254."""
 
@@ -34,10 +38,10 @@ class Site:
         }
 
     def __enter__(self):
-        sh("ip link add switch up type bridge && ip address add 10.77.0.254/24 dev switch")
+        network("switch", "switch", "10.77.0.254/24")
         for n in self.members:
-            sh(f"ip netns add m{n} && ip link add port{n} up master switch type veth peer name eth0 netns m{n}")
-            sh(f"ip -n m{n} link set lo up && ip -n m{n} link set eth0 up && ip -n m{n} address add 10.77.0.{n}/24 dev eth0")
+            network("host", f"m{n}")
+            network("plug", f"m{n}", "eth0", "switch", f"port{n}", f"10.77.0.{n}/24")
             self.start(n)
         for n in self.members:
             wait_until("it answers", lambda: self.on(n, "quorum").returncode == 0)

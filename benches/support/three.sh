@@ -12,7 +12,7 @@ on() { "$bin/collective" --socket "$lab/$1/run/admin.sock" "${@:2}"; }
 # Starts a member, at the same address each time.
 start() {
     mkdir -p "$lab/$1"
-    BIN=$bin "$(dirname "${BASH_SOURCE[0]}")/../../tests/system/start-member" "$lab/$1" "$1" "127.0.0.1:$((port + ${1#mgt}))" 2>>"$lab/$1/log" &
+    BIN=$bin "$(dirname "${BASH_SOURCE[0]}")/../../tests/support/start-member" "$lab/$1" "$1" "127.0.0.1:$((port + ${1#mgt}))" 2>>"$lab/$1/log" &
     members[$1]=$!
 }
 

@@ -31,7 +31,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 from bmcs import PASSWORD, RMCP_IPMI, USER, FactoryBmc, IpmiBmc, RedfishBmc
 from mirror import require_installer_packages, serve_mirror
-from network import NETWORK, Failure, Host, Lab, Member, stop, until
+from network import NETWORK, SUPPORT, Failure, Host, Lab, Member, stop, until
 
 MAC = "52:54:00:00:58:01"
 ADDRESS = "10.88.1.1"
@@ -157,7 +157,7 @@ def failover(lab: Lab) -> None:
 def start_relayed_members(lab: Lab) -> list[Member]:
     """Starts three members, and a router with a DHCP relay to the bridge br1."""
     members = lab.start_members(3, f"{NETWORK}, 10.89.0.0/24")
-    lab.switch.ip("link add br1 type bridge", "link set br1 up")
+    lab.switch.run(SUPPORT / "network", "switch", "br1")
     router = Host(lab, "router")
     router.connect("10.88.0.254/16")
     router.connect("10.89.0.254/24", "br1", "eth1")

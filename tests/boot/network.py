@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Self, TypeVar
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "system"))
-from members import BIN, Daemon, wait_until
+from members import BIN, SUPPORT, Daemon, wait_until
 
 NETWORK = "10.88.0.0/16"
 PATIENCE_SECONDS = 300
@@ -56,7 +56,7 @@ class Lab:
     def __enter__(self) -> Self:
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         self.switch = Host(self, "switch")
-        self.switch.ip("link add br0 type bridge", "address add 10.88.0.250/16 dev br0", "link set br0 up")
+        self.switch.run(SUPPORT / "network", "switch", "br0", "10.88.0.250/16")
         return self
 
     def __exit__(self, kind: object, *_: object) -> None:
@@ -86,9 +86,8 @@ class Host:
 
     def __init__(self, lab: Lab, name: str) -> None:
         self.lab, self.name, self.namespace = lab, name, f"boot{os.getpid()}{name}"
-        run("ip", "netns", "add", self.namespace)
+        run(SUPPORT / "network", "host", self.namespace)
         lab.hosts.append(self)
-        self.ip("link set lo up")
 
     def enter(self) -> None:
         """Moves this process into the namespace."""
@@ -101,12 +100,7 @@ class Host:
             run("ip", "-n", self.namespace, *line.split())
 
     def connect(self, address: str, bridge: str = "br0", interface: str = "eth0") -> None:
-        port = self.name + interface
-        self.lab.switch.ip(
-            f"link add {port} type veth peer name {interface} netns {self.namespace}",
-            f"link set {port} master {bridge} up",
-        )
-        self.ip(f"address add {address} dev {interface}", f"link set {interface} up")
+        self.lab.switch.run(SUPPORT / "network", "plug", self.namespace, interface, bridge, self.name + interface, address)
 
     def run(self, *argv: str | Path, check: bool = True) -> str:
         return run("ip", "netns", "exec", self.namespace, *argv, check=check)

@@ -48,7 +48,7 @@ lab_init() {
         echo "$0: must be run as root" >&2
         exit 77
     fi
-    for tool in mmdebstrap systemd-nspawn nsenter flock ip "$@"; do
+    for tool in mmdebstrap nsenter flock ip "$@"; do
         command -v "$tool" >/dev/null || lab_unsupported "$tool is not installed"
     done
     work=$(mktemp -d)
@@ -102,10 +102,13 @@ lab_base() {
     ) 9>"$BASE.d/base.lock"
 }
 
+lab_chroot() { # ROOT COMMAND...
+    chroot "$1" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive ${http_proxy:+http_proxy="$http_proxy"} "${@:2}"
+}
+
 lab_apt_install() { # ROOT PACKAGE...
     cp /etc/resolv.conf "$1/etc/resolv.conf"
-    chroot "$1" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive ${http_proxy:+http_proxy="$http_proxy"} \
-        apt-get install -qy --no-install-recommends "${@:2}" >>"$work/apt.log" 2>&1
+    lab_chroot "$1" apt-get install -qy --no-install-recommends "${@:2}" >>"$work/apt.log" 2>&1
     # A container has no name server, and generates its own machine ID.
     truncate --size 0 "$1/etc/resolv.conf" "$1/etc/machine-id"
 }
@@ -148,6 +151,7 @@ lab_layer() { # NAME BUILDER [ARGUMENT...]
 # Every image has systemd, dbus, iproute2, ping, procps and the package's dependencies.
 lab_image() {
     local name
+    command -v systemd-nspawn >/dev/null || lab_unsupported "systemd-nspawn is not installed"
     lab_base
     lab_layer systemd lab_build_systemd_layer
     lab_layers=$BASE.d/systemd
@@ -161,28 +165,13 @@ lab_image() {
 # Networks
 
 lab_host() {
-    ip netns add "$lab_prefix$1" || lab_unsupported "network namespaces are not available"
+    "$project/tests/support/network" host "$lab_prefix$1" || lab_unsupported "network namespaces are not available"
     lab_namespaces+=("$1")
-    ip -n "$lab_prefix$1" link set lo up
 }
 
-lab_network() {
-    on switches ip link add name "$1" type bridge mcast_snooping 0 || lab_unsupported "this kernel has no bridges"
-    on switches ip link set dev "$1" up
-}
+lab_network() { on switches "$project/tests/support/network" switch "$1" || lab_unsupported "this kernel has no bridges"; }
 
-lab_connect() {
-    local address
-    ip link add name "$3" netns "$lab_prefix$1" type veth peer name "$1-$3" netns "${lab_prefix}switches"
-    on switches ip link set dev "$1-$3" master "$2" up
-    ip -n "$lab_prefix$1" link set dev "$3" up
-    for address in "${@:4}"; do
-        case $address in
-            *:*) ip -n "$lab_prefix$1" address add "$address" dev "$3" nodad ;;
-            *) ip -n "$lab_prefix$1" address add "$address" dev "$3" ;;
-        esac
-    done
-}
+lab_connect() { on switches "$project/tests/support/network" plug "$lab_prefix$1" "$3" "$2" "$1-$3" "${@:4}"; }
 
 lab_cable() { on switches ip link set dev "$1-$2" "$3"; }
 

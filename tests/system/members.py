@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 BIN = Path(os.environ.get("BIN", "target/release")).resolve()
-START_MEMBER = Path(__file__).resolve().with_name("start-member")
+SUPPORT = Path(__file__).resolve().parents[1] / "support"
 T = TypeVar("T")
 
 
@@ -34,7 +34,7 @@ class Daemon:
         home.mkdir(exist_ok=True)
 
     def start_command(self) -> list[str]:
-        starter = ["env", f"BIN={self.programs}", str(START_MEMBER)]
+        starter = ["env", f"BIN={self.programs}", str(SUPPORT / "start-member")]
         return [*self.wrapper, *starter, str(self.home), self.name, self.listen, *self.flags]
 
     def client_command(self, *words: str | Path) -> list[str | Path]:

@@ -71,7 +71,7 @@ def wait_until(what: str, condition: Callable[[], object]) -> None:
 
 def start_member(settings: str) -> None:
     home = write("mgt1/collective.toml", settings).parent
-    spawn("mgt1", f"{TOP}/tests/system/start-member {home} mgt1 127.0.0.1:7461 --profile wan")
+    spawn("mgt1", f"{TOP}/tests/support/start-member {home} mgt1 127.0.0.1:7461 --profile wan")
     wait_until("the member has quorum", lambda: attempt("collective wait --quorum").returncode == 0)
 
 

@@ -80,7 +80,7 @@ def start_slurm() -> None:
 
 
 def start_cluster() -> list[Node]:
-    run(f"ip link add lan type bridge && ip address add {NETWORK}.1/24 dev lan && ip link set lan up")
+    run(f"{TOP}/tests/support/network switch lan {NETWORK}.1/24")
     write("bin/ssh", SSH, 0o755)
     start_slurm()
     start_member(f'boot = "{NETWORK}.0/24"\nboot_dhcp = false\n')
