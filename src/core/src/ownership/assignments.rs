@@ -84,8 +84,7 @@ impl Ownership {
             let is_saved =
                 data.documents.all_ahead(&put.entity, &put.attribute).iter().all(|value| durable.contains(value));
             // With a lapsed claim, the assignment must stay pending. Otherwise the next failover would overrule it.
-            let is_acting = self.acts_until(cx, leases, &node).is_some_and(|until| until > cx.now.boot);
-            if is_saved && is_acting {
+            if is_saved && self.acts(cx, leases, &node, cx.now.boot) {
                 puts.push(put);
             }
             self.assignments.written.insert(node);

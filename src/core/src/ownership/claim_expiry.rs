@@ -15,16 +15,20 @@ use crate::ownership::claims::ClaimState;
 use crate::ownership::workload::Workload;
 
 impl Ownership {
-    /// Returns whether this member acts for a node at this moment (R5). The result is never cached.
+    /// Returns when this member's right to act for a node ends; none if it has no such right at this moment (R5). The
+    /// result is never cached.
+    pub(crate) fn right_to_act(&self, cx: &Context, leases: &Leases, node: &NodeName, now: Instant) -> Option<Instant> {
+        self.acts_until(cx, leases, node).filter(|until| ASK_EACH_TIME.requires(*until > now))
+    }
+
+    /// Returns whether this member has the [right to act](Self::right_to_act) for a node.
     pub(crate) fn acts(&self, cx: &Context, leases: &Leases, node: &NodeName, now: Instant) -> bool {
-        let acts = self.acts_until(cx, leases, node).is_some_and(|until| until > now);
-        ASK_EACH_TIME.prefers(acts, || self.is_acting(node))
+        self.right_to_act(cx, leases, node, now).is_some()
     }
 
     /// Returns until when this member acts for a node if nothing changes. That time may have passed already.
     pub(crate) fn acts_until(&self, cx: &Context, leases: &Leases, node: &NodeName) -> Option<Instant> {
-        let may_act = cx.removed.is_none() && self.is_acting(node);
-        if may_act { self.claim_valid_until(cx, leases, node) } else { None }
+        if cx.removed.is_none() { self.claim_valid_until(cx, leases, node) } else { None }
     }
 
     /// Returns whether a lease that ends at `until` was renewed on time. If not, this member is overloaded or
@@ -37,7 +41,7 @@ impl Ownership {
     ///
     /// This follows from R5, and from R4 when a collective of one gets its second vote: see
     /// [`Self::own_vote_holds_until`].
-    pub(crate) fn claim_valid_until(&self, cx: &Context, leases: &Leases, node: &NodeName) -> Option<Instant> {
+    fn claim_valid_until(&self, cx: &Context, leases: &Leases, node: &NodeName) -> Option<Instant> {
         let token = self.token(node)?;
         let until = leases.holder.acts_until(&cx.roster, self.claims.id(node));
         if until.is_some_and(|until| until > cx.now.boot) {

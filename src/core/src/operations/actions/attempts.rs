@@ -110,7 +110,7 @@ impl Actions {
         id: AttemptId,
         is_withdrawal: bool,
     ) -> ActionResult {
-        let acts = inputs.ownership.claim_valid_until(cx, inputs.leases, node).is_some_and(|end| end > cx.now.boot);
+        let acts = inputs.ownership.acts(cx, inputs.leases, node, cx.now.boot);
         let may_be_forgotten = id.0 <= self.attempts.forgotten;
         let known = self.attempts.entry(id);
         known.is_closed = true;

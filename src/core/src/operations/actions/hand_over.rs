@@ -42,8 +42,7 @@ impl Actions {
             }
             for node in nodes {
                 let verdict = ownership.verdict(cx, leases, data, &node, &electorate, &mut expressions);
-                let acts_until = ownership.claim_valid_until(cx, leases, &node);
-                let result = if acts_until.is_none_or(|until| until <= cx.now.boot) {
+                let result = if !ownership.acts(cx, leases, &node, cx.now.boot) {
                     // The requester asks the present manager, if there is one.
                     refused(cx, node, ErrorCode::TryAgain, "this member does not manage the node")
                 } else if busy.contains(&node) {

@@ -244,9 +244,8 @@ impl Actions {
         if inputs.expects_token(cx, node) || is_leaving(ownership, inputs.services, node) {
             return Readiness::Changing;
         }
-        let until = match ownership.claim_valid_until(cx, inputs.leases, node) {
-            Some(until) if cx.removed.is_none() && ASK_EACH_TIME.requires(until > cx.now.boot) => until,
-            _ => return Readiness::Refused(not_managed(cx, node)),
+        let Some(until) = ownership.right_to_act(cx, inputs.leases, node, cx.now.boot) else {
+            return Readiness::Refused(not_managed(cx, node));
         };
         if let Some(refusal) = self.blocker(cx, inputs.data, key, node) {
             return Readiness::Refused(refusal);
@@ -341,7 +340,7 @@ impl Actions {
     pub(crate) fn extend(&mut self, cx: &mut Context, leases: &Leases, ownership: &Ownership) {
         for (id, invocation) in &mut self.invocations {
             if let Some(until) =
-                ownership.claim_valid_until(cx, leases, &invocation.name).filter(|until| *until > invocation.until)
+                ownership.acts_until(cx, leases, &invocation.name).filter(|until| *until > invocation.until)
             {
                 invocation.until = until;
                 cx.out.push(Effect::Extend { id: *id, until });
