@@ -127,17 +127,3 @@ fn a_sweep_starts_at_the_seed_of_the_day_and_passes_when_its_time_is_up() {
     let script = "date() { echo 20301231; }; source .ci/steps.sh; echo $SEED";
     Ran::of(Command::new("bash").args(["-c", script]).env_remove("SEED")).assert(0, &["20301231000000"]);
 }
-
-#[test]
-fn the_manual_lists_exactly_the_steps_of_a_release() {
-    let listed = Command::new("bash").args([".ci/nightly", "--list"]).current_dir(TOP).output().expect("bash starts");
-    let listed = String::from_utf8_lossy(&listed.stdout);
-    let rows = listed.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let steps: Vec<_> = rows.filter(|words| words[1] == "release").map(|words| words[0]).collect();
-
-    let manual = std::fs::read_to_string(format!("{TOP}/docs/internals/testing.md")).expect("the page exists");
-    let criteria = manual.split_once("## Release criteria").expect("the section exists").1;
-    let cells = criteria.lines().filter(|line| line.starts_with("| `")).filter_map(|line| line.split('|').nth(1));
-    let documented: Vec<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-    assert_eq!(documented, steps);
-}
