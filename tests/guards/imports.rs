@@ -21,7 +21,7 @@ fn options(keys: Value) -> Reading {
 
 impl Bench {
     /// Imports the file `inventory` as the daemon does.
-    fn import(&mut self, user: &str, text: &str, keys: Value) -> Result<Done, Refusal> {
+    pub(super) fn import(&mut self, user: &str, text: &str, keys: Value) -> Result<Done, Refusal> {
         let dry_run = keys["dry_run"] == true || keys["check"] == true;
         let reading = Reading { file: Some("inventory".to_owned()), ..options(keys) };
         let import = Import { dry_run, ..Import::new(reading, text.to_owned()) };

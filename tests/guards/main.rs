@@ -11,6 +11,7 @@ mod effects;
 mod imports;
 mod independence;
 mod isolation;
+mod lost_sites;
 mod orders;
 mod placement;
 mod private_files;

@@ -7,6 +7,7 @@ use collective_db::restore::{is_revision_record, profile_of};
 use collective_inventory::{FileFormat, Replace};
 
 use super::deployments::deployable;
+use super::private_files::send_as_undo;
 use super::revisions::{ADD, STAGE, image, running};
 use super::snapshots::assert_notes;
 use super::*;
@@ -38,7 +39,7 @@ impl Bench {
     }
 
     /// Restores nodes and groups from a dump in Confluent's format, and returns the notes.
-    fn restore(&mut self, dump: &Value) -> String {
+    pub(super) fn restore(&mut self, dump: &Value) -> String {
         let format = FileFormat::Confluent;
         let mut inventory = Box::new(collective_inventory::parse(format, &dump.to_string()).expect("a dump"));
         inventory.replace = Replace::All;
@@ -208,6 +209,19 @@ fn the_common_keys_are_restored_only_where_they_are_missing() {
         for key in [OVERLAY_KEY, OLD_SSH_AUTHORITY] {
             assert_eq!(bench.secret("n1", key), if own.contains(&key) { "own" } else { "saved" }, "{own:?}");
         }
+    }
+}
+
+#[test]
+fn an_undo_may_replace_the_key_of_overlays_but_not_the_old_authority() {
+    for (key, expected) in [(OVERLAY_KEY, "earlier"), (OLD_SSH_AUTHORITY, "present")] {
+        let mut bench = Bench::new();
+        bench.prepare(&["define n1", &format!("set-group everything {key}=present")]);
+        send_as_undo(&mut bench, ADMIN, &format!("set-group everything {key}=earlier custom.a=1"));
+        assert_eq!(bench.secret("n1", key), expected, "{key}");
+
+        send_as_undo(&mut bench, ADMIN, &format!("set-group everything {key}= custom.a=2"));
+        assert_eq!(bench.secret("n1", key), expected, "{key} is never cleared");
     }
 }
 

@@ -287,3 +287,28 @@ fn a_token_ends_with_the_account_of_its_owner_unless_root_has_created_it() {
     bench.update_owner(&own_token, removed);
     assert_eq!(bench.login(&next), OK);
 }
+
+#[test]
+fn a_token_ends_while_any_member_reports_the_loss_of_its_owner() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["grant user:ann edit"]);
+    let text = bench.create_token("ann", "a edit");
+    let token = bench.check_token(&text).expect("it is valid");
+    let removed = TokenOwner { is_removed: true, ..TokenOwner::default() };
+    for (owner, expected) in [
+        (removed.clone(), UNAUTHENTICATED),
+        (TokenOwner { is_former_administrator: true, ..TokenOwner::default() }, OK),
+        (removed, UNAUTHENTICATED),
+    ] {
+        bench.update_owner(&token, owner);
+        assert_eq!(bench.login(&text), expected);
+    }
+
+    // The last report becomes that of another member, which this one cannot withdraw or outvote.
+    let stored = bench.core.view().documents().get(&Entity::Settings, "!token-owner/a").expect("a report");
+    let foreign = stored.replace(&MemberId([1; 16]).to_string(), &MemberId([2; 16]).to_string());
+    bench.core.write_unchecked(vec![Put::setting("!token-owner/a", Some(foreign))]);
+    bench.work();
+    bench.update_owner(&token, TokenOwner { groups: ["night".to_owned()].into(), ..TokenOwner::default() });
+    assert_eq!(bench.login(&text), UNAUTHENTICATED);
+}

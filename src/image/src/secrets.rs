@@ -190,6 +190,22 @@ mod tests {
     }
 
     #[test]
+    fn a_secret_within_a_line_counts_from_the_length_of_the_shortest_real_one() {
+        for (start, chars, secret) in
+            [("rootpw $1$salt$", 22, Secret::PasswordHash), ("# -----BEGIN PRIVATE KEY----- ", 40, Secret::Key)]
+        {
+            let find = |chars| Secret::find("/a", format!("{start}{}", &BODY[..chars]).as_bytes());
+            assert_eq!([find(chars - 1), find(chars)], [None, Some(secret)], "{start}");
+        }
+    }
+
+    #[test]
+    fn only_a_zero_in_the_first_kilobyte_makes_a_file_binary() {
+        let find = |at| Secret::find("/a", format!("{}\0\n-----BEGIN PRIVATE KEY-----", " ".repeat(at)).as_bytes());
+        assert_eq!([find(1_023), find(1_024)], [None, Some(Secret::Key)]);
+    }
+
+    #[test]
     fn a_declared_path_covers_itself_and_what_lies_below_it() {
         for (declared, expected) in
             [("/etc/a/key", true), ("etc/a/key", true), ("./etc/a/", true), ("/etc/a/ke", false), ("key", false)]

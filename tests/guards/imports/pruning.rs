@@ -27,12 +27,57 @@ fn a_rack_that_left_the_file_is_a_difference_until_its_removal_is_confirmed() {
 }
 
 #[test]
-fn a_script_removes_at_most_ten_nodes_if_they_are_most_of_the_group() {
-    for (last, expected) in [(11, OK), (12, NEEDS_FORCE)] {
+fn a_script_removes_up_to_ten_nodes_or_half_of_the_group_but_never_more_than_500() {
+    for (kept, removed, expected) in [
+        (1, 10, OK),
+        (1, 11, NEEDS_FORCE),
+        (11, 11, OK),
+        (11, 12, NEEDS_FORCE),
+        (501, 500, OK),
+        (501, 501, NEEDS_FORCE),
+    ] {
         let mut bench = Bench::new();
-        bench.prepare(&["define-group rack1", &format!("define n[1-{last}] groups=rack1")]);
-        assert_eq!(outcome(bench.import(ADMIN, "node,groups\nn1,rack1\n", json!({"prune": true}))), expected);
+        bench.prepare(&["define-group rack1", &format!("define n[1-{}] groups=rack1", kept + removed)]);
+        let done = bench.import(ADMIN, &format!("node,groups\nn[1-{kept}],rack1\n"), json!({"prune": true}));
+        assert_eq!(outcome(done), expected, "{removed} beside {kept}");
     }
+}
+
+#[test]
+fn one_page_of_a_list_removes_no_node_without_a_confirmation() {
+    for (count, range, expected) in [(1, "rack1", OK), (2, "rack1", NEEDS_FORCE), (2, "n1", OK)] {
+        let file = json!({"count": count, "results": [{"name": "n1", "serial": "AB12CD1"}]}).to_string();
+        let done = Bench::with_racks().import(ADMIN, &file, json!({"prune": true, "prune_nodes": range}));
+        assert_eq!(outcome(done), expected, "{count} {range}");
+    }
+}
+
+#[test]
+fn a_reserved_node_is_removed_only_by_force_by_name_or_after_its_reservation() {
+    for (keys, later_ms, stays) in [
+        (json!({"prune": true, "yes": true}), HOUR_MS - 1, true),
+        (json!({"prune": true}), HOUR_MS, false),
+        (json!({"prune": true, "anyway": true}), 0, false),
+        (json!({"prune": true, "confirmed_nodes": ["n2"]}), 0, false),
+    ] {
+        let mut bench = Bench::with_racks();
+        let began = bench.now.wall;
+        bench.prepare(&["reserve n2"]);
+        bench.now.wall = WallTime(began.0 + later_ms);
+        bench.import(ADMIN, "node,groups\nn1,rack1\n", keys.clone()).expect("valid");
+        assert_eq!(bench.node_names().contains("n2"), stays, "{keys}");
+    }
+}
+
+#[test]
+fn pruning_needs_a_group_or_a_noderange_whose_exclusions_all_exist() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["rename n4 web"]);
+    let mut prune =
+        |nodes: Option<&str>| outcome(bench.import(ADMIN, "node\nn1\n", json!({"prune": true, "prune_nodes": nodes})));
+    assert_eq!(prune(None), USAGE);
+    assert_ne!(prune(Some("everything,-n4")), OK);
+    assert_eq!(bench.node_names(), "n1 n2 n3 web");
 }
 
 #[test]

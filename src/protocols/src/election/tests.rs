@@ -297,3 +297,18 @@ fn a_pinned_candidate_is_ranked_first_and_only_once() {
     assert_eq!(Vec::from_iter(result.ranked.iter().map(|ranked| ranked.member.as_str())), ["mgt2", "mgt1", "mgt3"]);
     assert!(result.unknown.is_empty());
 }
+
+#[test]
+fn a_reserved_member_is_a_candidate_only_by_name_and_only_while_it_is_reserved() {
+    let roster = collective_types::roster::testing::voters(2);
+    let candidate = |id, role| Candidate { id, role, draining: false, available: true };
+    let members: Candidates = roster.members().map(|it| (it.name.clone(), candidate(it.id, it.role))).collect();
+    let mut expressions = Expressions::default();
+    for is_reserved in [false, true, false] {
+        let electorate = members.clone().with_reserved(is_reserved.then(|| name("m2")).into_iter().collect());
+        for (text, if_reserved) in [("everything", Some("m1")), ("everything,-m1", None), ("m1,m2", Some("m1,m2"))] {
+            let narrowed = expressions.for_owner(text, &electorate, &roster, None);
+            assert_eq!(narrowed.as_deref(), if is_reserved { if_reserved } else { Some(text) }, "{text}");
+        }
+    }
+}

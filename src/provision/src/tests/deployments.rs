@@ -78,7 +78,13 @@ fn a_node_that_requires_encryption_may_be_booted_and_wiped_but_not_installed() {
 
 #[test]
 fn a_node_that_forbids_plain_http_is_not_deployed_in_any_way() {
-    for (value, cause) in [("never", Some("is never")), ("firmware", None), ("always", None), ("", None)] {
+    for (value, cause) in [
+        ("never", Some("is never")),
+        ("firmware, never", Some("is never")),
+        ("firmware", None),
+        ("always", None),
+        ("", None),
+    ] {
         for profile in ["compute", "compute/disk", "compute/wipe"] {
             for boot in [BootMethod::Later, BootMethod::Pxe, BootMethod::VirtualMedia] {
                 let mut bench = Bench::new();
@@ -106,6 +112,7 @@ fn a_node_that_gets_no_dhcp_reply_is_deployed_only_if_something_else_boots_it() 
         ("net.hwaddr= discovery.policy=manual", true),
         ("net.hwaddr= discovery.policy=pxe", false),
         ("net.bootable=false", true),
+        ("net.ipv4_method=none", true),
         ("net.ipv4_method=firmwarenone", true),
         ("net.ipv4_method=firmwarenone discovery.policy=pxe", true),
         (&format!("net.ipv4_address=10.0.0.8 net.ipv4_method=firmwarenone {second_nic}"), false),

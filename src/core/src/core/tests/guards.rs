@@ -12,6 +12,7 @@ mod managers;
 mod paxos;
 mod peers;
 mod plain_writes;
+mod renames;
 mod services;
 mod sites;
 mod updates;

@@ -281,6 +281,19 @@ fn a_manager_claims_above_a_competing_record_once_its_action_has_ended() {
 }
 
 #[test]
+fn a_running_action_delays_the_release_of_its_node_unless_the_node_is_removed() {
+    for (attribute, value, is_delayed) in [(CANDIDATES, Some("m2".to_owned()), true), (PRESENT, None, false)] {
+        let mut core = manager(voters(3));
+        core.ownership.keep_busy([node("n1")].into());
+        core.write_unchecked(vec![Put::new(Entity::Node(node("n1")), attribute, value)]);
+        core.complete_saves();
+        assert_eq!(update_claim(&mut core).is_some(), is_delayed);
+        core.ownership.keep_busy([].into());
+        assert_eq!(update_claim(&mut core), None);
+    }
+}
+
+#[test]
 fn an_idle_manager_claims_above_a_competing_record_at_once() {
     for (recorded, term) in [("m2", 1), ("m1", 5)] {
         let mut core = manager(voters(3));

@@ -20,7 +20,7 @@ fn acts(core: &mut Core) -> bool {
 }
 
 /// Lets m1 and m2 renew the lease without confirming any claim.
-fn grant_only_the_lease(core: &mut Core) {
+pub(super) fn grant_only_the_lease(core: &mut Core) {
     core.answer_lease_requests(&[1, 2], &Verdict::Granted { applied: None, refused: Vec::new() });
 }
 
@@ -166,6 +166,18 @@ fn a_claim_that_lacks_a_majority_in_two_rounds_in_a_row_is_made_again() {
 }
 
 #[test]
+fn a_claim_also_lapses_while_its_record_is_being_written() {
+    let mut core = candidate(voters(3));
+    update_claim(&mut core);
+    core.granted_by(&[1, 2]);
+    update_claim(&mut core);
+    core.pass(LEASE);
+    grant_only_the_lease(&mut core);
+    update_claim(&mut core);
+    core.assert_lasts(RENEWAL, |core| update_claim(core).is_some());
+}
+
+#[test]
 fn an_assignment_is_met_only_once_a_lapsed_claim_is_confirmed_again() {
     let mut core = manager(voters(3));
     core.pass(LEASE);
@@ -223,16 +235,23 @@ fn a_probe_is_answered_only_if_its_call_is_not_in_progress() {
     }
 }
 
-/// Returns a member that has recorded its claim on n1 and begun to check the name. n2 to n4 have no candidates.
-fn checking_names() -> Core {
+/// Returns a seated member with a database in which nodes can be renamed. n1 to n4 have no candidates.
+pub(super) fn with_renamable_nodes(roster: Roster) -> Core {
     let mut lone = Lone::start_migrated();
     lone.define("n[1-4]");
     lone.finish_saves();
-    let mut core = Lone::start_with(voters(3), lone.core.data.documents, 2).core;
+    let others: Vec<_> = roster.ids().map(|id| id.0[0]).filter(|number| *number != 1).collect();
+    let mut core = Lone::start_with(roster, lone.core.data.documents, 2).core;
     core.pass(LEASE * 5);
-    core.link(&[2, 3]);
+    core.link(&others);
     core.leases.standing = Standing::Seated;
     core.cx.changed.all = true;
+    core
+}
+
+/// Returns a member that has recorded its claim on n1 and begun to check the name.
+fn checking_names() -> Core {
+    let mut core = with_renamable_nodes(voters(3));
     take_over(&mut core, "n1");
     assert!(core.ownership.is_checking_names());
     assert!(check_names(&mut core).is_empty());
@@ -273,6 +292,18 @@ fn a_name_check_covers_the_names_that_were_stored_when_it_began() {
     take_over(&mut core, "n4");
     assert_eq!(check_names(&mut core), ["n4"]);
     assert!(!core.ownership.is_checking_names());
+}
+
+#[test]
+fn a_name_check_covers_later_failovers_only_outside_a_site() {
+    for (site_member, is_covered) in [(4, true), (1, false)] {
+        let mut core = with_renamable_nodes(with_site(&[site_member], Active));
+        take_over(&mut core, "n2");
+        check_names(&mut core);
+        assert_eq!(finish_name_check(&mut core), ["n2"]);
+        take_over(&mut core, "n3");
+        assert_eq!(check_names(&mut core) == ["n3"], is_covered);
+    }
 }
 
 #[test]

@@ -259,3 +259,19 @@ fn a_voter_grants_at_its_start_only_if_it_has_never_had_a_peer_and_lacks_no_data
         assert_eq!(core.leases.voter.abstains(&core.cx.roster), is_refilling);
     }
 }
+
+#[test]
+fn a_member_that_has_lost_data_gives_no_vote_for_a_site_and_does_not_lead() {
+    for is_refilling in [false, true] {
+        let mut core = linked(with_site(&[1, 2], Active));
+        core.leases.site.standing = Standing::Seated;
+        gossip(&mut core, 2, Facts { is_refilling, ..facts() });
+        assert_eq!(core.leases.can_lock_at_site(&core.cx, &core.peers), !is_refilling);
+
+        gossip(&mut core, 2, facts());
+        core.leases.voter.set_refilling(is_refilling);
+        assert_eq!(core.leases.can_lock_at_site(&core.cx, &core.peers), !is_refilling);
+        let leader = core.leases.lowest_live_voter(&core.cx, &core.peers).map(MemberName::as_str);
+        assert_eq!(leader, Some(if is_refilling { "m2" } else { "m1" }));
+    }
+}

@@ -103,6 +103,40 @@ fn a_member_that_regains_quorum_compares_its_data_again_before_it_is_seated() {
 }
 
 #[test]
+fn a_member_that_has_no_quorum_under_a_new_roster_keeps_its_standing_for_a_limited_time() {
+    for standing in [Standing::Rejoining, Standing::Seated] {
+        let mut core = linked(voters(3));
+        core.leases.standing = standing;
+        core.leases.changing_over = Some(core.cx.now.boot + LEASE / 2);
+        core.assert_lasts(LEASE / 2, |core| {
+            core.update_standing();
+            core.leases.standing != Standing::Isolated
+        });
+    }
+}
+
+#[test]
+fn a_new_roster_is_confirmed_once_each_quorum_that_the_member_had_has_renewed_its_grants() {
+    use Standing::{Isolated, Seated};
+    for (standing, in_site, grantors, is_confirmed) in [
+        (Seated, Seated, &[1, 2, 4][..], true),
+        (Seated, Seated, &[1, 2], false),
+        (Seated, Seated, &[1, 4], false),
+        (Seated, Isolated, &[1, 2], true),
+        (Isolated, Seated, &[1, 4], true),
+    ] {
+        let mut core = linked(with_site(&[1, 4, 5], Active));
+        core.leases.standing = standing;
+        core.leases.site.standing = in_site;
+        core.leases.changing_over = Some(core.cx.now.boot + LEASE / 2);
+        core.granted_by(grantors);
+        core.update_standing();
+        assert_eq!(core.leases.changing_over.is_none(), is_confirmed, "{standing:?} {in_site:?} {grantors:?}");
+        assert_eq!((core.leases.standing, core.leases.site.standing), (standing, in_site));
+    }
+}
+
+#[test]
 fn both_counters_of_a_member_jump_only_if_a_later_run_of_it_is_suspected() {
     for (incarnation, jumps) in [(1, false), (2, true)] {
         let mut core = linked(voters(3));

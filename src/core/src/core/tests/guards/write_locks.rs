@@ -197,6 +197,21 @@ fn the_loss_of_a_quorum_ends_only_the_locks_that_it_has_granted() {
 }
 
 #[test]
+fn a_member_that_keeps_only_its_site_releases_the_locks_of_the_collective() {
+    let mut core = linked(with_site(&[1], Active));
+    core.leases.update_locks(&mut core.cx, &BTreeMap::from([(Nodes, RUNNING), (of_leeds(), AT_SITE)]));
+    core.granted_by(&[1, 2]);
+    core.leases.standing = Standing::Seated;
+    core.leases.site.standing = Standing::Seated;
+    core.assert_lasts(USABLE, |core| {
+        core.granted_by(&[1]);
+        core.update_standing();
+        assert!(core.leases.holder.is_claimed(&site_lock(&leeds())));
+        core.leases.holder.is_claimed(&lock_of_nodes())
+    });
+}
+
+#[test]
 fn a_claim_at_the_voters_does_not_serve_a_command_that_needs_one_at_the_site() {
     let mut core = holding(with_site(&[1, 4, 5], Active), of_leeds());
     assert!(core.leases.may_use_lock(&core.cx, &of_leeds(), false));

@@ -258,6 +258,19 @@ fn a_member_that_alone_cannot_ping_its_node_is_named_until_that_ends() {
 }
 
 #[test]
+fn a_drained_member_is_not_blamed_beyond_its_next_round_of_pings() {
+    let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
+    mesh.member(3).ping_status = 1;
+    mesh.fail_alive_on_m3("n1");
+    mesh.until(|mesh| mesh.alert(1, "node-network").is_some());
+    mesh.pass(LEASE);
+
+    mesh.member(1).request(Request::Drain(call::Drain { member: name(3), drain: true, now: false }));
+    mesh.until(|mesh| mesh.managed_by(3) == 0);
+    assert!(mesh.until(|mesh| mesh.alert(1, "node-network").is_none()) <= Duration::from_secs(5));
+}
+
+#[test]
 fn a_node_that_returns_is_not_held_against_its_manager() {
     let mut mesh = Mesh::with_n1_on_m3(&M3_FIRST);
     for _ in 0..4 {
