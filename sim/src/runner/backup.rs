@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use collective_api::{ErrorCode, Refusal, Refused, Request, Response, call};
-use collective_cli::Failure;
-use collective_cli::backup::{Backup, BackupOptions, restore_sites, save};
+use collective_backup::{Backup, BackupOptions, restore_sites, save};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
@@ -111,17 +110,17 @@ impl Command {
     pub(crate) fn next(&mut self) -> Next {
         let (mut answers, mut question) = (self.answers.iter(), None);
         let mut ask = |request: &Request, _| match answers.next() {
-            Some(Response::Error(refused)) => Err(Failure::Refused(refused.error.clone())),
+            Some(Response::Error(refused)) => Err(refused.error.clone()),
             Some(answer) => Ok(answer.clone()),
             None => {
                 question.get_or_insert_with(|| request.clone());
-                Err(Failure::Refused(Refusal::new(ErrorCode::Unreachable, "not answered yet", "")))
+                Err(Refusal::new(ErrorCode::Unreachable, "not answered yet", ""))
             }
         };
         let ended = match &self.what {
             What::Backup { secrets } => {
                 save(&mut ask, BackupOptions { keys: *secrets, stale: false }).and_then(|(_, archive)| {
-                    let bad = |what| Failure::Refused(Refusal::new(ErrorCode::BadData, what, ""));
+                    let bad = |what| Refusal::new(ErrorCode::BadData, what, "");
                     Backup::read(&archive).map(|backup| self.backup = Some(Arc::new(backup))).map_err(bad)
                 })
             }
@@ -131,21 +130,20 @@ impl Command {
             )
             .map(drop),
             What::Restore { nodes, sites } => match &self.backup {
-                Some(backup) => backup.restore(nodes.as_deref(), false).and_then(|request| {
+                Some(backup) => backup.import(nodes.as_deref()).and_then(|import| {
                     if *sites {
-                        ask(&restore_sites(&backup.sites(), false), Default::default())?;
+                        ask(&restore_sites(&backup.sites(), false).into(), Default::default())?;
                     }
-                    ask(&request, Default::default()).map(drop)
+                    ask(&import.into(), Default::default()).map(drop)
                 }),
-                None => Err(Failure::Refused(Refusal::new(ErrorCode::NotFound, "there is no backup", ""))),
+                None => Err(Refusal::new(ErrorCode::NotFound, "there is no backup", "")),
             },
             _ => Ok(()),
         };
         match (question, ended) {
             (Some(request), _) => Next::Ask(request),
             (None, Ok(())) => Next::Over(Outcome::Done),
-            (None, Err(Failure::Refused(error))) => Next::Over(Outcome::of(&Response::Error(Refused { error }))),
-            (None, Err(Failure::Output(_))) => Next::Over(Outcome::Unknown),
+            (None, Err(error)) => Next::Over(Outcome::of(&Response::Error(Refused { error }))),
         }
     }
 

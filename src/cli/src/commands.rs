@@ -6,7 +6,7 @@
 pub(crate) mod action;
 pub(crate) mod address;
 pub(crate) mod attrib;
-pub mod backup;
+mod backup;
 pub(crate) mod check;
 pub(crate) mod claim;
 pub(crate) mod config;

@@ -43,7 +43,7 @@ pub(super) const OWN_COPY: &str = "showing this member's local copy";
 
 /// Why a command ended early.
 #[derive(Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The daemon or the command line refused the command.
     Refused(Refusal),
     /// The output could not be written.
@@ -53,6 +53,15 @@ pub enum Failure {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
+    }
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(refusal) => refusal,
+            Failure::Output(error) => Self::new(ErrorCode::Failure, error.to_string(), ""),
+        }
     }
 }
 
@@ -346,6 +355,11 @@ impl<'a, 'io> Context<'a, 'io> {
                 Err(error.into())
             }
         }
+    }
+
+    /// Returns [`Self::request`] as a function, for code that does not know the command line.
+    pub(super) fn sender(&mut self) -> impl FnMut(&Request, Duration) -> Result<Response, Refusal> {
+        move |request, usual| Ok(self.request(request, usual)?)
     }
 
     /// Sends a typed call as [`Self::request`] does, and returns its output.

@@ -60,13 +60,12 @@ use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::member::{MemberAction, MemberCommand};
 use self::commands::{Command, GROUPS, confluent, dispatch, os};
-use self::context::{ANSWER_TIMEOUT, Context, refuse};
+use self::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use self::misplaced::Named;
 use self::options::Format;
 use self::text::EscapingWriter;
 use self::typed_command::TypedCommand;
-pub use commands::backup;
-pub use context::{Failure, Io};
+pub use context::Io;
 pub use offline::{DemoArgs, InitArgs, Offline, RecoverArgs};
 
 /// Runs one command line and returns its exit code.

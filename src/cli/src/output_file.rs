@@ -234,3 +234,20 @@ fn copy_attribute(from: &Path, to: &File, name: &str) -> io::Result<()> {
         Err(error) => Err(error.into()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_directory_is_reported_with_the_command_that_creates_it() {
+        let folder = tempfile::tempdir().expect("writable");
+        let missing = folder.path().join("safe/place");
+        assert_eq!(
+            missing_folder(&missing.join("b.tar")),
+            format!("create the directory: mkdir -p {}", missing.display())
+        );
+        assert_eq!(missing_folder(&folder.path().join("b.tar")), "");
+        assert_eq!(missing_folder(Path::new("b.tar")), "");
+    }
+}

@@ -5,6 +5,7 @@
 //! defined by a noderange.
 
 mod defaults;
+pub(super) mod encoding;
 
 use std::borrow::Cow;
 

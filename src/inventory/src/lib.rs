@@ -67,6 +67,7 @@ use collective_types::name::GroupName;
 
 pub use self::ansible_reimport::ansible_host;
 use self::builder::InventoryBuilder;
+pub use self::confluent::encoding::dump_value;
 pub use self::diagnostics::WarningKinds;
 pub use self::fields::destination;
 use self::memory::Memory;

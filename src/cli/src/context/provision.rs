@@ -3,19 +3,16 @@
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 
-use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_api::{Refusal, Request, Response};
 use collective_provision::Session;
 use collective_provision::services::Relay;
 
-use super::{Context, Dialer, Failure, runtime};
+use super::{Context, Dialer, runtime};
 use crate::timeouts::MANY_TIMEOUT;
 
 impl Session for Context<'_, '_> {
     fn send(&mut self, request: Request) -> Result<Response, Refusal> {
-        self.request(&request, MANY_TIMEOUT).map_err(|failure| match failure {
-            Failure::Refused(refusal) => refusal,
-            Failure::Output(error) => Refusal::new(ErrorCode::Failure, error.to_string(), ""),
-        })
+        Ok(self.request(&request, MANY_TIMEOUT)?)
     }
 
     fn note(&mut self, line: &str) {

@@ -7,15 +7,15 @@ use std::path::Path;
 use collective_api::answers::{AuditCoverage, Revision};
 use collective_api::call::{self, Call, Decoded};
 use collective_api::{ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, SavedDocuments, VersionRole};
+use collective_backup::set_aside::Previous;
+use collective_backup::{
+    AuditFile, BackupOptions, BootFile, CopyError, Directory, Kind, Manifest, SAVED_WITHIN, make_dir, save,
+};
 use collective_provision::services::{BootServices, addresses};
 use collective_types::count::count;
 
-use super::directory::{CopyError, Directory};
-use super::manifest::{AuditFile, BootFile, Kind, Manifest};
-use super::set_aside::Previous;
-use super::{BackupOptions, SAVED_WITHIN, save};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::output_file::{exposure_warning, refuse_exposure};
+use crate::output_file::{exposure_warning, missing_folder, refuse_exposure};
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How often the database is read if profiles change meanwhile.
@@ -49,8 +49,12 @@ pub(super) fn write(
         let message = format!("a complete backup is a directory, and {} is not", path.display());
         return Err(refuse(ErrorCode::Usage, message, "name a new directory, or that of an earlier complete backup"));
     }
+
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
-    let directory = Directory::create(path)?;
+    make_dir(path).map_err(|error| {
+        refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), missing_folder(path))
+    })?;
+    let directory = Directory::prepare(path)?;
     if options.keys {
         // Each file is written here before it moves to its subdirectory.
         refuse_exposure(path)?;
@@ -89,6 +93,7 @@ pub(super) fn write(
     }
     directory.add(Kind::Database, &archive)?;
     directory.commit(&manifest).map_err(|error| directory.write_failure(&error))?;
+
     cx.note(&format!(
         "backed up {}, {}, {} ({copied_boot_files} copied) and the audit log to {}",
         count(saved.nodes, "node"),
@@ -114,7 +119,7 @@ pub(super) fn warn_about_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest
 fn read_database(cx: &mut Context<'_, '_>, options: BackupOptions) -> Result<Database, Failure> {
     for _ in 0..ATTEMPTS {
         let versions = stored_versions(cx)?;
-        let (saved, archive) = save(&mut |request, within| cx.request(request, within), options)?;
+        let (saved, archive) = save(&mut cx.sender(), options)?;
         if stored_versions(cx)? == versions {
             return Ok(Database { saved, archive, versions });
         }
@@ -190,7 +195,7 @@ impl Writer {
                     self.copied_boot_files += 1;
                     return Ok(Ok(()));
                 }
-                Err(CopyError::Target(error)) => return Err(self.directory.write_failure(&error)),
+                Err(CopyError::Target(error)) => return Err(self.directory.write_failure(&error).into()),
                 Err(CopyError::Source(error)) => error,
             };
             // The member that relays the request would refuse it for any service.

@@ -1,24 +1,16 @@
 //! `collective restore --profile`: restores one image, overlay or other profile. No node changes what it boots.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::path::PathBuf;
-
 use collective_api::revision::{VersionState, is_same_overlay};
 use collective_api::{
     Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Response, VersionRole, call, older_overlay_warning,
 };
+use collective_backup::Backup;
 use collective_boot::overlay::Overlay;
-use collective_db::Entity;
-use collective_db::internal_keys::PROFILE_PREFIX;
-use collective_db::restore::profile_of;
 use collective_provision::layers::read_common_secret;
 
-use super::Backup;
-use super::manifest::Kind;
-use super::restore::{add, to_map};
-use super::restore_files::refuse_failures;
-use super::source::{CompleteBackup, Source};
+use super::restore::add;
+use super::restore_files::{refuse_failures, restore_boot_files};
+use super::source::Source;
 use crate::commands::os::{SavedVersion, adopt_overlay_key, own_service};
 use crate::context::{Context, Failure, refuse};
 use crate::timeouts::MANY_TIMEOUT;
@@ -87,8 +79,7 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
 
     let mut done = Done { message: "nothing changed".to_owned(), dry_run, changed: Some(false), ..Done::default() };
     if current.is_none() {
-        let settings = to_map(backup.profile_settings().filter(|(key, _)| profile_of(key) == Some(name)));
-        add(&mut done, cx.call(call::RestoreRevisions { settings, records: BTreeMap::new(), dry_run }, MANY_TIMEOUT)?);
+        add(&mut done, cx.call(backup.restore_profile(name, dry_run), MANY_TIMEOUT)?);
     } else if current.as_ref() != Some(&version) {
         let options = if has_other_overlay && with_overlay { " --system --overlay" } else { "" };
         let command = format!("collective os rollback {name} {version}{options}");
@@ -98,7 +89,7 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
     if let Some(service) = service
         && !dry_run
     {
-        add(&mut done, complete.restore_boot_files(cx, service, Some(name), &mut failures)?);
+        add(&mut done, restore_boot_files(cx, complete, service, Some(name), &mut failures)?);
     }
     cx.print_change(&Response::Done(done))?;
     refuse_failures(&failures).map(|()| 0)
@@ -158,44 +149,4 @@ fn prepare_key(
         adopt_overlay_key(cx, &saved_key)?;
     }
     Ok(None)
-}
-
-impl Backup {
-    pub(super) fn profile_names(&self) -> Vec<&str> {
-        self.profile_settings().filter_map(|(key, _)| key.strip_prefix(PROFILE_PREFIX)).collect()
-    }
-
-    /// Returns the newest version of a profile.
-    pub(super) fn profile(&self, name: &str) -> Result<OsProfile, Failure> {
-        let text = self.values.get(&Entity::Settings, &format!("{PROFILE_PREFIX}{name}"));
-        text.and_then(|text| serde_json::from_str(text).ok()).ok_or_else(|| {
-            let names = self.profile_names();
-            let hint = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
-            refuse(ErrorCode::NotFound, format!("profile {name} not found in the backup"), hint)
-        })
-    }
-}
-
-impl CompleteBackup {
-    /// Returns the paths of the files of a profile, by their names. Fails if one is damaged.
-    fn verified_paths(&self, profile: &OsProfile) -> Result<BTreeMap<String, PathBuf>, Failure> {
-        let mut paths = BTreeMap::new();
-        for (name, file) in &profile.files {
-            let path = self.directory.path_of(Kind::Boot, file);
-            self.directory.verify(Kind::Boot, file).map_err(|error| {
-                let message = format!("cannot read {} ({name} of {}): {error}", path.display(), profile.name);
-                refuse(ErrorCode::BadData, message, "nothing was changed; use another backup")
-            })?;
-            paths.insert(name.clone(), path);
-        }
-        Ok(paths)
-    }
-
-    /// Returns the overlay of a profile, if it has private files.
-    pub(super) fn private_overlay(&self, profile: &OsProfile) -> Result<Option<Overlay>, Failure> {
-        let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(None) };
-        let overlay = Overlay::from_reader(File::open(self.directory.path_of(Kind::Boot, file))?);
-        let overlay = overlay.map_err(|message| refuse(ErrorCode::BadData, message, "use another backup"))?;
-        Ok(overlay.has_private_files().then_some(overlay))
-    }
 }

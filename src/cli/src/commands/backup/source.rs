@@ -3,13 +3,12 @@
 use std::path::Path;
 
 use collective_api::{Done, ErrorCode, Response};
+use collective_backup::{Backup, CompleteBackup, set_aside};
 use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_types::count::count;
 
 use super::complete::warn_about_omissions;
-use super::directory::Directory;
-use super::manifest::{Kind, Manifest};
-use super::{Backup, NOT_IN_A_FILE, WITHOUT_KEYS, set_aside};
+use super::{NOT_IN_A_FILE, WITHOUT_KEYS};
 use crate::context::{Context, Failure, refuse};
 
 /// A backup whose database was read.
@@ -19,31 +18,18 @@ pub(super) struct Source {
     pub(super) complete: Option<CompleteBackup>,
 }
 
-/// The parts of a complete backup beside the database.
-pub(super) struct CompleteBackup {
-    pub(super) directory: Directory,
-    pub(super) manifest: Manifest,
-}
-
 impl Source {
     /// Reads the database, and prints where it is from.
     pub(super) fn open(cx: &mut Context<'_, '_>, path: &Path) -> Result<Self, Failure> {
-        let mut file = path.to_owned();
-        let mut complete = None;
-        if path.is_dir() {
-            let (directory, manifest) = Directory::open(path)?;
-            file = directory.path_of(Kind::Database, &manifest.database);
-            directory.verify(Kind::Database, &manifest.database).map_err(|error| {
-                refuse(ErrorCode::BadData, format!("cannot read {}: {error}", file.display()), "use another backup")
-            })?;
-            complete = Some(CompleteBackup { directory, manifest });
-        }
+        let complete = if path.is_dir() { Some(CompleteBackup::open(path)?) } else { None };
+        let file = complete.as_ref().map_or_else(|| path.to_owned(), CompleteBackup::database_path);
         let path = path.display();
         let backup = Backup::read(&cx.read_bytes(&file, DATABASE_BYTES_MAX)?).map_err(|what| {
             let hint = "nothing was changed; name an uncompressed file of `collective backup`, or for an inventory: \
                 collective import FILE";
             refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
         })?;
+
         let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };
         cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
         if let Some(complete) = &complete {
@@ -58,7 +44,8 @@ impl Source {
 pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failure> {
     let Source { backup, complete } = Source::open(cx, path)?;
     backup.check_keys()?;
-    let mut parts = vec![count(backup.values.nodes().count(), "node")];
+
+    let mut parts = vec![count(backup.node_count(), "node")];
     let mut notes = Vec::new();
     if let Some(complete @ CompleteBackup { directory, manifest }) = &complete {
         let damaged = directory.damaged_files(manifest);
@@ -73,6 +60,7 @@ pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failur
     } else {
         notes.push(NOT_IN_A_FILE.to_owned());
     }
+
     if backup.lacks_keys() {
         notes.push(WITHOUT_KEYS.to_owned());
     }

@@ -9,12 +9,11 @@ mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_inventory::{DumpKey, OUR_SECTION};
+use collective_inventory::{DumpKey, OUR_SECTION, dump_value};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
 use collective_nodes::expression::Expression;
 use collective_nodes::noderange::{self, fold};
 use collective_nodes::schema::{self, CONTROLLER, INDEX, MANAGER, Values};
-use collective_nodes::secrets::passwords::GRUB;
 use collective_types::name::MemberName;
 use serde_json::{Value as Json, json};
 
@@ -90,7 +89,7 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     }
     let mut next_index = 1;
     for node in &fleet.nodes {
-        let is_known = |group: &&str| fleet.groups.contains_key(*group) || fleet.existing_groups.contains(*group);
+        let is_known = |group: &&str| fleet.groups.contains_key(*group);
         let listed = node.groups.iter().map(String::as_str).filter(is_known);
         let listed: Vec<&str> = listed.chain([EVERYTHING]).collect();
         let mut theirs = BTreeMap::from([(GROUPS.to_owned(), json!(listed))]);
@@ -199,29 +198,13 @@ impl Writer<'_> {
 
     /// Returns an attribute in the form that an import into Collective reads.
     fn own(&mut self, attribute: &str, typed: &str) -> Json {
-        // This is how Confluent stores a blank password. An empty hash would give nodes an unknown password.
-        if attribute.starts_with("crypted.") && typed.is_empty() {
-            return json!({});
-        }
-        if attribute == GRUB {
-            // Confluent uses the first hash, and only checks whether the second one exists.
-            return json!({"grubhashvalue": typed, "hashvalue": typed});
-        }
-        if attribute.starts_with("crypted.") {
-            // A `value` would be hashed again.
-            return json!({"hashvalue": typed});
-        }
-        if schema::is_sealed(attribute) {
-            self.sealed += 1;
-            return match self.key {
-                Some(key) => json!({"cryptvalue": key.seal(typed, self.sealed)}),
-                None => json!({"value": typed}),
-            };
-        }
-        match Expression::parse(typed).ok().flatten().map(|expression| expression.text()) {
-            Some(Some(text)) if Expression::literal(text.clone()) == typed => json!({"value": text}),
-            Some(_) => json!({"expression": typed}),
-            None => json!({"value": typed}),
+        match self.key {
+            // Confluent stores the hashes of passwords as they are.
+            Some(key) if schema::is_sealed(attribute) && !attribute.starts_with("crypted.") => {
+                self.sealed += 1;
+                json!({"cryptvalue": key.seal(typed, self.sealed)})
+            }
+            _ => dump_value(attribute, typed),
         }
     }
 
@@ -278,6 +261,7 @@ fn plain(attribute: &str, is_boolean: bool, text: &str) -> Json {
 #[cfg(test)]
 mod tests {
     use collective_nodes::schema::CANDIDATES;
+    use collective_nodes::secrets::passwords::GRUB;
 
     use super::super::formats::NodeValue;
     use super::super::formats::testing::read_back;

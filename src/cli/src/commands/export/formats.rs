@@ -14,8 +14,6 @@ use serde_json::{Value as Json, json};
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
     pub(crate) groups: BTreeMap<String, Group>,
-    /// Further groups that the nodes of a restore may be in. They exist already, and stay as they are.
-    pub(crate) existing_groups: BTreeSet<String>,
     /// In natural order.
     pub(crate) nodes: Vec<Node>,
     /// The members, if the format needs them.

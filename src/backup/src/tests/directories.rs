@@ -1,18 +1,20 @@
 //! Tests of what a backup into a directory keeps, deletes and refuses.
 
-use std::fs;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
-use collective_api::ProfileFile;
+use collective_api::{ErrorCode, ProfileFile, Status};
 use collective_boot::hash;
 use rustix::io::Errno;
 
-use super::*;
-use crate::commands::backup::directory::{CopyError, Directory, is_held};
-use crate::commands::backup::manifest::{AuditFile, BootFile, Kind, MANIFEST, Manifest};
-use crate::commands::backup::rollback::{is_recovered_since, is_rolled_back};
-use crate::commands::backup::set_aside::{Previous, Reason};
+use crate::BackupOptions;
+use crate::directory::{CopyError, Directory, is_held};
+use crate::manifest::{AuditFile, BootFile, Kind, MANIFEST, Manifest};
+use crate::rollback::{is_recovered_since, is_rolled_back};
+use crate::set_aside::{self, Previous, Reason};
 
 /// Commits a backup of a collective with one boot file.
 fn commit(directory: &Directory, collective: &str, image: &str) -> Manifest {
@@ -33,8 +35,7 @@ fn commit(directory: &Directory, collective: &str, image: &str) -> Manifest {
 fn examine(directory: &Directory, collective: &str, nodes: usize) -> Result<Option<Reason>, ErrorCode> {
     match Previous::examine(directory, collective, nodes, BackupOptions::default()) {
         Ok(previous) => Ok(previous.to_keep),
-        Err(Failure::Refused(refusal)) => Err(refusal.code),
-        Err(Failure::Output(error)) => panic!("{error}"),
+        Err(refusal) => Err(refusal.code),
     }
 }
 
@@ -47,7 +48,7 @@ fn image_in(path: &Path) -> String {
 
 fn new_directory() -> (tempfile::TempDir, Directory) {
     let dir = tempfile::tempdir().expect("writable");
-    let directory = Directory::create(dir.path()).expect("it is empty");
+    let directory = Directory::prepare(dir.path()).expect("it is empty");
     (dir, directory)
 }
 

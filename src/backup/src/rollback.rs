@@ -1,35 +1,40 @@
 //! Detects that a collective has gone back to an earlier state since its last backup, as after the restore of a state
 //! directory or a VM snapshot. That backup then has the only copy of what happened in between.
 //!
-//! The evidence is a forced recovery, or the audit log. A member appends to it, and retention deletes only its beginning. So a log that has
-//! lost its last record, but still has older ones, was rolled back.
+//! The evidence is a forced recovery, or the audit log. A member appends to it, and retention deletes only its
+//! beginning. So a log that has lost its last record, but still has older ones, was rolled back.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
+use std::time::UNIX_EPOCH;
 
 use collective_api::Status;
 use flate2::read::GzDecoder;
 use serde::Deserialize;
 
-use super::directory::Directory;
-use super::manifest::{AuditFile, Kind, Manifest};
-use crate::context::clock::ms_of;
+use crate::directory::Directory;
+use crate::manifest::{AuditFile, Kind, Manifest};
 
 /// The size limit of an unpacked audit file.
 const UNPACKED_BYTES_MAX: u64 = 64 << 20;
 
 /// Returns whether quorum was forced after a time. The generation of the roster is the time of that, in seconds.
-pub(super) fn is_recovered_since(status: &Status, time: &str) -> bool {
+pub(crate) fn is_recovered_since(status: &Status, time: &str) -> bool {
     let generation = status.roster.split('.').next().and_then(|text| text.parse::<u64>().ok());
-    let (Some(generation), Some(since_ms), Some(now_ms)) = (generation, ms_of(time), ms_of(&status.time)) else {
+    let (Some(generation), Some(since), Some(now)) = (generation, seconds_of(time), seconds_of(&status.time)) else {
         return false;
     };
     // A generation from a clock that was ahead would otherwise set every backup aside.
-    (since_ms / 1_000..=now_ms / 1_000).contains(&generation)
+    (since..=now).contains(&generation)
 }
 
-pub(super) fn is_rolled_back(directory: &Directory, previous: &Manifest, new: &Manifest) -> bool {
+/// Converts a time that a member has written to seconds since 1970.
+fn seconds_of(time: &str) -> Option<u64> {
+    Some(humantime::parse_rfc3339(time).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}
+
+pub(crate) fn is_rolled_back(directory: &Directory, previous: &Manifest, new: &Manifest) -> bool {
     let mut last_files = BTreeMap::new();
     for file in previous.audit_files.iter().filter(|file| !file.is_copied()) {
         let last = last_files.entry((&file.member, file.series())).or_insert(file);

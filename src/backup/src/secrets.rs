@@ -2,18 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, OVERLAY_FILE, OsProfile, call};
+use collective_api::text::fold_for_people;
+use collective_api::{ErrorCode, OVERLAY_FILE, OsProfile, Refusal, SSH_AUTHORITY, call};
 use collective_db::Entity;
 use collective_nodes::schema;
 use collective_types::count::count;
 
-use super::Backup;
-use super::manifest::Kind;
-use super::source::CompleteBackup;
-use crate::commands::export::formats::Fleet;
-use crate::context::{Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::timeouts::MANY_TIMEOUT;
+use crate::manifest::Kind;
+use crate::restore::Selection;
+use crate::{Ask, Backup, CompleteBackup, MANY_TIMEOUT, query};
 
 /// A secret attribute of a node or group.
 struct Secret<'a> {
@@ -45,30 +42,35 @@ impl Backup {
     }
 
     /// Returns whether the backup has secrets that only its own collective can restore.
-    pub(super) fn lacks_keys(&self) -> bool {
+    pub fn lacks_keys(&self) -> bool {
         !self.has_keys && !self.locked_secrets().is_empty()
     }
 
+    /// Returns whether the backup has an SSH certificate authority that only its own collective can restore.
+    pub fn lacks_key_of_authority(&self) -> bool {
+        !self.has_keys && self.common_value(SSH_AUTHORITY).is_some()
+    }
+
     /// Fails if the backup has keys that do not open all its secrets.
-    pub(super) fn check_keys(&self) -> Result<(), Failure> {
+    pub fn check_keys(&self) -> Result<(), Refusal> {
         let locked = self.locked_secrets();
         if !self.has_keys || locked.is_empty() {
             return Ok(());
         }
         let message =
             format!("the backup is damaged: its keys do not open {}: {}", count(locked.len(), "secret"), list(&locked));
-        Err(refuse(ErrorCode::BadData, message, "use another backup; if a new one fails too, set these secrets again"))
+        Err(Refusal::new(
+            ErrorCode::BadData,
+            message,
+            "use another backup; if a new one fails too, set these secrets again",
+        ))
     }
 
     /// Fails if a restore into another collective has skipped secrets. `noderange` is that of the restore.
-    pub(super) fn check_restored_secrets(
-        &self,
-        cx: &mut Context<'_, '_>,
-        noderange: Option<&str>,
-    ) -> Result<(), Failure> {
+    pub fn check_restored_secrets(&self, ask: &mut Ask<'_>, noderange: Option<&str>) -> Result<(), Refusal> {
         let mut locked = self.locked_secrets();
         if noderange.is_some() && !locked.is_empty() {
-            keep_needed(cx, &mut locked, &self.fleet(noderange)?)?;
+            keep_needed(ask, &mut locked, &self.select(noderange)?)?;
         }
         if locked.is_empty() {
             return Ok(());
@@ -81,22 +83,22 @@ impl Backup {
         };
         let message = format!("cannot decrypt {}, because {cause}: {}", count(locked.len(), "secret"), list(&locked));
         let hint = format!("nothing else is affected; restore {other}, or set these secrets with collective attrib");
-        Err(refuse(ErrorCode::BadData, message, hint))
+        Err(Refusal::new(ErrorCode::BadData, message, hint))
     }
 }
 
 /// Keeps the secrets that a restore of some nodes needs: their own, and those that their groups lack here.
-fn keep_needed(cx: &mut Context<'_, '_>, secrets: &mut Vec<Secret<'_>>, fleet: &Fleet) -> Result<(), Failure> {
-    let nodes: BTreeSet<_> = fleet.nodes.iter().map(|node| node.name.as_str()).collect();
+fn keep_needed(ask: &mut Ask<'_>, secrets: &mut Vec<Secret<'_>>, selection: &Selection) -> Result<(), Refusal> {
+    let nodes: BTreeSet<_> = selection.nodes.iter().map(|node| node.name.as_str()).collect();
     let mut present = BTreeSet::new();
-    for group in cx.call(call::GroupAttributes { stale: false }, MANY_TIMEOUT)?.nodes {
+    for group in query(ask, call::GroupAttributes { stale: false }, MANY_TIMEOUT)?.nodes {
         let set = group.attributes.into_iter().filter(|(_, found)| found.value.is_some());
         present.extend(set.map(|(attribute, _)| (group.node.clone(), attribute.to_string())));
     }
 
     secrets.retain(|Secret { owner, attribute, .. }| match owner {
         Entity::Group(group) => {
-            fleet.groups.contains_key(group.as_str())
+            selection.groups.contains_key(group.as_str())
                 && !present.contains(&(group.to_string(), (*attribute).to_owned()))
         }
         Entity::Node(node) => nodes.contains(node.as_str()),
@@ -129,7 +131,7 @@ fn list(secrets: &[Secret<'_>]) -> String {
 
 impl CompleteBackup {
     /// Returns the newest version of each profile whose private files a key does not open.
-    fn locked_profiles(&self, backup: &Backup, key: Option<&str>) -> Result<Vec<OsProfile>, Failure> {
+    fn locked_profiles(&self, backup: &Backup, key: Option<&str>) -> Result<Vec<OsProfile>, Refusal> {
         let mut locked = Vec::new();
         for name in backup.profile_names() {
             let profile = backup.profile(name)?;
@@ -146,7 +148,7 @@ impl CompleteBackup {
     }
 
     /// Fails if the backup has keys that do not open the private files of each profile's newest version.
-    pub(super) fn check_private_files(&self, backup: &Backup) -> Result<(), Failure> {
+    pub fn check_private_files(&self, backup: &Backup) -> Result<(), Refusal> {
         if !backup.has_keys {
             return Ok(());
         }
@@ -158,17 +160,17 @@ impl CompleteBackup {
         let message = format!("the backup is damaged: its keys do not open the private files of {}", names(&locked));
         let hint =
             "use another backup; if a new one fails too, store each of these overlays again: collective os overlay";
-        Err(refuse(ErrorCode::BadData, message, hint))
+        Err(Refusal::new(ErrorCode::BadData, message, hint))
     }
 
     /// Fails if a restore leaves profiles whose private files the collective's own key for overlays does not open.
-    pub(super) fn check_restored_private_files(
+    pub fn check_restored_private_files(
         &self,
-        cx: &mut Context<'_, '_>,
+        ask: &mut Ask<'_>,
         backup: &Backup,
         own_key: &str,
-    ) -> Result<(), Failure> {
-        let stored = cx.call(call::Profiles, MANY_TIMEOUT)?.profiles;
+    ) -> Result<(), Refusal> {
+        let stored = query(ask, call::Profiles, MANY_TIMEOUT)?.profiles;
         let mut locked = self.locked_profiles(backup, Some(own_key))?;
         // A profile that has been stored again since is encrypted with the own key.
         locked.retain(|saved| {
@@ -181,7 +183,7 @@ impl CompleteBackup {
 
         let message = format!("cannot decrypt the private files of {} with this collective's key", names(&locked));
         let hint = "nothing else is affected; to encrypt each again: collective restore DIR --profile NAME";
-        Err(refuse(ErrorCode::BadData, message, hint))
+        Err(Refusal::new(ErrorCode::BadData, message, hint))
     }
 }
 

@@ -2,11 +2,16 @@
 
 mod directories;
 
-use collective_db::{Documents, Put, Saved};
+use std::io::Read;
+
+use collective_api::{SavedDocument, SavedDocuments};
+use collective_db::{Documents, Entity, Put, Saved, ShardId};
 use collective_inventory::Replace;
+use collective_nodes::attributes::Owner;
 use collective_types::identity::Actor;
-use collective_types::name::GroupName;
+use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
+use data_encoding::BASE64;
 use snapbox::{assert_data_eq, str};
 
 use super::*;
@@ -47,15 +52,6 @@ fn answer(documents: &Documents, request: &Request) -> Response {
         }
         _ => panic!("{request:?}"),
     }
-}
-
-#[test]
-fn a_missing_directory_is_reported_with_the_command_that_creates_it() {
-    let folder = tempfile::tempdir().expect("writable");
-    let missing = folder.path().join("safe/place");
-    assert_eq!(missing_folder(&missing.join("b.tar")), format!("create the directory: mkdir -p {}", missing.display()));
-    assert_eq!(missing_folder(&folder.path().join("b.tar")), "");
-    assert_eq!(missing_folder(Path::new("b.tar")), "");
 }
 
 #[test]
@@ -131,10 +127,44 @@ fn a_backup_that_lacks_one_document_is_refused() {
 fn a_restore_replaces_only_the_nodes_that_are_named() {
     let backup = backup_of_one_node();
     for (noderange, replace) in [(Some("n1"), Replace::Nodes), (None, Replace::All)] {
-        let Ok(Request::Import(import)) = backup.restore(noderange, false) else { panic!("no import") };
+        let import = backup.import(noderange).expect("it has the node");
         assert_eq!(import.reading.replace, replace);
         assert!(import.document.contains("custom.a") && import.document.contains("location.rack"));
     }
-    let missing = backup.restore(Some("n2"), false).expect_err("there is no such node");
-    assert!(matches!(missing, Failure::Refused(refusal) if refusal.message.starts_with("in the backup: ")));
+    let missing = backup.import(Some("n2")).expect_err("there is no such node");
+    assert!(missing.message.starts_with("in the backup: "), "{missing}");
+}
+
+#[test]
+fn the_import_of_a_restore_has_each_value_as_it_was_typed() {
+    let values = [
+        ("@odd", "noderange", "n1"),
+        ("@odd", "location.room", "hall"),
+        ("@rack1", "collective.managercandidates", "mgt*"),
+        ("@rack1", "id.index", "auto"),
+        ("@rack1", "net.ipv4_address", "192.0.2.{n1+100}"),
+        ("n1", "custom.blank", ""),
+        ("n1", "custom.braces", "{{n1}}"),
+        ("n1", "custom.upper", "{node.upper()}"),
+        ("n1", "hardwaremanagement.manager", "https://192.0.2.1:8443"),
+        ("n1", "id.index", "7"),
+        ("n1", "net.bootable", "true"),
+    ];
+    let mut puts = Vec::from_iter(["@odd", "@rack1", "n1"].map(|name| (name, "!present", Some("1"))));
+    puts.push(("n1", "groups", Some("rack1,removed")));
+    puts.extend(values.map(|(name, attribute, value)| (name, attribute, Some(value))));
+    let mut documents = Documents::new();
+    write(&mut documents, &puts);
+
+    let import = Backup::read(&archive_of(&documents)).expect("readable").import(None).expect("all nodes");
+    let inventory = collective_inventory::read(&import).expect("a valid document");
+    assert!(!import.document.contains("removed"));
+    for (name, attribute, value) in values {
+        let owner = match entity(name) {
+            Entity::Node(node) => Owner::Node(node),
+            Entity::Group(group) => Owner::Group(group),
+            Entity::Settings => panic!("{name}"),
+        };
+        assert_eq!(inventory.value_of(&owner, attribute), Some(value), "{attribute} of {name}");
+    }
 }

@@ -2,47 +2,46 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Renames, Target, WARNING_PREFIX, call};
+use collective_api::text::fold_for_people;
+use collective_api::{ErrorCode, Refusal, Renames, Target, WARNING_PREFIX, call};
 use collective_nodes::attributes::NODERANGE;
 use collective_types::name::GroupName;
 
-use crate::commands::export::formats::Fleet;
-use crate::context::{Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::timeouts::MANY_TIMEOUT;
+use super::Selection;
+use crate::{Ask, MANY_TIMEOUT, query};
 
 /// Gives the nodes and groups of a backup of this collective their present names. Returns notes about that.
 ///
 /// `then` are the renames at the time of the backup.
 pub(super) fn follow_renames(
-    cx: &mut Context<'_, '_>,
+    ask: &mut Ask<'_>,
     then: &Renames,
-    fleet: &mut Fleet,
-) -> Result<Vec<String>, Failure> {
-    let now = cx.call(call::Renames, MANY_TIMEOUT)?;
-    let had_nodes = !fleet.nodes.is_empty();
+    selection: &mut Selection,
+) -> Result<Vec<String>, Refusal> {
+    let now = query(ask, call::Renames, MANY_TIMEOUT)?;
+    let had_nodes = !selection.nodes.is_empty();
     let groups = Names::new(&then.groups, &now.groups);
-    for name in fleet.groups.keys().filter(|name| groups.present(name).is_none()) {
+    for name in selection.groups.keys().filter(|name| groups.present(name).is_none()) {
         // The nodes join the group that has taken the name, unless it selects its nodes itself.
-        if !is_dynamic(cx, name)? {
-            fleet.existing_groups.insert(name.clone());
+        if !is_dynamic(ask, name)? {
+            selection.existing_groups.insert(name.clone());
         }
     }
 
-    let notes = apply(&Names::new(&then.nodes, &now.nodes), &groups, fleet);
+    let notes = apply(&Names::new(&then.nodes, &now.nodes), &groups, selection);
     match notes.last() {
-        Some(note) if had_nodes && fleet.nodes.is_empty() => {
-            Err(refuse(ErrorCode::Exists, note, "first rename the node or group that now has the name"))
+        Some(note) if had_nodes && selection.nodes.is_empty() => {
+            Err(Refusal::new(ErrorCode::Exists, note, "first rename the node or group that now has the name"))
         }
         _ => Ok(notes),
     }
 }
 
-fn is_dynamic(cx: &mut Context<'_, '_>, group: &str) -> Result<bool, Failure> {
+fn is_dynamic(ask: &mut Ask<'_>, group: &str) -> Result<bool, Refusal> {
     let Ok(group) = GroupName::new(group) else { return Ok(false) };
     let names = vec![NODERANGE.to_owned()];
     let found =
-        cx.call(call::Attributes { target: Target::Group(group), names, blame: false, stale: false }, MANY_TIMEOUT)?;
+        query(ask, call::Attributes { target: Target::Group(group), names, blame: false, stale: false }, MANY_TIMEOUT)?;
     let mut values = found.nodes.iter().flat_map(|group| group.attributes.values());
     Ok(values.any(|one| one.value.as_ref().is_some_and(|value| !value.is_empty())))
 }
@@ -51,10 +50,10 @@ fn is_dynamic(cx: &mut Context<'_, '_>, group: &str) -> Result<bool, Failure> {
 ///
 /// Those may stem from an earlier restore, or be unrelated. The IDs of two collectives cannot tell, so the restore must
 /// not overwrite them.
-pub(super) fn warn_of_duplicates(cx: &mut Context<'_, '_>, fleet: &Fleet) -> Result<Vec<String>, Failure> {
-    let now = cx.call(call::Renames, MANY_TIMEOUT)?;
-    let mut names = renamed_away(fleet.nodes.iter().map(|node| &node.name), &now.nodes);
-    names.extend(renamed_away(fleet.groups.keys(), &now.groups));
+pub(super) fn warn_of_duplicates(ask: &mut Ask<'_>, selection: &Selection) -> Result<Vec<String>, Refusal> {
+    let now = query(ask, call::Renames, MANY_TIMEOUT)?;
+    let mut names = renamed_away(selection.nodes.iter().map(|node| &node.name), &now.nodes);
+    names.extend(renamed_away(selection.groups.keys(), &now.groups));
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -71,7 +70,7 @@ fn renamed_away<'a>(names: impl Iterator<Item = &'a String>, renames: &BTreeMap<
     names.filter(|name| renames.contains_key(*name) && !taken.contains(name)).map(String::as_str).collect()
 }
 
-fn apply(nodes: &Names<'_>, groups: &Names<'_>, fleet: &mut Fleet) -> Vec<String> {
+fn apply(nodes: &Names<'_>, groups: &Names<'_>, selection: &mut Selection) -> Vec<String> {
     let (mut renamed, mut skipped) = (Vec::new(), Vec::new());
     let mut follow = |names: &Names, name: &str| {
         let present = names.present(name).map(str::to_owned);
@@ -82,12 +81,12 @@ fn apply(nodes: &Names<'_>, groups: &Names<'_>, fleet: &mut Fleet) -> Vec<String
         }
         present
     };
-    fleet.nodes.retain_mut(|node| {
+    selection.nodes.retain_mut(|node| {
         node.groups = groups.memberships(&node.groups);
         follow(nodes, &node.name).map(|present| node.name = present).is_some()
     });
-    let saved = std::mem::take(&mut fleet.groups).into_iter();
-    fleet.groups = saved.filter_map(|(name, group)| Some((follow(groups, &name)?, group))).collect();
+    let saved = std::mem::take(&mut selection.groups).into_iter();
+    selection.groups = saved.filter_map(|(name, group)| Some((follow(groups, &name)?, group))).collect();
     let notes = [
         (renamed, "renamed since the backup, and restored under the current name"),
         (skipped, "not restored, because another node or group now has the same name"),

@@ -11,7 +11,7 @@ use collective_types::memory::count_unquoted;
 use collective_types::name::MemberName;
 use serde::{Deserialize, Serialize};
 
-pub(super) const MANIFEST: &str = "manifest.json";
+pub(crate) const MANIFEST: &str = "manifest.json";
 const SCHEMA: &str = "collective.complete-backup/1";
 /// These limits bound the memory for parsing. A node takes one value, and a file six.
 const BYTES_MAX: usize = 64 << 20;
@@ -19,16 +19,19 @@ const VALUES_MAX: usize = 1_000_000;
 
 /// The kind of a file, which decides its subdirectory.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub enum Kind {
+    /// The archive with the database.
     Database,
+    /// A file of a profile.
     Boot,
+    /// A file of an audit log.
     Audit,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 3] = [Self::Database, Self::Boot, Self::Audit];
+    pub(crate) const ALL: [Self; 3] = [Self::Database, Self::Boot, Self::Audit];
 
-    pub(super) const fn directory(self) -> &'static str {
+    pub(crate) const fn directory(self) -> &'static str {
         match self {
             Self::Database => "database",
             Self::Boot => "files",
@@ -36,7 +39,7 @@ impl Kind {
         }
     }
 
-    pub(super) const fn suffix(self) -> &'static str {
+    pub(crate) const fn suffix(self) -> &'static str {
         match self {
             Self::Database => ".tar",
             Self::Boot => "",
@@ -47,46 +50,55 @@ impl Kind {
 
 /// The content of a complete backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Manifest {
-    pub(super) collective: String,
+pub struct Manifest {
+    /// The ID of the collective.
+    pub collective: String,
     /// The number of nodes in the database.
-    pub(super) nodes: usize,
-    pub(super) database: ProfileFile,
-    pub(super) boot_files: Vec<BootFile>,
-    pub(super) audit_files: Vec<AuditFile>,
+    pub nodes: usize,
+    /// The archive with the database.
+    pub database: ProfileFile,
+    /// The files of images, overlays, other profiles and firmware.
+    pub boot_files: Vec<BootFile>,
+    /// The files of the audit logs of all members.
+    pub audit_files: Vec<AuditFile>,
     /// The nodes to which each revision was assigned.
-    pub(super) revisions: BTreeMap<String, BTreeSet<String>>,
+    pub revisions: BTreeMap<String, BTreeSet<String>>,
     /// What could not be backed up.
-    pub(super) omissions: Vec<String>,
+    pub omissions: Vec<String>,
 }
 
+/// A file of a profile.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct BootFile {
+pub struct BootFile {
     /// Its name and its profile, for messages.
-    pub(super) label: String,
-    pub(super) file: ProfileFile,
+    pub label: String,
+    /// Its hash and size.
+    pub file: ProfileFile,
 }
 
+/// A file of a member's audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct AuditFile {
-    pub(super) member: MemberName,
+pub struct AuditFile {
+    /// The member that has supplied it.
+    pub member: MemberName,
     /// Its line in the response to `audit-files`, which changes with its content.
-    pub(super) listed_as: String,
-    pub(super) file: ProfileFile,
+    pub listed_as: String,
+    /// Its hash and size.
+    pub file: ProfileFile,
 }
 
 impl AuditFile {
     /// Returns its path in the member's state directory.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.listed_as.split(' ').next().unwrap_or_default()
     }
 
-    pub(super) fn series(&self) -> &str {
+    pub(crate) fn series(&self) -> &str {
         self.name().split('/').next().unwrap_or_default()
     }
 
     /// Returns whether the member has its records from other members or from a backup.
-    pub(super) fn is_copied(&self) -> bool {
+    pub(crate) fn is_copied(&self) -> bool {
         self.series().ends_with("-copied")
     }
 }
@@ -102,14 +114,14 @@ struct Envelope {
 
 impl Manifest {
     /// Returns each file with its kind and its description.
-    pub(super) fn files(&self) -> Vec<(Kind, &ProfileFile, String)> {
+    pub(crate) fn files(&self) -> Vec<(Kind, &ProfileFile, String)> {
         let boot = self.boot_files.iter().map(|it| (Kind::Boot, &it.file, it.label.clone()));
         let audit = self.audit_files.iter().map(|it| (Kind::Audit, &it.file, format!("audit log of {}", it.member)));
         [(Kind::Database, &self.database, "the database".to_owned())].into_iter().chain(boot).chain(audit).collect()
     }
 
     /// Reads the manifest of a directory.
-    pub(super) fn read(directory: &Path) -> io::Result<Self> {
+    pub(crate) fn read(directory: &Path) -> io::Result<Self> {
         let mut text = Vec::new();
         File::open(directory.join(MANIFEST))?.take(BYTES_MAX as u64 + 1).read_to_end(&mut text)?;
         if text.len() > BYTES_MAX || count_unquoted(&text, b",[{") > VALUES_MAX {
@@ -130,13 +142,13 @@ impl Manifest {
     }
 
     /// Returns the stored form.
-    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+    pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
         let backup = serde_json::to_value(self)?;
         let sha256 = hash(backup.to_string().as_bytes())?.sha256;
         Ok(serde_json::to_vec_pretty(&Envelope { schema: SCHEMA.to_owned(), sha256, backup })?)
     }
 }
 
-pub(super) fn damaged() -> io::Error {
+pub(crate) fn damaged() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "it is damaged")
 }

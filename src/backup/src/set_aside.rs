@@ -7,23 +7,23 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use collective_api::{ErrorCode, Status};
+use collective_api::{ErrorCode, Refusal, Status};
 use collective_types::count::count;
 
-use super::directory::{Directory, create_private, make_dir, sync_dir};
-use super::manifest::{Kind, MANIFEST, Manifest};
-use super::rollback::{is_recovered_since, is_rolled_back};
-use super::{BackupOptions, Outline};
-use crate::context::{Context, Failure, refuse};
-use crate::output_file::follow_links;
+use crate::directory::{Directory, create_private, make_dir, sync_dir};
+use crate::manifest::{Kind, MANIFEST, Manifest};
+use crate::rollback::{is_recovered_since, is_rolled_back};
+use crate::{BackupOptions, Outline};
 
 /// How the name of a backup begins that was set aside. The ID of its collective follows.
 const PREFIX: &str = "former-";
 
 /// Why the previous backup in a directory must be kept.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Reason {
+pub enum Reason {
+    /// It is that of another collective.
     OtherCollective {
+        /// The number of its nodes.
         nodes: usize,
     },
     /// It may be that of another collective.
@@ -49,19 +49,21 @@ impl Reason {
 
 /// What a directory has before a backup.
 #[derive(Debug)]
-pub(super) struct Previous {
-    pub(super) manifest: Option<Manifest>,
-    pub(super) to_keep: Option<Reason>,
+pub struct Previous {
+    /// The manifest of the backup in it, if that is readable.
+    pub manifest: Option<Manifest>,
+    /// Why that backup must be set aside; none if it may be replaced.
+    pub to_keep: Option<Reason>,
 }
 
 impl Previous {
     /// Examines a directory for a backup of a collective with so many nodes. Fails if nothing may be written.
-    pub(super) fn examine(
+    pub fn examine(
         directory: &Directory,
         collective: &str,
         nodes: usize,
         options: BackupOptions,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, Refusal> {
         let shown = directory.path.display();
         let (manifest, to_keep) = match Manifest::read(&directory.path) {
             Ok(manifest) if manifest.collective != collective => {
@@ -75,7 +77,7 @@ impl Previous {
             }
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 let hint = "nothing was written; name a new directory";
-                return Err(refuse(ErrorCode::BadData, format!("{shown}: {error}"), hint));
+                return Err(Refusal::new(ErrorCode::BadData, format!("{shown}: {error}"), hint));
             }
             // The database is written last, so an interrupted first run has none.
             Err(error) if error.kind() == ErrorKind::NotFound && !has_database(directory)? => (None, None),
@@ -88,13 +90,13 @@ impl Previous {
         {
             let message = format!("{shown} has {}, and this collective has no nodes", reason.describe());
             let hint = "nothing was written; restore it first, or name a new directory";
-            return Err(refuse(ErrorCode::NeedsForce, message, hint));
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
         }
         Ok(Self { manifest, to_keep })
     }
 
     /// Decides again, now that the new backup is known.
-    pub(super) fn compare(&mut self, directory: &Directory, new: &Manifest, status: &Status) {
+    pub fn compare(&mut self, directory: &Directory, new: &Manifest, status: &Status) {
         // A nightly generation starts without the database of the previous one, which is kept anyway.
         if let Some(manifest) = &self.manifest
             && self.to_keep.is_none()
@@ -106,7 +108,7 @@ impl Previous {
     }
 
     /// Sets the backup aside if that is needed, and returns a warning about that.
-    pub(super) fn set_aside(&self, directory: &Directory) -> io::Result<Option<String>> {
+    pub fn set_aside(&self, directory: &Directory) -> io::Result<Option<String>> {
         let Some(reason) = &self.to_keep else { return Ok(None) };
         let manifest = directory.path.join(MANIFEST);
         let collective = self.manifest.as_ref().map_or("unknown", |manifest| &manifest.collective);
@@ -135,7 +137,7 @@ impl Previous {
     }
 }
 
-fn has_database(directory: &Directory) -> Result<bool, Failure> {
+fn has_database(directory: &Directory) -> Result<bool, Refusal> {
     Ok(!directory.stored_files(Kind::Database).map_err(|error| directory.write_failure(&error))?.is_empty())
 }
 
@@ -151,9 +153,13 @@ fn has_same_content(left: &Path, right: &Path) -> bool {
 }
 
 /// Keeps a backup file that is about to be replaced, if it is from another collective or the new one lacks its keys.
-pub(super) fn keep_file(cx: &mut Context<'_, '_>, file: &Path, new: &Outline) -> Result<(), Failure> {
+/// Returns a warning about that.
+///
+/// # Errors
+/// If the file cannot be examined or kept. It must not be replaced then.
+pub fn keep_file(file: &Path, new: &Outline) -> Result<Option<String>, Refusal> {
     let shown = file.display();
-    let failed = |message| refuse(ErrorCode::Failure, message, "nothing was written; choose another name");
+    let failed = |message| Refusal::new(ErrorCode::Failure, message, "nothing was written; choose another name");
     // A user who cannot read a file may still be able to replace it.
     if file.is_file()
         && let Err(error) = File::open(file)
@@ -161,27 +167,28 @@ pub(super) fn keep_file(cx: &mut Context<'_, '_>, file: &Path, new: &Outline) ->
         return Err(failed(format!("cannot check whether {shown} has keys: {error}")));
     }
 
-    let Some(old) = Outline::read(file) else { return Ok(()) };
+    let Some(old) = Outline::read(file) else { return Ok(None) };
     let what = if old.collective != new.collective {
         "the backup of another collective".to_owned()
     } else if old.has_keys && !new.has_keys {
         Reason::HasKeys.describe()
     } else {
-        return Ok(());
+        return Ok(None);
     };
 
     // The directory of a link may be less protected than that of its target.
-    let original = follow_links(file)?;
+    let original = if file.is_symlink() { fs::canonicalize(file) } else { Ok(file.to_owned()) };
+    let original = original.map_err(|error| failed(format!("cannot follow the link {shown}: {error}")))?;
     let mut name = original.as_os_str().to_owned();
     name.push(format!(".{}", name_for(&old.collective)));
     let target = free_name(Path::new(&name), |taken| has_same_content(taken, file));
     link_or_copy(&original, &target)
         .map_err(|error| failed(format!("cannot keep {shown}, {what}, as {}: {error}", target.display())))?;
-    cx.warn(&format!("! {shown} had {what}; it is kept as {}", target.display()))
+    Ok(Some(format!("! {shown} had {what}; it is kept as {}", target.display())))
 }
 
 /// Returns a line for each backup that was set aside in a directory.
-pub(super) fn list(directory: &Path) -> Vec<String> {
+pub fn list(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut lines = Vec::new();
     for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
@@ -224,7 +231,7 @@ fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// The copy gets its name only when it is complete.
-pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut partial = to.as_os_str().to_owned();
     partial.push(".partial");
     let mut output = create_private(Path::new(&partial))?;

@@ -17,23 +17,23 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use collective_api::{ErrorCode, ProfileFile, is_sha256};
+use collective_api::{ErrorCode, ProfileFile, Refusal, is_sha256};
 use collective_boot::hash;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use super::manifest::{Kind, MANIFEST, Manifest, damaged};
-use crate::context::{Failure, refuse};
-use crate::output_file::{PRIVATE, missing_folder};
+use crate::manifest::{Kind, MANIFEST, Manifest, damaged};
 
 /// The lock file. It also marks a directory whose first backup was interrupted.
 const LOCK: &str = "collective-backup.lock";
 /// The file that is being written.
 const PARTIAL: &str = "partial";
+/// The mode of all files, which may contain secrets.
+const PRIVATE: u32 = 0o600;
 
 /// The side on which copying a file has failed.
 #[derive(Debug)]
-pub(super) enum CopyError {
+pub enum CopyError {
     /// Another source may have the file.
     Source(io::Error),
     /// The directory cannot be written.
@@ -41,7 +41,8 @@ pub(super) enum CopyError {
 }
 
 /// A file that is being written. It keeps its own error, which the source would report as one of its own.
-pub(super) struct Output {
+#[derive(Debug)]
+pub struct Output {
     file: File,
     error: Option<io::Error>,
 }
@@ -58,23 +59,28 @@ impl Write for Output {
 
 /// A directory that is locked against other commands.
 #[derive(Debug)]
-pub(super) struct Directory {
-    pub(super) path: PathBuf,
+pub struct Directory {
+    /// Where it is.
+    pub path: PathBuf,
     _lock: Option<File>,
 }
 
 impl Directory {
-    /// Opens a directory for a new backup, and creates it if necessary.
-    pub(super) fn create(path: &Path) -> Result<Self, Failure> {
+    /// Opens an existing directory for a new backup.
+    ///
+    /// # Errors
+    /// If it is in use, cannot be written, or has other files than those of a backup.
+    pub fn prepare(path: &Path) -> Result<Self, Refusal> {
         let shown = path.display();
-        let failed = |error| refuse(ErrorCode::Failure, format!("cannot write {shown}: {error}"), missing_folder(path));
-        make_dir(path).map_err(failed)?;
+        let failed = |error| Refusal::new(ErrorCode::Failure, format!("cannot write {shown}: {error}"), "");
+
         let mut entries = fs::read_dir(path).map_err(failed)?.flatten();
         let is_backup = path.join(LOCK).exists() || Manifest::read(path).is_ok();
         if !is_backup && entries.any(|entry| entry.file_name() != "lost+found") {
             let message = format!("{shown} is not empty, and contains no backup");
-            return Err(refuse(ErrorCode::NeedsForce, message, "nothing was written; name a new directory"));
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, "nothing was written; name a new directory"));
         }
+
         let lock = File::options().append(true).create(true).mode(PRIVATE).open(path.join(LOCK)).map_err(failed)?;
         let directory = Self::lock(path, Some(lock), FlockOperation::NonBlockingLockExclusive)?;
         Kind::ALL.iter().try_for_each(|kind| make_dir(&path.join(kind.directory()))).map_err(failed)?;
@@ -82,40 +88,41 @@ impl Directory {
     }
 
     /// Opens a backup for reading. It may be on a read-only file system.
-    pub(super) fn open(path: &Path) -> Result<(Self, Manifest), Failure> {
+    pub(crate) fn open(path: &Path) -> Result<(Self, Manifest), Refusal> {
         let directory = Self::lock(path, File::open(path.join(LOCK)).ok(), FlockOperation::NonBlockingLockShared)?;
         let manifest = Manifest::read(path).map_err(|error| {
             let message = format!("cannot read {}: {error}", path.join(MANIFEST).display());
             let mut hint = "name a directory in which `collective backup --complete` has finished".to_owned();
             hint.extend(last_backup_in(path).map(|backup| format!(", such as {}", backup.display())));
-            refuse(ErrorCode::BadData, message, hint)
+            Refusal::new(ErrorCode::BadData, message, hint)
         })?;
         Ok((directory, manifest))
     }
 
-    fn lock(path: &Path, lock: Option<File>, operation: FlockOperation) -> Result<Self, Failure> {
+    fn lock(path: &Path, lock: Option<File>, operation: FlockOperation) -> Result<Self, Refusal> {
         if lock.as_ref().is_some_and(|lock| flock(lock, operation).is_err_and(is_held)) {
             let message = format!("another backup or restore is using {}", path.display());
-            return Err(refuse(ErrorCode::TryAgain, message, "try again when it has finished"));
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "try again when it has finished"));
         }
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    pub(super) fn path_of(&self, kind: Kind, file: &ProfileFile) -> PathBuf {
+    /// Returns the path that a file has, or would have.
+    pub fn path_of(&self, kind: Kind, file: &ProfileFile) -> PathBuf {
         self.path.join(kind.directory()).join(format!("{}{}", file.sha256, kind.suffix()))
     }
 
-    pub(super) fn paths_in(&self, manifest: &Manifest) -> BTreeSet<PathBuf> {
+    pub(crate) fn paths_in(&self, manifest: &Manifest) -> BTreeSet<PathBuf> {
         manifest.files().into_iter().map(|(kind, file, _)| self.path_of(kind, file)).collect()
     }
 
     /// Reads a whole file, and compares it with its hash.
-    pub(super) fn verify(&self, kind: Kind, file: &ProfileFile) -> io::Result<()> {
+    pub fn verify(&self, kind: Kind, file: &ProfileFile) -> io::Result<()> {
         verify(&self.path_of(kind, file), file)
     }
 
     /// Returns a line for each file that is missing or damaged.
-    pub(super) fn damaged_files(&self, manifest: &Manifest) -> Vec<String> {
+    pub fn damaged_files(&self, manifest: &Manifest) -> Vec<String> {
         let mut damaged = Vec::new();
         for (kind, file, label) in manifest.files() {
             if let Err(error) = self.verify(kind, file) {
@@ -126,14 +133,14 @@ impl Directory {
     }
 
     /// Adds a file whose content is in memory.
-    pub(super) fn add(&self, kind: Kind, content: &[u8]) -> Result<ProfileFile, Failure> {
-        let file = hash(content)?;
+    pub fn add(&self, kind: Kind, content: &[u8]) -> Result<ProfileFile, Refusal> {
+        let file = hash(content).map_err(|error| self.write_failure(&error))?;
         self.write(&self.path_of(kind, &file), content).map_err(|error| self.write_failure(&error))?;
         Ok(file)
     }
 
     /// Adds a file that `write` produces, if it has the expected hash.
-    pub(super) fn receive(
+    pub fn receive(
         &self,
         kind: Kind,
         file: &ProfileFile,
@@ -160,7 +167,7 @@ impl Directory {
     }
 
     /// Makes a new backup the current one, and deletes the files that it does not need.
-    pub(super) fn commit(&self, manifest: &Manifest) -> io::Result<()> {
+    pub fn commit(&self, manifest: &Manifest) -> io::Result<()> {
         for kind in Kind::ALL {
             sync_dir(&self.path.join(kind.directory()))?;
         }
@@ -170,7 +177,7 @@ impl Directory {
     }
 
     /// Deletes the files that are neither in a manifest nor among these boot files.
-    pub(super) fn prune(&self, manifest: Option<&Manifest>, boot_files: &[&ProfileFile]) -> io::Result<()> {
+    pub fn prune(&self, manifest: Option<&Manifest>, boot_files: &[&ProfileFile]) -> io::Result<()> {
         let mut needed = manifest.map(|manifest| self.paths_in(manifest)).unwrap_or_default();
         needed.extend(boot_files.iter().map(|file| self.path_of(Kind::Boot, file)));
         for kind in Kind::ALL {
@@ -183,7 +190,7 @@ impl Directory {
     }
 
     /// Returns the paths of the files of a kind that any backup has written.
-    pub(super) fn stored_files(&self, kind: Kind) -> io::Result<Vec<PathBuf>> {
+    pub(crate) fn stored_files(&self, kind: Kind) -> io::Result<Vec<PathBuf>> {
         let mut paths = Vec::new();
         for entry in fs::read_dir(self.path.join(kind.directory()))? {
             let entry = entry?;
@@ -194,14 +201,15 @@ impl Directory {
         Ok(paths)
     }
 
-    pub(super) fn write_failure(&self, error: &io::Error) -> Failure {
+    /// Returns the refusal for an error in writing this directory.
+    pub fn write_failure(&self, error: &io::Error) -> Refusal {
         let message = format!("cannot write {}: {error}", self.path.display());
-        refuse(ErrorCode::Failure, message, "a previous backup in it is still whole")
+        Refusal::new(ErrorCode::Failure, message, "a previous backup in it is still whole")
     }
 }
 
 /// CIFS reports a held lock as `EACCES`. Other errors mean that there are no locks, which must not prevent backups.
-pub(super) const fn is_held(error: Errno) -> bool {
+pub(crate) const fn is_held(error: Errno) -> bool {
     matches!(error, Errno::WOULDBLOCK | Errno::ACCESS)
 }
 
@@ -229,13 +237,13 @@ fn write_verified(
     if found == *expected { Ok(()) } else { Err(CopyError::Source(damaged())) }
 }
 
-pub(super) fn create_private(path: &Path) -> io::Result<File> {
+pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     // An interrupted run may have left it.
     let _ = fs::remove_file(path);
     File::options().write(true).create_new(true).mode(PRIVATE).open(path)
 }
 
-pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     match File::open(path)?.sync_all() {
         // Some network file systems cannot sync a directory.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
@@ -243,7 +251,8 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-pub(super) fn make_dir(path: &Path) -> io::Result<()> {
+/// Creates a directory that only its owner can read, unless it exists.
+pub fn make_dir(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         result => result,

@@ -1,25 +1,17 @@
-//! Saves the sites in a backup, and restores them into another collective as lost sites, whose nodes wait.
+//! Restores the sites of a backup into another collective as lost sites, whose nodes wait.
 //!
 //! The sites are restored before the nodes, so that no member outside a site ever manages one of its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Done, LostSite, Request, SiteStatus, Status, call};
+use collective_api::{LostSite, call};
 use collective_nodes::attributes::Source;
 use collective_nodes::noderange;
 use collective_nodes::schema::CANDIDATES;
 use collective_types::name::NodeName;
 
-use super::Backup;
-use crate::commands::export::formats::Fleet;
-use crate::context::{Context, Failure};
-use crate::timeouts::MANY_TIMEOUT;
-
-/// Returns the sites that work, as a backup stores them.
-pub(super) fn of_status(status: &Status) -> Vec<LostSite> {
-    let saved = |SiteStatus { name, members, nodes, .. }| LostSite { name, members, nodes };
-    status.sites.iter().cloned().map(saved).collect()
-}
+use super::Selection;
+use crate::Backup;
 
 impl Backup {
     /// Returns the sites that another collective needs for the nodes of this backup.
@@ -44,10 +36,10 @@ impl Backup {
     }
 
     /// Returns the sites that the restore of some nodes needs, or that of all.
-    pub(super) fn sites_for(&self, fleet: &Fleet, noderange: Option<&str>) -> Vec<LostSite> {
+    pub(super) fn sites_for(&self, selection: &Selection) -> Vec<LostSite> {
         let mut sites = self.sites();
-        if noderange.is_some() {
-            let restored: BTreeSet<_> = fleet.nodes.iter().map(|node| &node.name).collect();
+        if selection.is_partial {
+            let restored: BTreeSet<_> = selection.nodes.iter().map(|node| &node.name).collect();
             sites.retain(|site| names_of(site).iter().any(|name| restored.contains(name)));
         }
         sites
@@ -55,29 +47,13 @@ impl Backup {
 }
 
 /// Returns the request that restores sites as lost ones.
-pub fn restore_sites(sites: &[LostSite], dry_run: bool) -> Request {
+pub fn restore_sites(sites: &[LostSite], dry_run: bool) -> call::RestoreSettings {
     let mut settings = BTreeMap::new();
     for site in sites {
         let json = serde_json::to_string(site).unwrap_or_default(); // A site consists of text.
         settings.insert(format!("{}{}", LostSite::SETTING_PREFIX, site.name), json);
     }
-    Request::RestoreSettings(call::RestoreSettings { settings, dry_run })
-}
-
-/// Restores the sites that the import of the nodes needs, unless that would be refused.
-pub(super) fn restore(
-    cx: &mut Context<'_, '_>,
-    sites: &[LostSite],
-    preview_of_nodes: impl FnOnce(&mut Context<'_, '_>) -> Result<(), Failure>,
-    dry_run: bool,
-) -> Result<Option<Done>, Failure> {
-    if sites.is_empty() {
-        return Ok(None);
-    }
-    if !dry_run {
-        preview_of_nodes(cx)?;
-    }
-    Ok(Some(Done::try_from(cx.request(&restore_sites(sites, dry_run), MANY_TIMEOUT)?)?))
+    call::RestoreSettings { settings, dry_run }
 }
 
 fn names_of(site: &LostSite) -> Vec<String> {
