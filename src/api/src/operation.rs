@@ -4,8 +4,8 @@
 //! module parses them, and other code decides by the result. It is not part of the library's public API.
 
 mod class;
+mod execution;
 pub mod output;
-pub mod sensors;
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use collective_nodes::schema;
 pub use collective_types::power::PowerCommand;
 
 pub use self::class::ActionClass;
+pub use self::execution::{Circumstances, Execution};
 use crate::{
     BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, DISK_SUFFIX, FIRMWARE_INSTALL_ACTION, JobAction, JobSpec, OsProfile,
     ProfileKind, REBOOT, Right, SYNC_ACTION, WIPE_SUFFIX,
@@ -185,12 +186,6 @@ impl Operation {
     /// Returns whether only a job may carry it out: it has several steps, or the node needs a job's protection.
     pub const fn requires_job(self) -> bool {
         self.reboot().is_some() || matches!(self, Self::UpdateFirmware { .. } | Self::Deploy(_))
-    }
-
-    /// Returns whether it runs as a job if one can be stored. If a manager fails between off and on, only a job powers
-    /// the node on again.
-    pub const fn prefers_job(self) -> bool {
-        matches!(self, Self::Power(PowerCommand::Cycle))
     }
 
     /// Returns whether it makes a node boot whatever is armed for it.

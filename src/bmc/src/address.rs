@@ -3,14 +3,14 @@
 
 use collective_types::url::{UrlParts, split_port};
 
-use super::{CommandError, Method};
+use super::{CommandError, Protocol};
 
 /// The parts of a BMC address.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Address<'a> {
     pub(super) host: &'a str,
     pub(super) port: Option<u16>,
-    pub(super) method: Option<Method>,
+    pub(super) method: Option<Protocol>,
     /// The id of the machine, if the address names one.
     pub(super) system: Option<&'a str>,
 }
@@ -36,8 +36,8 @@ impl<'a> Address<'a> {
         let scheme = scheme.to_ascii_lowercase();
         let has = |word: &str| scheme.split(['-', '+']).any(|part| part == word);
         let method = match () {
-            () if has("ipmi") => Method::Ipmi,
-            () if ["redfish", "virtualmedia", "https", "http", "ilo5"].into_iter().any(has) => Method::Redfish,
+            () if has("ipmi") => Protocol::Ipmi,
+            () if ["redfish", "virtualmedia", "https", "http", "ilo5"].into_iter().any(has) => Protocol::Redfish,
             () => return wrong("must begin with https://, redfish:// or ipmi://"),
         };
         // The password is never sent without TLS, so port 80 of an HTTP URL is ignored.

@@ -4,12 +4,13 @@ mod changes;
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use collective_types::bmc::output::{BiosSetting, NOT_READ};
+use serde_json::Value;
 
 pub(crate) use self::changes::drift;
 use self::changes::{Review, apply, compare, verify};
 use crate::desired::{Desired, attribute_key, find_name, plain};
-use crate::model::Line;
+use crate::model::{self, Line};
 use crate::redfish::bios::{Bios, Registry, is_same, text_of};
 use crate::redfish::{Machine, Open};
 use crate::task::listed;
@@ -75,11 +76,17 @@ fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<A
     for (typed, value) in &desired.0 {
         if selection.is_empty() && setting(&bios, typed).is_none() {
             let text = format!("{typed}: no such setting (desired: {value})");
-            found.push(Line::Item { text, value: json!({ "setting": typed, "desired": value, "drifts": true }) });
+            let missing = BiosSetting {
+                setting: typed.clone(),
+                desired: Some(value.clone()),
+                drifts: true,
+                ..BiosSetting::default()
+            };
+            found.push(Line::Item { text, value: model::Value::Bios(missing) });
         }
     }
     found.extend(names.iter().map(|name| line(&bios, name, wanted.get(name).copied())));
-    found.extend(unmatched.iter().map(|word| Line::Unread(format!("not read: no BIOS setting matches {word}"))));
+    found.extend(unmatched.iter().map(|word| Line::Unread(format!("{NOT_READ}no BIOS setting matches {word}"))));
     Ok(listed(&found, unmatched.is_empty(), access))
 }
 
@@ -115,12 +122,16 @@ fn line(bios: &Bios, name: &str, desired: Option<&str>) -> Line {
         Some(desired) => text += &format!(" (desired: {desired})"),
         None => {}
     }
-    let value = json!({
-        "setting": name, "current": text_of(current), "pending": pending, "desired": desired,
-        "drifts": desired.is_some_and(|desired| !is_same(current, desired)),
-        "identifies_machine": identifies_machine(name, current),
-    });
-    Line::Item { text, value }
+
+    let setting = BiosSetting {
+        setting: name.to_owned(),
+        current: Some(text_of(current)),
+        pending,
+        desired: desired.map(str::to_owned),
+        drifts: desired.is_some_and(|desired| !is_same(current, desired)),
+        identifies_machine: identifies_machine(name, current),
+    };
+    Line::Item { text, value: model::Value::Bios(setting) }
 }
 
 /// Returns `NAME=VALUE` for the settings that other machines may share.

@@ -1,16 +1,16 @@
 //! `bmc console`: chooses between IPMI Serial over LAN and SSH, and says what to enable if neither works.
 
 use crate::redfish::serial::{self, Offer};
-use crate::{Access, CommandError, IPMI_PORT, Method, ipmi, ssh};
+use crate::{Access, CommandError, IPMI_PORT, Protocol, ipmi, ssh};
 
 /// Connects standard input and output to the serial console.
 pub(crate) fn relay(access: &Access) -> Result<(), CommandError> {
     match (access.console.as_deref(), access.method) {
-        (None | Some("ipmi"), Method::Ipmi) => over_ipmi(access, access.port),
-        (Some("ipmi"), Method::Redfish) => over_ipmi(access, IPMI_PORT),
-        (Some("ssh"), Method::Redfish) => over_ssh(access, serial::offer(access)?, ""),
-        (None, Method::Redfish) => over_either(access),
-        (Some("ssh"), Method::Ipmi) => Err(CommandError::Refused(
+        (None | Some("ipmi"), Protocol::Ipmi) => over_ipmi(access, access.port),
+        (Some("ipmi"), Protocol::Redfish) => over_ipmi(access, IPMI_PORT),
+        (Some("ssh"), Protocol::Redfish) => over_ssh(access, serial::offer(access)?, ""),
+        (None, Protocol::Redfish) => over_either(access),
+        (Some("ssh"), Protocol::Ipmi) => Err(CommandError::Refused(
             "a console over SSH needs Redfish: set hardwaremanagement.method=redfish".to_owned(),
         )),
         (Some(_), _) => {

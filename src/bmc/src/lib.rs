@@ -53,6 +53,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::Address;
+use collective_types::bmc::output::{Protocol, TYPED};
 pub use error::CommandError;
 use interface::Controller;
 use interrupt::Interrupt;
@@ -80,13 +81,6 @@ The BMC is selected by BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_M
 const IPMI_PORT: u16 = 623;
 /// How long `ping` waits for an answer. It does not log in.
 const PING_WITHIN: Duration = Duration::from_secs(2);
-
-/// The protocol that a BMC speaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Method {
-    Ipmi,
-    Redfish,
-}
 
 /// How long to wait for a BMC and its machine.
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +112,7 @@ const TIMEOUTS: Timeouts = Timeouts {
 /// The address and credentials of a BMC. It does not implement `Debug`, because it contains the password.
 #[derive(Clone)]
 struct Access {
-    method: Method,
+    method: Protocol,
     host: String,
     port: u16,
     user: String,
@@ -161,8 +155,8 @@ impl Access {
         let text = |name: &str| variable(name).filter(|value| !value.is_empty());
         let method = match text("BMC_METHOD").map(|method| method.to_ascii_lowercase()).as_deref() {
             None => None,
-            Some("ipmi") => Some(Method::Ipmi),
-            Some("redfish") => Some(Method::Redfish),
+            Some("ipmi") => Some(Protocol::Ipmi),
+            Some("redfish") => Some(Protocol::Redfish),
             Some(other) => {
                 let cause = format!("unknown BMC_METHOD={other}; set hardwaremanagement.method to ipmi or redfish");
                 return Err(CommandError::Usage(cause));
@@ -170,10 +164,10 @@ impl Access {
         };
         let host = text("BMC_HOST").ok_or_else(|| usage("BMC_HOST is not set"))?;
         let address = Address::parse(&host)?;
-        let method = method.or(address.method).unwrap_or(Method::Ipmi);
+        let method = method.or(address.method).unwrap_or(Protocol::Ipmi);
         // The port of a URL is that of its own protocol.
         let own_port = if address.method.is_none_or(|own| own == method) { address.port } else { None };
-        let usual_port = if method == Method::Ipmi { IPMI_PORT } else { 443 };
+        let usual_port = if method == Protocol::Ipmi { IPMI_PORT } else { 443 };
         // In Confluent the same attribute names the BMC's network socket, such as `dedicated`.
         let port = text("BMC_PORT").filter(|port| !port.starts_with(char::is_alphabetic));
         let port =
@@ -194,7 +188,7 @@ impl Access {
             login_notice: text("BMC_LOGIN_NOTICE"),
             wait_notice: text("BMC_WAIT_NOTICE"),
             on_notice: text("BMC_ON_NOTICE"),
-            prints_values: text("BMC_OUTPUT").as_deref() == Some("typed"),
+            prints_values: text("BMC_OUTPUT").as_deref() == Some(TYPED),
             prints_assignments: text("BMC_OUTPUT").as_deref() == Some("assignments"),
             desired: text("BMC_DESIRED"),
             image: text("BMC_IMAGE").map(PathBuf::from),
@@ -270,20 +264,20 @@ fn run_with(
 fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
     if words == ["certificate"] {
         return match access.method {
-            Method::Redfish => redfish::certificate(access),
-            Method::Ipmi => Err(CommandError::Refused("IPMI has no certificates".to_owned())),
+            Protocol::Redfish => redfish::certificate(access),
+            Protocol::Ipmi => Err(CommandError::Refused("IPMI has no certificates".to_owned())),
         };
     }
     if words == ["record"] {
         return match access.method {
-            Method::Redfish => redfish::record::record(access),
-            Method::Ipmi => Err(CommandError::Refused("only Redfish can be recorded".to_owned())),
+            Protocol::Redfish => redfish::record::record(access),
+            Protocol::Ipmi => Err(CommandError::Refused("only Redfish can be recorded".to_owned())),
         };
     }
     if words == ["ping"] {
         match access.method {
-            Method::Redfish => redfish::ping(access, PING_WITHIN)?,
-            Method::Ipmi => ipmi::ping(access, PING_WITHIN)?,
+            Protocol::Redfish => redfish::ping(access, PING_WITHIN)?,
+            Protocol::Ipmi => ipmi::ping(access, PING_WITHIN)?,
         }
         return Ok(("the BMC answers\n".to_owned(), 0));
     }
@@ -296,8 +290,8 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
     }
     if words == ["bootprogress"] {
         return match access.method {
-            Method::Redfish => log_in(access, next.as_ref(), redfish::boot_progress),
-            Method::Ipmi => Err(CommandError::Refused("IPMI does not report the boot progress".to_owned())),
+            Protocol::Redfish => log_in(access, next.as_ref(), redfish::boot_progress),
+            Protocol::Ipmi => Err(CommandError::Refused("IPMI does not report the boot progress".to_owned())),
         };
     }
     let redfish = || open_redfish(access, next.as_ref());
@@ -330,7 +324,7 @@ fn as_verdict(result: Result<Answer, CommandError>) -> Result<Answer, CommandErr
 
 /// Logs in for a task that IPMI has no commands for.
 fn open_redfish<'a>(access: &'a Access, next: Option<&'a Access>) -> Result<redfish::Machine<'a>, CommandError> {
-    if access.method == Method::Ipmi {
+    if access.method == Protocol::Ipmi {
         let cause = "BIOS settings and firmware updates need Redfish, but this BMC is set to IPMI; if it has Redfish: \
                      collective attrib NODE hardwaremanagement.method=redfish";
         return Err(CommandError::Refused(cause.to_owned()));
@@ -354,8 +348,8 @@ fn log_in<'a, T>(
 
 fn open(access: &Access) -> Result<Box<dyn Controller + '_>, CommandError> {
     Ok(match access.method {
-        Method::Redfish => Box::new(redfish::Machine::open(access)?),
-        Method::Ipmi => Box::new(ipmi::Session::open(access, access.port)?),
+        Protocol::Redfish => Box::new(redfish::Machine::open(access)?),
+        Protocol::Ipmi => Box::new(ipmi::Session::open(access, access.port)?),
     })
 }
 

@@ -11,10 +11,11 @@ mod tests;
 
 use std::fmt;
 
+use collective_types::bmc::output::NOT_READ;
 pub(super) use events::{Event, Log, When};
-pub(super) use firmware::{DOWNLOADED, Firmware, FirmwareReport, Role, named};
+pub(super) use firmware::{Firmware, FirmwareReport, Role, named};
 pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
-pub(super) use line::Line;
+pub(super) use line::{Line, Value};
 pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};
 
 /// The severity of a state or an event. The number is the exit code of `health`.
@@ -75,7 +76,7 @@ pub(super) fn not_read(unread: &[Unread]) -> Option<String> {
     let named: Vec<_> = unread.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let more = unread.len() - named.len();
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-    (!named.is_empty()).then(|| format!("not read: {}{more}", named.join(", ")))
+    (!named.is_empty()).then(|| format!("{NOT_READ}{}{more}", named.join(", ")))
 }
 
 /// Returns a text on one line, with single spaces between its words.

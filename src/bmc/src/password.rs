@@ -16,7 +16,7 @@ use std::io::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::{Access, Answer, CommandError, Method, ipmi, redfish, usage};
+use crate::{Access, Answer, CommandError, Protocol, ipmi, redfish, usage};
 
 /// The length of a new password, unless the BMC's limits exclude it. Every IPMI implementation can store it.
 const LENGTH: usize = 16;
@@ -164,7 +164,9 @@ fn accepted_form<'p>(access: &Access, password: &'p str) -> Result<Option<&'p st
         return Ok(Some(password));
     }
     match password.get(..LENGTH) {
-        Some(short) if access.method == Method::Ipmi && short != password && accepts(access, short)? => Ok(Some(short)),
+        Some(short) if access.method == Protocol::Ipmi && short != password && accepts(access, short)? => {
+            Ok(Some(short))
+        }
         _ => Ok(None),
     }
 }
@@ -176,8 +178,8 @@ fn still_pending(error: CommandError) -> CommandError {
 /// Logs in, and returns the BMC's limits.
 fn log_in(access: &Access) -> Result<LengthLimits, CommandError> {
     match access.method {
-        Method::Redfish => redfish::accounts::log_in(access),
-        Method::Ipmi => ipmi::Session::open(access, access.port).map(|_| LengthLimits::default()),
+        Protocol::Redfish => redfish::accounts::log_in(access),
+        Protocol::Ipmi => ipmi::Session::open(access, access.port).map(|_| LengthLimits::default()),
     }
 }
 
@@ -190,12 +192,12 @@ fn accepts(access: &Access, password: &str) -> Result<bool, CommandError> {
 
 fn set(access: &Access, user: &str, password: &str) -> Result<(), CommandError> {
     match access.method {
-        Method::Redfish => {
+        Protocol::Redfish => {
             // As the next password, it is masked in the BMC's error messages.
             let access = Access { next_password: Some(password.to_owned()), ..access.clone() };
             redfish::accounts::set_password(&access, user, password)
         }
-        Method::Ipmi => ipmi::users::set_password(access, user, password),
+        Protocol::Ipmi => ipmi::users::set_password(access, user, password),
     }
 }
 

@@ -6,6 +6,8 @@
 use std::thread::sleep;
 use std::time::Instant;
 
+use collective_types::bmc::output::PowerOutcome;
+
 use super::interface::{Controller, Power, PowerState};
 use super::{CommandError, Timeouts};
 
@@ -52,29 +54,31 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Returns `off` or `on`. A node in transition may have power, so it counts as on.
-    pub(super) fn status(&mut self) -> Result<&'static str, CommandError> {
-        Ok(if self.controller.power_state()? == PowerState::Off { "off" } else { "on" })
+    pub(super) fn status(&mut self) -> Result<PowerOutcome, CommandError> {
+        Ok(if self.controller.power_state()? == PowerState::Off { PowerOutcome::Off } else { PowerOutcome::On })
     }
 
-    /// Carries out a command, and returns the word for its result.
-    pub(super) fn switch(&mut self, power: Power, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
+    /// Carries out a command, and returns its outcome.
+    pub(super) fn switch(&mut self, power: Power, reopen: Reopen<'_>) -> Result<PowerOutcome, CommandError> {
         let state = self.poll()?;
         self.was_on = state == PowerState::On;
         match (power, state) {
-            (Power::Off, PowerState::Off) if !self.controller.reports_transitions() => self.keep_off().map(|()| "off"),
-            (Power::Off, _) => self.reach_despite(is_busy, power, state).map(|()| "off"),
-            (Power::ShutDown, _) => self.reach_despite(|_| false, power, state).map(|()| "off"),
+            (Power::Off, PowerState::Off) if !self.controller.reports_transitions() => {
+                self.keep_off().map(|()| PowerOutcome::Off)
+            }
+            (Power::Off, _) => self.reach_despite(is_busy, power, state).map(|()| PowerOutcome::Off),
+            (Power::ShutDown, _) => self.reach_despite(|_| false, power, state).map(|()| PowerOutcome::Off),
             (Power::On, _) => self.power_on(state),
             (Power::Reset | Power::Diagnose, PowerState::Off) => {
                 Err(CommandError::Refused("the node is powered off; power it on instead".to_owned()))
             }
             (Power::Reset, _) => self.reset(state, reopen),
-            (Power::Diagnose, _) => self.controller.switch(power).map(|()| "on->diag"),
+            (Power::Diagnose, _) => self.controller.switch(power).map(|()| PowerOutcome::Interrupted),
         }
     }
 
     /// Resets a node, or powers it on if it is off.
-    pub(super) fn boot(&mut self, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
+    pub(super) fn boot(&mut self, reopen: Reopen<'_>) -> Result<PowerOutcome, CommandError> {
         match self.poll()? {
             PowerState::Off => self.power_on(PowerState::Off),
             state => self.reset(state, reopen),
@@ -82,10 +86,10 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Powers a node off unless it is, and then on.
-    pub(super) fn cycle(&mut self, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
+    pub(super) fn cycle(&mut self, reopen: Reopen<'_>) -> Result<PowerOutcome, CommandError> {
         match self.poll()? {
             PowerState::Off => self.power_on(PowerState::Off),
-            state => self.off_and_on(state, reopen).map(|()| "on->cycle"),
+            state => self.off_and_on(state, reopen).map(|()| PowerOutcome::Cycled),
         }
     }
 
@@ -95,9 +99,9 @@ impl<'a> PowerControl<'a> {
         Ok(state)
     }
 
-    fn power_on(&mut self, state: PowerState) -> Result<&'static str, CommandError> {
+    fn power_on(&mut self, state: PowerState) -> Result<PowerOutcome, CommandError> {
         match self.reach_despite(is_busy, Power::On, state) {
-            Ok(()) => Ok("on"),
+            Ok(()) => Ok(PowerOutcome::On),
             Err(error) if self.is_left_off(&error) => Err(error.within(LEFT_OFF)),
             Err(error) => Err(error),
         }
@@ -108,14 +112,14 @@ impl<'a> PowerControl<'a> {
         self.was_seen_off && !matches!(error, CommandError::Unanswered(_))
     }
 
-    fn reset(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
+    fn reset(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<PowerOutcome, CommandError> {
         // After a reset during a transition, the node might end up off.
         if state == PowerState::On && self.controller.can_reset()? {
             self.controller.switch(Power::Reset)?;
         } else {
             self.off_and_on(state, reopen)?;
         }
-        Ok("on->reset")
+        Ok(PowerOutcome::Reset)
     }
 
     fn off_and_on(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<(), CommandError> {
@@ -276,7 +280,7 @@ mod tests {
             let timeouts = Timeouts { pause: Duration::ZERO, machine: Duration::from_secs(2), ..crate::TIMEOUTS };
             let mut control = PowerControl::new(self, timeouts, &|| {});
             let reopen: Reopen<'_> = &|| Err(CommandError::silent());
-            match operation {
+            let outcome = match operation {
                 "status" => control.status(),
                 "boot" => control.boot(reopen),
                 "cycle" => control.cycle(reopen),
@@ -284,7 +288,8 @@ mod tests {
                 "off" => control.switch(Power::Off, reopen),
                 "shutdown" => control.switch(Power::ShutDown, reopen),
                 other => panic!("no operation {other}"),
-            }
+            };
+            outcome.map(PowerOutcome::word)
         }
     }
 

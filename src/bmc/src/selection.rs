@@ -1,5 +1,7 @@
 //! Filters sensors and inventory fields by the names given on the command line.
 
+use collective_types::bmc::output::NOT_READ;
+
 use super::CommandError;
 use super::model::{Inventory, Line, Part, Quantity, SensorReport, not_read};
 
@@ -63,7 +65,7 @@ impl Selection {
         let mut lines: Vec<_> = chosen.map(Part::item).collect();
         let unknown = self.0.iter().filter(|name| kind(name).is_none() && !parts.iter().any(|part| means(name, part)));
         let unknown: Vec<_> =
-            unknown.map(|name| format!("not read: no sensor that was read is called {name}")).collect();
+            unknown.map(|name| format!("{NOT_READ}no sensor that was read is called {name}")).collect();
         let is_complete = unknown.is_empty();
         lines.extend(unknown.into_iter().chain(not_read(&report.unread)).map(Line::Unread));
         if lines.is_empty() {
@@ -85,7 +87,7 @@ impl Selection {
         let may_lack =
             !missing.is_empty() || self.0.iter().any(|name| ["mac", "processors", "accelerators"].contains(&&**name));
         let gaps = if may_lack { not_read(&inventory.unread) } else { None };
-        let missing = (!missing.is_empty()).then(|| format!("not read: the BMC gives no {}", missing.join(", ")));
+        let missing = (!missing.is_empty()).then(|| format!("{NOT_READ}the BMC gives no {}", missing.join(", ")));
         chosen.map(|(_, line)| line.clone()).chain(missing.into_iter().chain(gaps).map(Line::Unread)).collect()
     }
 }

@@ -5,7 +5,7 @@ use collective_types::power::PowerCommand;
 
 use super::desired::Desired;
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power, PowerState};
-use super::model::{Line, SensorReport};
+use super::model::{Line, SensorReport, Value};
 use super::power::{PowerControl, Reopen};
 use super::selection::Selection;
 use super::{Access, Answer, CommandError, lines, usage};
@@ -140,16 +140,16 @@ impl Task {
         let on_wait = || access.report_waiting();
         let mut control = PowerControl::new(&mut *controller, access.timeouts, &on_wait);
         match self {
-            Self::Status => done(control.status()?),
+            Self::Status => done(control.status()?.word()),
             Self::Switch(power) => {
-                let word = control.switch(power, reopen)?;
+                let outcome = control.switch(power, reopen)?;
                 if power == Power::On && control.was_on() {
                     access.report_already_on();
                 }
-                done(word)
+                done(outcome.word())
             }
-            Self::Boot => done(control.boot(reopen)?),
-            Self::Cycle => done(control.cycle(reopen)?),
+            Self::Boot => done(control.boot(reopen)?.word()),
+            Self::Cycle => done(control.cycle(reopen)?.word()),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
             Self::SetDevice(boot) => {
                 let is_doubtful = boot.mode != Mode::AsShown && !controller.has_modes()?;
@@ -209,9 +209,12 @@ fn with_protocol(lines: Vec<Line>, access: &Access) -> Vec<Line> {
 /// Returns the verdict of `health`, followed by its typed value on request.
 fn health(report: &SensorReport, access: &Access) -> Answer {
     let (text, code) = report.health();
-    let verdict = Line::Item { text: text.trim_end_matches('\n').to_owned(), value: report.health_value() };
+    let verdict = Line::Item {
+        text: text.trim_end_matches('\n').to_owned(),
+        value: Value::Health(report.health_details(access.method)),
+    };
     let mut output = String::new();
-    verdict.read_with(access.method).print(&mut output, access.prints_values);
+    verdict.print(&mut output, access.prints_values);
     (output, code)
 }
 

@@ -1,48 +1,17 @@
 //! Adds typed values to the JSON results of `sensors`, `inventory` and `firmware`.
 
-pub(crate) mod bios;
-pub(crate) mod firmware;
-pub(crate) mod inventory;
+mod inventory;
 
 use std::borrow::Cow;
 
 use collective_api::ActionResult;
-pub(crate) use collective_api::operation::output::{Entry, NOT_READ, Protocol, TYPED, entries};
-use collective_api::operation::output::{VALUE_MARK, number, split_mark};
-pub(crate) use collective_api::operation::sensors;
+use collective_api::operation::output::{
+    BIOS_SETTINGS_ACTION, Entry, FIRMWARE_VERSIONS_ACTION, INVENTORY_ACTION, SENSORS_ACTION, entries, remove_values,
+};
+use collective_types::bmc::output::{BiosSetting, FirmwareImage, Sensor};
 use serde::Serialize;
 
-use self::firmware::Firmware;
 use self::inventory::Inventory;
-use self::sensors::Sensor;
-
-/// Keeps those lines of the standard output for which `keep` is true, and all of standard error.
-pub(crate) fn keep_lines(result: &mut ActionResult, mut keep: impl FnMut(&str) -> bool) {
-    let (lines, stderr) = (std::mem::take(&mut result.output), std::mem::take(&mut result.stderr));
-    // An element of a packed result has many lines.
-    let lines =
-        lines.iter().enumerate().flat_map(|(at, lines)| lines.split('\n').map(move |line| (at, line.to_owned())));
-    for (at, line) in lines {
-        if stderr.contains(&at) {
-            result.stderr.push(result.output.len());
-        } else if !keep(&line) {
-            continue;
-        }
-        result.output.push(line);
-    }
-}
-
-/// Removes the lines for which `keep` is false, and their values.
-pub(crate) fn keep_entries(result: &mut ActionResult, keep: impl Fn(Entry<'_>) -> bool) {
-    let mut verdicts = entries(result).map(keep).collect::<Vec<_>>().into_iter();
-    let mut is_kept = false;
-    keep_lines(result, |line| {
-        if !line.starts_with(VALUE_MARK) {
-            is_kept = verdicts.next() == Some(true);
-        }
-        is_kept
-    });
-}
 
 /// The result of an action as `-o json` prints it.
 #[derive(Serialize)]
@@ -66,25 +35,34 @@ struct Report<'a> {
 enum Values<'a> {
     Sensors(Vec<Sensor>),
     Inventory(Box<Inventory<'a>>),
-    Firmware(Vec<Firmware>),
-    Bios(Vec<bios::Setting>),
+    Firmware(Vec<FirmwareImage>),
+    Bios(Vec<BiosSetting>),
 }
 
 impl<'a> TypedResult<'a> {
     /// Separates the values from the output of an action, if it has a known format.
     pub(crate) fn new(action: &str, result: &'a ActionResult) -> Self {
         let values = match action {
-            sensors::ACTION => Values::Sensors(entries(result).filter_map(Sensor::of).collect()),
-            inventory::ACTION => Values::Inventory(Box::new(Inventory::of(result))),
-            bios::ACTION => Values::Bios(entries(result).filter_map(bios::Setting::of).collect()),
-            firmware::ACTION => Values::Firmware(entries(result).filter_map(Firmware::of).collect()),
+            SENSORS_ACTION => Values::Sensors(entries(result).filter_map(printed_sensor).collect()),
+            INVENTORY_ACTION => Values::Inventory(Box::new(Inventory::of(result))),
+            BIOS_SETTINGS_ACTION => Values::Bios(entries(result).filter_map(Entry::bios_setting).collect()),
+            FIRMWARE_VERSIONS_ACTION => Values::Firmware(entries(result).filter_map(printed_image).collect()),
             _ => return Self { result: Cow::Borrowed(result), report: None },
         };
         let not_read = entries(result).filter_map(Entry::unread).collect();
         let mut plain = result.clone();
-        keep_lines(&mut plain, |line| !line.starts_with(VALUE_MARK));
+        remove_values(&mut plain);
         Self { result: Cow::Owned(plain), report: Some(Report { values, not_read }) }
     }
+}
+
+/// Returns a sensor without the fields that only serve tables and Confluent's formats.
+fn printed_sensor(entry: Entry<'_>) -> Option<Sensor> {
+    Some(Sensor { crossed: Vec::new(), protocol: None, cell: String::new(), ..entry.sensor()? })
+}
+
+fn printed_image(entry: Entry<'_>) -> Option<FirmwareImage> {
+    Some(FirmwareImage { protocol: None, ..entry.firmware()? })
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! The contract between the `bmc` program and its callers: exit statuses, and the report that steers a job.
+//! The contract between the `bmc` program and its callers: exit statuses, output, and the report that steers a job.
+
+pub mod output;
 
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::operation::{Artifact, FirmwareArguments, Operation};
+use crate::operation::{Artifact, Execution, FirmwareArguments, Operation};
 use crate::text::{armed_note, stranded_note};
 use crate::*;
 
@@ -138,7 +138,7 @@ fn each_operation_is_classified_by_what_it_does_to_a_node() {
                 ("repeatable", operation.is_repeatable(false)),
                 ("boots", operation.boots()),
                 ("restart", operation.is_restart()),
-                ("prefers-job", operation.prefers_job()),
+                ("prefers-job", operation.execution(Default::default()) == Execution::JobIfPossible),
                 ("requires-job", operation.requires_job()),
             ];
             let found: Vec<_> = properties.iter().filter(|(_, applies)| *applies).map(|(name, _)| *name).collect();

@@ -1,23 +1,9 @@
 //! Describes sensors in Confluent's terms, for its commands and its API.
 
-use serde::Deserialize;
-
-use crate::operation::output::Protocol;
-use crate::operation::sensors::{Sensor, State};
+use collective_types::bmc::output::{Protocol, Sensor, SensorState};
 
 /// Confluent's word for the health of a sensor beyond a non-recoverable threshold.
 pub const FAILED: &str = "failed";
-
-/// The typed value of the action `health`.
-#[derive(Deserialize)]
-pub struct Health {
-    /// The sensors whose state is warning or critical.
-    pub faults: Vec<Sensor>,
-    /// What could not be read.
-    pub gaps: Option<String>,
-    /// The protocol with which the sensors were read.
-    pub protocol: Protocol,
-}
 
 /// Returns the reading. Confluent computes those of IPMI as floating-point numbers, and takes those of Redfish as they
 /// are.
@@ -40,9 +26,9 @@ pub fn unit(sensor: &Sensor) -> &str {
 /// Returns the health of a sensor, unless it is good.
 pub fn severity(sensor: &Sensor) -> Option<&'static str> {
     match sensor.state? {
-        State::Critical if is_beyond_recovery(sensor) => Some(FAILED),
-        State::Critical => Some("critical"),
-        State::Warning => Some("warning"),
+        SensorState::Critical if is_beyond_recovery(sensor) => Some(FAILED),
+        SensorState::Critical => Some("critical"),
+        SensorState::Warning => Some("warning"),
         _ => None,
     }
 }
@@ -57,8 +43,10 @@ pub fn states(sensor: &Sensor) -> Vec<String> {
     let mut states: Vec<_> = sensor.crossed.iter().map(|threshold| format!("{threshold} threshold")).collect();
     states.extend(sensor.detail.iter().flat_map(|detail| detail.split(", ")).map(capitalized));
     match sensor.state {
-        Some(State::Unavailable | State::Off | State::Unused) => states.push("Unavailable".to_owned()),
-        Some(State::Absent) => states.push("Absent".to_owned()),
+        Some(SensorState::Unavailable | SensorState::Off | SensorState::Unused) => {
+            states.push("Unavailable".to_owned());
+        }
+        Some(SensorState::Absent) => states.push("Absent".to_owned()),
         _ => {}
     }
     states

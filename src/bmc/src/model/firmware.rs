@@ -1,13 +1,10 @@
 //! Firmware versions, and the output of `firmware`.
 
-use serde_json::json;
+use collective_types::bmc::output::{FirmwareImage, ImageState, NOT_READ};
 
-use super::{Fact, Line, Unread, not_read, one_line};
+use super::{Fact, Line, Unread, Value, not_read, one_line};
 use crate::desired::{Desired, plain, verdict};
 use crate::{Answer, CommandError, printable};
-
-/// The note of an image that the BMC has received, and installs only if a task says so.
-pub(crate) const DOWNLOADED: &str = "downloaded";
 
 /// The components that have the same name on every vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +42,7 @@ impl Role {
 pub(crate) struct Firmware {
     pub(crate) name: String,
     pub(crate) version: Fact,
-    /// Why it is not the running image, if it is not.
-    pub(crate) note: Option<&'static str>,
+    pub(crate) state: ImageState,
     /// Set for the running and the staged images of the BIOS and the BMC.
     pub(crate) role: Option<Role>,
     /// Whether it is the installed BIOS, but the host has booted another version.
@@ -57,7 +53,7 @@ pub(crate) struct Firmware {
 
 impl Firmware {
     pub(crate) const fn new(name: String, version: Fact) -> Self {
-        Self { name, version, note: None, role: None, awaits_boot: false, is_listed: true }
+        Self { name, version, state: ImageState::Active, role: None, awaits_boot: false, is_listed: true }
     }
 
     fn is_called(&self, words: &[&str]) -> bool {
@@ -67,18 +63,19 @@ impl Firmware {
 
     /// Returns whether it is a copy that may replace a running image. Lenovo and Supermicro say so only in its name.
     pub(crate) fn is_staged(&self) -> bool {
-        matches!(self.note, Some("pending" | DOWNLOADED)) || self.is_called(&["pending", "staging"])
+        matches!(self.state, ImageState::Pending | ImageState::Downloaded) || self.is_called(&["pending", "staging"])
     }
 
     /// Returns whether a restart activates it. Supermicro installs BMC firmware at once, and keeps the staged copy.
     pub(crate) fn is_pending(&self) -> bool {
         let is_leftover = self.role == Some(Role::Bmc) && self.is_called(&["staging"]);
-        self.is_staged() && self.note != Some(DOWNLOADED) && !is_leftover
+        self.is_staged() && self.state != ImageState::Downloaded && !is_leftover
     }
 
     /// Returns whether it is neither staged nor a spare copy.
     pub(crate) fn is_running(&self) -> bool {
-        let is_spare = self.note.is_some() || self.is_called(&["backup", "golden", "redundant", "recovery"]);
+        let is_spare =
+            self.state != ImageState::Active || self.is_called(&["backup", "golden", "redundant", "recovery"]);
         // A BMC may be running from its backup bank.
         !self.is_staged() && (self.role.is_some() || !is_spare)
     }
@@ -91,7 +88,7 @@ impl Firmware {
     pub(crate) fn replaces(&self, old: &Self) -> bool {
         match self.role {
             Some(role) if self.is_running() => old.is_running_as(role),
-            _ => self.name == old.name && self.note == old.note,
+            _ => self.name == old.name && self.state == old.state,
         }
     }
 
@@ -112,9 +109,9 @@ impl Firmware {
     fn line(&self) -> Line {
         let component = printable(&one_line(&self.name));
         let version = printable(&self.version.to_string());
-        let note = self.note.map(|note| format!(" ({note})")).unwrap_or_default();
-        let value = json!({ "component": component, "version": version, "state": self.note.unwrap_or("active") });
-        Line::Item { text: format!("{component}: {version}{note}"), value }
+        let text = format!("{component}: {version}{}", self.state.mark());
+        let image = FirmwareImage { component, version, state: self.state, protocol: None };
+        Line::Item { text, value: Value::Firmware(image) }
     }
 }
 
@@ -156,7 +153,7 @@ impl FirmwareReport {
     /// Returns a line for each image, sorted by name, and one for what could not be read.
     pub(crate) fn lines(&self) -> Vec<Line> {
         if self.images.is_empty() && self.unread.is_empty() {
-            return vec![Line::Unread("not read: the BMC reports no firmware version".to_owned())];
+            return vec![Line::Unread(format!("{NOT_READ}the BMC reports no firmware version"))];
         }
         let mut lines: Vec<_> = self.images.iter().filter(|image| image.is_listed).map(Firmware::line).collect();
         lines.sort_by(|one, other| one.text().cmp(other.text()));

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use collective_types::bmc::output::{InventoryItem, Processors};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
-use serde_json::{Value, json};
 
 use super::line::number;
-use super::{Line, Unread, not_read, one_line, rounded};
+use super::{Line, Unread, Value, not_read, one_line, rounded};
 use crate::printable;
 
 /// Placeholders that factories leave in a field, in lower case and reduced to letters and digits.
@@ -137,18 +137,19 @@ impl Inventory {
     pub(crate) fn facts(&self) -> Vec<(&'static str, Line)> {
         let memory = self.memory_gib.map(|size| rounded(size, 1)).filter(|size| *size > 0.0);
         let facts = [
-            text_fact("manufacturer", self.manufacturer.as_ref()),
-            text_fact("model", self.model.as_ref()),
-            text_fact("part number", self.part_number.as_ref()),
-            text_fact("serial", self.serial.as_ref()),
-            text_fact("uuid", self.uuid),
-            text_fact("bmc", self.bmc.as_ref()),
-            text_fact("bios", self.bios.as_ref()),
-            counted("processors", &self.processors),
-            counted("accelerators", &self.accelerators),
-            memory.map(|size| fact("memory", &format!("{size} GiB"), json!({ "memory_gib": number(size) }))),
+            text_fact("manufacturer", InventoryItem::Manufacturer, self.manufacturer.as_ref()),
+            text_fact("model", InventoryItem::Model, self.model.as_ref()),
+            text_fact("part number", InventoryItem::PartNumber, self.part_number.as_ref()),
+            text_fact("serial", InventoryItem::Serial, self.serial.as_ref()),
+            text_fact("uuid", InventoryItem::Uuid, self.uuid),
+            text_fact("bmc", InventoryItem::Bmc, self.bmc.as_ref()),
+            text_fact("bios", InventoryItem::Bios, self.bios.as_ref()),
+            counted("processors", InventoryItem::Processors, &self.processors),
+            counted("accelerators", InventoryItem::Accelerators, &self.accelerators),
+            memory
+                .and_then(|size| Some(fact("memory", &format!("{size} GiB"), InventoryItem::MemoryGib(number(size)?)))),
         ];
-        let macs = distinct(&self.macs).map(|mac| text_fact("mac", Some(mac)));
+        let macs = distinct(&self.macs).map(|mac| text_fact("mac", InventoryItem::Mac, Some(mac)));
         facts.into_iter().chain(macs).flatten().collect()
     }
 
@@ -159,13 +160,17 @@ impl Inventory {
     }
 }
 
-fn fact(name: &'static str, text: &str, value: Value) -> (&'static str, Line) {
-    (name, Line::Item { text: format!("{name}: {text}"), value })
+fn fact(name: &'static str, text: &str, item: InventoryItem) -> (&'static str, Line) {
+    (name, Line::Item { text: format!("{name}: {text}"), value: Value::Inventory(item) })
 }
 
-fn text_fact(name: &'static str, value: Option<impl ToString>) -> Option<(&'static str, Line)> {
+fn text_fact(
+    name: &'static str,
+    item: fn(String) -> InventoryItem,
+    value: Option<impl ToString>,
+) -> Option<(&'static str, Line)> {
     let text = printable(&value?.to_string());
-    Some(fact(name, &text, json!({ name.replace(' ', "_"): text })))
+    Some(fact(name, &text, item(text.clone())))
 }
 
 /// Removes duplicates, keeping the first occurrence of each value.
@@ -174,14 +179,18 @@ fn distinct<T: PartialEq>(values: &[T]) -> impl Iterator<Item = &T> {
 }
 
 /// Returns a fact such as `2 x Z80, 1 x 6502`, with only the number if the model is not known.
-fn counted(name: &'static str, models: &[Option<Fact>]) -> Option<(&'static str, Line)> {
+fn counted(
+    name: &'static str,
+    item: fn(Vec<Processors>) -> InventoryItem,
+    models: &[Option<Fact>],
+) -> Option<(&'static str, Line)> {
     let mut texts = Vec::new();
     let mut values = Vec::new();
     for model in distinct(models) {
         let count = models.iter().filter(|other| *other == model).count();
         let model = model.as_ref().map(|model| printable(&model.0));
         texts.push(model.as_ref().map_or_else(|| count.to_string(), |model| format!("{count} x {model}")));
-        values.push(json!({ "count": count, "model": model }));
+        values.push(Processors { count, model });
     }
-    (!models.is_empty()).then(|| fact(name, &texts.join(", "), json!({ name: values })))
+    (!models.is_empty()).then(|| fact(name, &texts.join(", "), item(values)))
 }

@@ -5,9 +5,12 @@
 
 use std::fmt::Write as _;
 
-use serde_json::Value;
+use collective_types::bmc::RECORD_SEPARATOR;
+use collective_types::bmc::output::{BiosSetting, FirmwareImage, HealthDetails, InventoryItem, Protocol, Sensor};
+use serde::Serialize;
+use serde_json::{Number, json};
 
-use crate::{Method, printable};
+use crate::printable;
 
 /// One line of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +23,17 @@ pub(crate) enum Line {
     Note(String),
 }
 
+/// The typed value of a line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Value {
+    Sensor(Sensor),
+    Health(HealthDetails),
+    Inventory(InventoryItem),
+    Firmware(FirmwareImage),
+    Bios(BiosSetting),
+}
+
 impl Line {
     pub(crate) fn text(&self) -> &str {
         match self {
@@ -27,10 +41,14 @@ impl Line {
         }
     }
 
-    /// Adds the protocol with which an item was read to its value.
-    pub(crate) fn read_with(mut self, method: Method) -> Self {
-        if let Self::Item { value, .. } = &mut self {
-            value["protocol"] = if method == Method::Ipmi { "ipmi" } else { "redfish" }.into();
+    /// Adds the protocol with which a sensor or a firmware image was read to its value.
+    pub(crate) fn read_with(mut self, method: Protocol) -> Self {
+        if let Self::Item {
+            value: Value::Sensor(Sensor { protocol, .. }) | Value::Firmware(FirmwareImage { protocol, .. }),
+            ..
+        } = &mut self
+        {
+            *protocol = Some(method);
         }
         self
     }
@@ -39,12 +57,12 @@ impl Line {
     pub(crate) fn print(&self, output: &mut String, with_value: bool) {
         let _ = writeln!(output, "{}", printable(self.text()));
         if with_value && let Self::Item { value, .. } = self {
-            let _ = writeln!(output, "\u{1e}{value}");
+            let _ = writeln!(output, "{RECORD_SEPARATOR}{}", json!(value));
         }
     }
 }
 
 /// Returns a number as it is printed, so that 21 does not become 21.0.
-pub(super) fn number(value: f64) -> Value {
-    value.to_string().parse().unwrap_or_default()
+pub(super) fn number(value: f64) -> Option<Number> {
+    value.to_string().parse().ok()
 }

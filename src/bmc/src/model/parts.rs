@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use collective_types::bmc::output::{HealthDetails, Protocol, Sensor, SensorState};
 
 use super::line::number;
-use super::{Fact, Line, Severity, Unread, not_read, one_line, rounded};
+use super::{Fact, Line, Severity, Unread, Value, not_read, one_line, rounded};
 use crate::{Answer, lines, printable};
 
 /// The exit code of `health` if the BMC reports no health.
@@ -159,42 +159,41 @@ impl Part {
 
     /// Returns the line with its typed value.
     pub(crate) fn item(&self) -> Line {
-        Line::Item { text: self.line(), value: self.typed_value() }
+        Line::Item { text: self.line(), value: Value::Sensor(self.to_sensor()) }
     }
 
-    fn typed_value(&self) -> Value {
+    fn to_sensor(&self) -> Sensor {
         let reading = self.value();
         let detail = self.detail();
         let state = match (self.severity(), self.state) {
-            (Some(Severity::Critical), _) => Some("critical"),
-            (Some(Severity::Warning), _) => Some("warning"),
+            (Some(Severity::Critical), _) => Some(SensorState::Critical),
+            (Some(Severity::Warning), _) => Some(SensorState::Warning),
             // A state such as `present` does not imply health.
             _ if detail.is_some() => None,
-            (Some(Severity::Good), _) | (None, State::Rated(_)) => Some("ok"),
-            (None, State::Unrated | State::Unreadable) => Some("unavailable"),
-            (None, State::Absent) => Some("absent"),
-            (None, State::Off) => Some("off"),
-            (None, State::NotInUse) => Some("unused"),
+            (Some(Severity::Good), _) | (None, State::Rated(_)) => Some(SensorState::Ok),
+            (None, State::Unrated | State::Unreadable) => Some(SensorState::Unavailable),
+            (None, State::Absent) => Some(SensorState::Absent),
+            (None, State::Off) => Some(SensorState::Off),
+            (None, State::NotInUse) => Some(SensorState::Unused),
         };
+
         let has_unit = reading.is_some() && !self.unit.trim().is_empty();
         let mark = self.severity().map_or("", Severity::mark);
         let cell = match (reading, self.summary()) {
             (Some(reading), _) => reading.to_string(),
             (None, Some(summary)) => format!("{summary}{mark}"),
-            (None, None) => state.unwrap_or_default().to_owned(),
+            (None, None) => self.severity().map(|severity| severity.to_string()).unwrap_or_default(),
         };
-        let mut value = json!({
-            "name": printable(&self.name),
-            "value": reading.map(number),
-            "unit": has_unit.then(|| printable(&one_line(&self.unit))),
-            "state": state,
-            "detail": detail.as_deref().map(printable),
-            "cell": printable(&cell),
-        });
-        if !self.crossed.is_empty() {
-            value["crossed"] = json!(self.crossed);
+        Sensor {
+            name: printable(&self.name),
+            value: reading.and_then(number),
+            unit: has_unit.then(|| printable(&one_line(&self.unit))),
+            state,
+            detail: detail.as_deref().map(printable),
+            crossed: self.crossed.iter().map(|&threshold| threshold.to_owned()).collect(),
+            protocol: None,
+            cell: printable(&cell),
         }
-        value
     }
 
     /// Returns the words that are shown. Beside a reading, they matter only if the part is unhealthy.
@@ -271,11 +270,11 @@ impl SensorReport {
     }
 
     /// Returns the typed value of the health: the parts with a fault, in the BMC's order, and what could not be read.
-    pub(crate) fn health_value(&self) -> Value {
+    pub(crate) fn health_details(&self, protocol: Protocol) -> HealthDetails {
         let parts = self.shown();
         let faulty = parts.iter().filter(|part| part.severity() > Some(Severity::Good));
-        let faults: Vec<_> = faulty.map(Part::typed_value).collect();
-        json!({ "faults": faults, "gaps": not_read(&self.gaps(&parts)).as_deref().map(printable) })
+        let faults: Vec<_> = faulty.map(Part::to_sensor).collect();
+        HealthDetails { faults, gaps: not_read(&self.gaps(&parts)).as_deref().map(printable), protocol }
     }
 
     /// Returns the resources and those of the `parts` that could not be read.

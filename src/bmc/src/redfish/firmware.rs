@@ -8,11 +8,13 @@ mod roles;
 use std::collections::BTreeSet;
 
 use self::roles::Owner;
+use collective_types::bmc::output::ImageState;
+
 use super::document::{Document, Fields as _, bare, plain};
 use super::family::{self, System};
 use super::tree::Tree;
 use super::{inventory, tasks};
-use crate::model::{DOWNLOADED, Fact, Firmware, Role};
+use crate::model::{Fact, Firmware, Role};
 
 /// A firmware image, with its resource in the firmware inventory if it has one.
 #[derive(PartialEq, Eq)]
@@ -47,7 +49,7 @@ pub(super) fn scheduled(tree: &Tree) -> Vec<Firmware> {
             && task.is_update()
             && let Some(version) = Fact::new("scheduled")
         {
-            found.push(Firmware { note: Some("pending"), ..Firmware::new(task.name().replace(':', ""), version) });
+            found.push(Firmware { state: ImageState::Pending, ..Firmware::new(task.name().replace(':', ""), version) });
         }
     }
     found
@@ -84,14 +86,14 @@ fn read_inventory<'a>(tree: &'a Tree, system: System<'a>) -> (Vec<Image>, Vec<Do
     for &image in &all {
         let Some(version) = image.text("/Version").and_then(Fact::new) else { continue };
         let is_listed = is_installed(image, &all);
-        let note = match image.text("/Status/State") {
-            _ if image.id().starts_with("Available-") => Some(DOWNLOADED),
+        let state = match image.text("/Status/State") {
+            _ if image.id().starts_with("Available-") => ImageState::Downloaded,
             _ if !is_listed => continue,
-            Some("StandbySpare") => Some("backup"),
-            Some("StandbyOffline") => Some("pending"),
-            _ => None,
+            Some("StandbySpare") => ImageState::Backup,
+            Some("StandbyOffline") => ImageState::Pending,
+            _ => ImageState::Active,
         };
-        let firmware = Firmware { note, is_listed, ..Firmware::new(unique_name(image, &installed, system), version) };
+        let firmware = Firmware { state, is_listed, ..Firmware::new(unique_name(image, &installed, system), version) };
         let health = image.text("/Status/Health").map(str::to_owned);
         let is_read_only = image.json["Updateable"] == false;
         found.push((Image { firmware, path: Some(image.path.to_owned()), health, is_read_only }, image));

@@ -2,18 +2,11 @@
 //! another form, such as one of a custom action, stays as it is.
 
 use collective_api::ActionResult;
+use collective_api::operation::output::{Entry, Health, Verdict, entries};
 use collective_api::text::confluent_sensors::{
-    FAILED, Health, capitalized, is_beyond_recovery, reading, severity, states, unit,
+    FAILED, capitalized, is_beyond_recovery, reading, severity, states, unit,
 };
-
-use crate::hardware_output::firmware::Firmware;
-use crate::hardware_output::sensors::Sensor;
-use crate::hardware_output::{Entry, Protocol, entries};
-
-/// What the action `power` prints after it has reset a node.
-const WAS_RESET: &str = "on->reset";
-/// The verdicts of the action `health` that have a cause.
-const BAD_VERDICTS: [&str; 3] = ["warning", "critical", "unknown"];
+use collective_types::bmc::output::{FirmwareImage, PowerOutcome, Protocol, Sensor};
 
 /// The output format of one of Confluent's commands.
 #[derive(Clone, Debug)]
@@ -57,22 +50,20 @@ impl ConfluentFormat {
     }
 
     fn convert(&self, entry: Entry<'_>, output: &mut Output) {
-        let converted = match (self, entry.line) {
-            (Self::Sensors(_) | Self::Firmware, line) if entry.unread().is_some() => {
-                return output.notes.push(line.to_owned());
+        let converted = match (self, entry.power()) {
+            (Self::Sensors(_) | Self::Firmware, _) if entry.unread().is_some() => {
+                return output.notes.push(entry.line.to_owned());
             }
-            (Self::NewPowerState, WAS_RESET) => Some("reset".to_owned()),
-            (Self::PowerTransition, "on") => Some("off->on".to_owned()),
-            (Self::Deployment(device), "on" | WAS_RESET) => {
+            (Self::NewPowerState, Some(PowerOutcome::Reset)) => Some("reset".to_owned()),
+            (Self::PowerTransition, Some(PowerOutcome::On)) => Some("off->on".to_owned()),
+            (Self::Deployment(device), Some(PowerOutcome::On | PowerOutcome::Reset)) => {
                 output.lines.push((*device).to_owned());
                 return Self::NewPowerState.convert(entry, output);
             }
-            (Self::Sensors(None), _) => Sensor::of(entry).map(|sensor| sensor_line(&sensor)),
-            (Self::Sensors(Some(time)), _) => {
-                Sensor::of(entry).map(|sensor| format!("{} @{time}", sensor_line(&sensor)))
-            }
+            (Self::Sensors(None), _) => entry.sensor().map(|sensor| sensor_line(&sensor)),
+            (Self::Sensors(Some(time)), _) => entry.sensor().map(|sensor| format!("{} @{time}", sensor_line(&sensor))),
             (Self::Health, _) => health_line(entry, &mut output.notes),
-            (Self::Firmware, _) => entry.value().and_then(|image| ipmi_firmware_line(&image)),
+            (Self::Firmware, _) => entry.firmware().and_then(|image| ipmi_firmware_line(&image)),
             _ => None,
         };
         output.lines.push(converted.unwrap_or_else(|| entry.line.to_owned()));
@@ -96,17 +87,16 @@ fn sensor_line(sensor: &Sensor) -> String {
 }
 
 fn health_line(entry: Entry<'_>, notes: &mut Vec<String>) -> Option<String> {
-    let (verdict, cause) = entry.line.split_once([':', ';']).unwrap_or((entry.line, ""));
-    match entry.value::<Health>() {
+    let Health { verdict, cause, details } = entry.health()?;
+    match details {
         // The cause of an unknown health is not a sensor, so it is only in the text.
-        Some(health) if verdict == "ok" || !health.faults.is_empty() => {
-            notes.extend(health.gaps);
-            let verdict = if health.faults.iter().any(is_beyond_recovery) { FAILED } else { verdict };
-            let faults = health.faults.into_iter().map(|sensor| Sensor { protocol: Some(health.protocol), ..sensor });
-            let faults: Vec<_> = faults.map(|sensor| fault(&sensor)).collect();
-            Some(if faults.is_empty() { verdict.to_owned() } else { format!("{verdict} ({})", faults.join(",")) })
+        Some(details) if verdict == Verdict::Ok || !details.faults.is_empty() => {
+            notes.extend(details.gaps);
+            let word = if details.faults.iter().any(is_beyond_recovery) { FAILED } else { verdict.word() };
+            let faults: Vec<_> = details.faults.iter().map(fault).collect();
+            Some(if faults.is_empty() { word.to_owned() } else { format!("{word} ({})", faults.join(",")) })
         }
-        _ if BAD_VERDICTS.contains(&verdict) && !cause.is_empty() => Some(format!("{verdict} ({})", cause.trim())),
+        _ if verdict != Verdict::Ok && !cause.is_empty() => Some(format!("{} ({cause})", verdict.word())),
         _ => None,
     }
 }
@@ -122,7 +112,7 @@ fn fault(sensor: &Sensor) -> String {
 }
 
 /// Returns the line for the version that IPMI reports. With Redfish, the BMC itself names its components.
-fn ipmi_firmware_line(image: &Firmware) -> Option<String> {
+fn ipmi_firmware_line(image: &FirmwareImage) -> Option<String> {
     let is_bmc = image.protocol == Some(Protocol::Ipmi) && image.component == "BMC";
     is_bmc.then(|| format!("BMC Version: {}", image.version))
 }

@@ -17,7 +17,9 @@ mod shell;
 mod store;
 
 use clap::Args;
+use collective_api::operation::output::entries;
 use collective_api::{ActionResult, ErrorCode, Ran};
+use collective_types::bmc::output::TYPED;
 use collective_types::power::PowerCommand;
 
 pub(crate) use self::alive::{AliveArgs, alive};
@@ -35,7 +37,6 @@ pub(crate) use self::store::{Identities, read_macs, store_identities};
 use super::run::{ActionCall, Run, RunOptions};
 use crate::aliases::formats::ConfluentFormat;
 use crate::context::{Context, Failure};
-use crate::hardware_output::{NOT_READ, TYPED, entries, keep_lines};
 use crate::options::Format;
 
 /// Which machines, and what to do with them.

@@ -360,9 +360,8 @@ impl Run {
 
     /// Executes a call with the user's pacing options, and returns a result for each node.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
-        if self.needs_job(cx, order, false)
-            && let Some(ran) = self.try_job(cx, order.to_job())?
-        {
+        let execution = self.execution(cx, order, false);
+        if let Some(ran) = self.try_job(cx, execution, order.to_job())? {
             return Ok(ran);
         }
         if !self.run_options.is_paced() {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use collective_api::operation::output::TYPED;
-use collective_api::operation::{POWER_ACTION, sensors::ACTION as SENSORS_ACTION};
+use collective_api::operation::POWER_ACTION;
+use collective_api::operation::output::{Entry, SENSORS_ACTION, power_transition};
 use collective_api::{ActionResult, ErrorCode, NodeName};
 use collective_nodes::noderange::fold;
+use collective_types::bmc::output::{PowerOutcome, TYPED};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -139,10 +140,10 @@ fn messages(operation: &Hardware, result: &ActionResult) -> Result<Vec<Message>,
     let line = result.lines(false).next().unwrap_or_default();
     let content = match *operation {
         Hardware::ReadPower => json!({ "state": { "value": line } }),
-        Hardware::SetPower("boot") if line == "on" => {
+        Hardware::SetPower("boot") if Entry::of_line(line).power() == Some(PowerOutcome::On) => {
             json!({ "state": { "value": "on" }, "oldstate": { "value": "off" } })
         }
-        Hardware::SetPower(command) => match line.split_once("->") {
+        Hardware::SetPower(command) => match power_transition(line) {
             Some((old, new)) if command == "boot" => json!({ "state": { "value": new }, "oldstate": { "value": old } }),
             // An interrupt leaves the power as it was.
             Some((old, _)) if command == "diag" => json!({ "state": { "value": old } }),

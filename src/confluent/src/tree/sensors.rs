@@ -1,9 +1,9 @@
 //! Converts the output of the actions `sensors` and `health` into Confluent's readings.
 
 use collective_api::ActionResult;
-use collective_api::operation::output::{Entry, Protocol, entries};
-use collective_api::operation::sensors::Sensor;
-use collective_api::text::confluent_sensors::{FAILED, Health, is_beyond_recovery, reading, severity, states, unit};
+use collective_api::operation::output::{Entry, Health, Verdict, entries};
+use collective_api::text::confluent_sensors::{FAILED, is_beyond_recovery, reading, severity, states, unit};
+use collective_types::bmc::output::{Protocol, Sensor};
 use serde::Serialize;
 use serde_json::{Number, json};
 
@@ -128,7 +128,7 @@ fn kind_of(sensor: &Sensor) -> (&'static str, usize) {
 
 /// Returns the readings that a path selects from the output of `sensors`.
 pub(super) fn readings(result: &ActionResult, choice: &SensorChoice) -> Result<Vec<Reading>, Error> {
-    let sensors: Vec<_> = entries(result).filter_map(Sensor::of).collect();
+    let sensors: Vec<_> = entries(result).filter_map(Entry::sensor).collect();
     let chosen = match choice {
         SensorChoice::Category(_) => return Ok(sensors.iter().map(Reading::of).collect()),
         SensorChoice::Named(name) => {
@@ -153,7 +153,7 @@ pub(super) fn readings(result: &ActionResult, choice: &SensorChoice) -> Result<V
 
 /// Returns the names under which the sensors in the output of `sensors` appear in paths.
 pub(super) fn resource_names(result: &ActionResult) -> impl Iterator<Item = String> {
-    entries(result).filter_map(Sensor::of).map(|sensor| resource_name(&sensor.name))
+    entries(result).filter_map(Entry::sensor).map(|sensor| resource_name(&sensor.name))
 }
 
 fn resource_name(sensor: &str) -> String {
@@ -211,32 +211,24 @@ fn average_cpu_temperature(sensors: &[Sensor]) -> Reading {
 
 /// Returns the verdict and its causes from the output of `health`; none if the output has no verdict.
 pub(super) fn health(result: &ActionResult) -> Option<Vec<Message>> {
-    let entry = entries(result).next()?;
-    let (word, cause) = entry.line.split_once([':', ';']).unwrap_or((entry.line, ""));
-    let mut verdict = ["ok", "warning", "critical", "unknown"].into_iter().find(|verdict| *verdict == word)?;
+    let Health { verdict, cause, details } = entries(result).next()?.health()?;
+    let faults = details.map(|details| details.faults).unwrap_or_default();
+    let word = if faults.iter().any(is_beyond_recovery) { FAILED } else { verdict.word() };
 
-    let mut causes = Vec::new();
-    if let Some(Health { faults, protocol, .. }) = entry.value() {
-        for sensor in faults {
-            if is_beyond_recovery(&sensor) {
-                verdict = FAILED;
-            }
-            causes.push(Reading::of(&Sensor { protocol: Some(protocol), ..sensor }));
-        }
-    }
+    let mut causes: Vec<_> = faults.iter().map(Reading::of).collect();
     // The cause of an unknown health, and that which a custom action prints, is only a text.
-    if causes.is_empty() && verdict != "ok" && !cause.is_empty() {
+    if causes.is_empty() && verdict != Verdict::Ok && !cause.is_empty() {
         causes.push(Reading {
             name: "BMC".to_owned(),
             value: None,
             units: String::new(),
-            states: vec![cause.trim().to_owned()],
+            states: vec![cause.to_owned()],
             state_ids: Vec::new(),
-            health: verdict,
+            health: word,
             kind: "Other",
         });
     }
-    Some(vec![message(&json!({ "health": { "value": verdict } })), message(&json!({ "sensors": causes }))])
+    Some(vec![message(&json!({ "health": { "value": word } })), message(&json!({ "sensors": causes }))])
 }
 
 #[cfg(test)]

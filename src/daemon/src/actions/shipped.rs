@@ -53,6 +53,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn power_asks_for_the_notice_that_the_core_reads() {
+        let setting = format!("BMC_ON_NOTICE = {:?}", collective_types::bmc::output::ALREADY_ON);
+        assert!(texts().any(|(name, text)| name.starts_with("power") && text.contains(&setting)));
+    }
+
+    #[test]
     fn the_right_look_allows_no_change_and_switch_needs_no_other_right() {
         use collective_api::Right;
 

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::operation::Operation;
+use collective_api::operation::{Circumstances, Execution, Operation};
 use collective_api::{ActionResult, ErrorCode, JobReport, JobSpec, Ran, Refusal, Request, Response, StoredJobs, call};
 use collective_types::name::{MemberName, NodeName};
 use tokio::time::{sleep, timeout_at};
@@ -19,8 +19,8 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Returns whether the request `run` submits a job. Where possible, it stays a direct call if it is a step that must
 /// end with another action, or if its client follows it with `run-so-far`.
-pub(super) const fn runs_as_job(operation: Operation, prefers_direct_call: bool) -> bool {
-    operation.requires_job() || (operation.prefers_job() && !prefers_direct_call)
+pub(super) fn runs_as_job(operation: Operation, is_tied_to_caller: bool) -> bool {
+    operation.execution(Circumstances { is_tied_to_caller, ..Circumstances::default() }) != Execution::Direct
 }
 
 impl EventLoop {
@@ -40,16 +40,15 @@ impl EventLoop {
 }
 
 async fn run(delegate: &Delegate, spec: JobSpec, request: Request) -> Result<Ran, Refusal> {
-    let is_optional = !Operation::from_job(&spec).requires_job();
+    let execution = Operation::from_job(&spec).execution(Circumstances::default());
     let id = match delegate.call(call::SubmitJob { job: Box::new(spec), idempotency_key: None }).await {
         Ok(stored) => only_job(stored)?.id,
-        // Fall back to a direct call, so that a power cycle works whenever other power commands do. That is safe only
-        // if the job was certainly not stored.
-        Err(refusal) if is_optional && !matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut) => {
+        Err(refusal) if execution.falls_back_after(refusal.code) => {
             return Ran::try_from(delegate.pass_to_core(request).await);
         }
         Err(refusal) => return Err(refusal),
     };
+
     let hint = format!("collective jobs show {id}");
     let mut fetched = BTreeMap::new();
     // At the deadline, the stored state of each node takes the place of its result.
@@ -57,6 +56,7 @@ async fn run(delegate: &Delegate, spec: JobSpec, request: Request) -> Result<Ran
     let job = read(delegate, &id, true).await.map_err(|refusal| {
         Refusal::new(ErrorCode::Indeterminate, format!("lost contact with job {id}: {refusal}"), &hint)
     })?;
+
     let mut ran = Ran::default();
     for node in job.nodes {
         let mut result = fetched.remove(&node.node).unwrap_or_else(|| node.into_result(job.state));

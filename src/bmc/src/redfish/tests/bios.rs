@@ -101,7 +101,7 @@ fn one_wrong_value_changes_nothing() {
         assert_eq!(what, format!("nothing was changed: {cause}"));
     }
     assert!(fake.state().got.is_empty());
-    let ipmi = Access { method: crate::Method::Ipmi, ..access(&fake) };
+    let ipmi = Access { method: crate::Protocol::Ipmi, ..access(&fake) };
     assert!(trouble(ask_as(&ipmi, "bios show")).contains("need Redfish"));
 }
 

@@ -1,7 +1,7 @@
 //! Tests of power control on a BMC that is busy or restarts, and of the boot progress.
 
 use super::*;
-use crate::Method;
+use crate::Protocol;
 
 /// Starts a service whose node is on, and which answers the first commands of one kind with an error.
 fn failing(kind: &'static str, code: u16, mut times: usize) -> Fake {
@@ -103,7 +103,7 @@ fn the_boot_progress_needs_one_of_its_properties() {
     fake.state().edit(SYSTEM, "/BootProgress", json!({ "LastState": "OSRunning", "LastStateTime": "03:05" }));
     assert_eq!(ask(&fake, "bootprogress"), success("power=Off state=OSRunning since=03:05 reset=-"));
     // Nothing answers IPMI there, so a login would end with 69.
-    let ipmi = Access { method: Method::Ipmi, ..access(&fake) };
+    let ipmi = Access { method: Protocol::Ipmi, ..access(&fake) };
     assert_eq!(ask_as(&ipmi, "bootprogress").map_err(|error| error.exit_code()), Err(1));
 }
 

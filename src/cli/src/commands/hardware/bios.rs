@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use collective_api::operation::output::{BIOS_SETTINGS_ACTION, entries};
 use collective_api::{
     ActionResult, BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, ErrorCode, REBOOT, Ran, Request, Target, Wait, call,
 };
@@ -15,8 +16,6 @@ use super::{listed, note_unread, run_typed};
 use crate::commands::run::{ActionCall, RUN_TIMEOUT, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
-use crate::hardware_output::bios::{ACTION, Setting};
-use crate::hardware_output::entries;
 use crate::noderanges::expand_machines;
 use crate::options::Format;
 use crate::text::Text;
@@ -99,7 +98,7 @@ fn show(
     all: bool,
 ) -> Result<u8, Failure> {
     let is_folded = matches!(cx.format, Format::Table | Format::Wide) && (options.fold || !cx.is_confluent);
-    let order = ActionCall::new(nodes, ACTION, listed(names));
+    let order = ActionCall::new(nodes, BIOS_SETTINGS_ACTION, listed(names));
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
     if !is_folded {
         let ran = super::run_listing(cx, &mut run, &order)?;
@@ -129,7 +128,7 @@ fn by_setting(results: &[ActionResult], shows_all: bool) -> (String, usize) {
     let mut settings: BTreeMap<String, Comparison<'_>> = BTreeMap::new();
     for result in results {
         for entry in entries(result) {
-            let Some(found) = Setting::of(entry) else { continue };
+            let Some(found) = entry.bios_setting() else { continue };
             let comparison = settings.entry(found.setting).or_default();
             comparison.nodes_by_line.entry(entry.line).or_default().push(result.node.as_str());
             comparison.needs_attention |= found.pending.is_some() || found.drifts;
@@ -230,7 +229,7 @@ fn store_settings(
         return Err(refuse(ErrorCode::Usage, "--store takes the settings of exactly one node", hint));
     }
     let dry_run = std::mem::take(&mut options.dry_run);
-    let order = ActionCall::new(noderange, ACTION, [names.join(","), "assignments".to_owned()]);
+    let order = ActionCall::new(noderange, BIOS_SETTINGS_ACTION, [names.join(","), "assignments".to_owned()]);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
     run.hold_back();
     let ran = run.ask(cx, &order)?;

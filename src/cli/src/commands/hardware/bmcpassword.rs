@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use collective_api::operation::output::owner_of_shared_account;
 use collective_api::{Ran, Target, Wait, call};
 use collective_nodes::noderange;
-use collective_nodes::schema::bmc_password::{ACTION, REQUESTED, SHARED_ACCOUNT};
+use collective_nodes::schema::bmc_password::{ACTION, REQUESTED};
 use collective_types::name::NodeName;
 
 use crate::aliases::formats::ConfluentFormat;
@@ -92,7 +93,7 @@ fn credit_shared_accounts(ran: &mut Ran) {
     let changed = ran.results.iter().filter(|result| result.status == Some(0));
     let changed: BTreeSet<_> = changed.map(|result| result.node.to_string()).collect();
     for result in &mut ran.results {
-        let lead = result.lines(true).find_map(|line| changed.get(line.strip_prefix(SHARED_ACCOUNT)?));
+        let lead = owner_of_shared_account(result).and_then(|owner| changed.get(owner));
         if let Some(lead) = lead {
             result.output = vec![format!("password changed through {lead}")];
             result.stderr.clear();

@@ -3,11 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use collective_api::operation::output::{Entry, entries, keep_entries};
 use collective_api::{ActionResult, ErrorCode};
 use collective_nodes::noderange::fold;
 use collective_types::name::NodeName;
 
-use super::{MachineArgs, NOT_READ, keep_lines};
+use super::MachineArgs;
 use crate::commands::run::{ActionCall, Run, trouble};
 use crate::context::{Context, Failure, refuse};
 use crate::options::duration;
@@ -57,9 +58,7 @@ fn print_and_clear(cx: &mut Context<'_, '_>, run: &mut Run, noderange: &str) -> 
     run.hold_back();
     let nodes = fold(run.nodes(cx, noderange)?.iter().map(NodeName::as_str));
     let mut ran = run.ask_at_once(cx, &ActionCall::new(&nodes, "eventlog", None::<String>))?;
-    let is_whole = |result: &ActionResult| {
-        trouble(result).is_none() && !result.lines(false).any(|line| line.starts_with(NOT_READ))
-    };
+    let is_whole = |result: &ActionResult| trouble(result).is_none() && entries(result).all(is_event);
     let whole = ran.results.iter().filter(|result| is_whole(result));
     let lines = whole.flat_map(|result| result.lines(false).map(|line| format!("{}: {line}", result.node)));
     cx.print_text(&Text::of_lines(lines))?;
@@ -68,22 +67,25 @@ fn print_and_clear(cx: &mut Context<'_, '_>, run: &mut Run, noderange: &str) -> 
     run.finish(cx, &ran)
 }
 
+fn is_event(entry: Entry<'_>) -> bool {
+    entry.unread().is_none()
+}
+
 /// Keeps the latest events. An event without a timestamp is kept if its predecessor is.
 fn keep_latest(result: &mut ActionResult, since: Option<SystemTime>, lines: Option<usize>) {
-    let is_event = |line: &str| !line.starts_with(NOT_READ);
     if let Some(since) = since {
         let mut is_recent = true;
-        keep_lines(result, |line| {
-            let time = humantime::parse_rfc3339_weak(line.split(' ').next().unwrap_or_default());
+        keep_entries(result, |entry| {
+            let time = humantime::parse_rfc3339_weak(entry.line.split(' ').next().unwrap_or_default());
             is_recent = time.map_or(is_recent, |time| time >= since);
-            is_recent || !is_event(line)
+            is_recent || !is_event(entry)
         });
     }
     if let Some(lines) = lines {
-        let mut left = result.lines(false).filter(|line| is_event(line)).count();
-        keep_lines(result, |line| {
-            left -= usize::from(is_event(line));
-            left < lines || !is_event(line)
+        let mut left = entries(result).filter(|entry| is_event(*entry)).count();
+        keep_entries(result, |entry| {
+            left -= usize::from(is_event(entry));
+            left < lines || !is_event(entry)
         });
     }
 }

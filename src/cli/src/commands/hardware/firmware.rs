@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Args;
+use collective_api::operation::output::{Entry, FIRMWARE_VERSIONS_ACTION};
 use collective_api::{ActionResult, ErrorCode, FIRMWARE_COMPARE_ACTION, FIRMWARE_INSTALL_ACTION, REBOOT, call};
 use collective_nodes::schema::address::hardware_address;
 use collective_types::bmc::ExitStatus;
+use collective_types::bmc::output::FirmwareImage;
 
 use super::power::RebootArgs;
 use super::{run_listing, run_typed};
@@ -15,7 +17,6 @@ use crate::commands::os::FirmwareFile;
 use crate::commands::run::{ActionCall, RUN_TIMEOUT, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
-use crate::hardware_output::firmware::{ACTION, Firmware};
 use crate::options::Format;
 use crate::text::Text;
 
@@ -131,7 +132,7 @@ fn show_comparison(cx: &mut Context<'_, '_>, nodes: String, component: String) -
 
 fn list(cx: &mut Context<'_, '_>, options: RunOptions, noderange: &str) -> Result<u8, Failure> {
     let is_folded = options.fold && matches!(cx.format, Format::Table | Format::Wide);
-    let order = ActionCall::new(noderange, ACTION, None::<String>);
+    let order = ActionCall::new(noderange, FIRMWARE_VERSIONS_ACTION, None::<String>);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
     run.set_confluent_format(cx, ConfluentFormat::Firmware);
     let needs_values = cx.is_confluent && !is_folded;
@@ -156,7 +157,7 @@ fn by_component(results: &[ActionResult]) -> String {
 
 /// Removes the MAC address that some BMCs put into the name of a NIC.
 fn without_hwaddr(line: &str) -> String {
-    let Some(Firmware { component, .. }) = Firmware::parse(line) else { return line.to_owned() };
+    let Some(FirmwareImage { component, .. }) = Entry::of_line(line).firmware() else { return line.to_owned() };
     let words: Vec<_> =
         component.split(' ').filter(|word| !word.contains(':') || hardware_address(word).is_none()).collect();
     format!("{}{}", words.join(" ").trim_end_matches([' ', '-']), &line[component.len()..])

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use collective_api::operation::output::{Entry, INVENTORY_ACTION, entries};
 use collective_api::{ActionResult, Ran};
 use serde_json::json;
 
 use super::{HELP, listed, note_unread, run_listing, store};
 use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{Context, Failure};
-use crate::hardware_output::inventory::{ACTION, items};
 use crate::options::Format;
 
 /// The arguments of `collective inventory`.
@@ -40,7 +40,7 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
     if store {
         cx.guard_change(&noderange)?;
     }
-    let order = ActionCall::new(&noderange, ACTION, listed(&facts));
+    let order = ActionCall::new(&noderange, INVENTORY_ACTION, listed(&facts));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if !json && !store {
         let ran = run_listing(cx, &mut run, &order)?;
@@ -65,7 +65,7 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
 /// Returns the inventory items of a node as names and values; nothing if its action failed.
 pub(super) fn facts(result: &ActionResult) -> impl Iterator<Item = (&str, &str)> {
     let has_succeeded = trouble(result).is_none();
-    items(result).filter(move |_| has_succeeded)
+    entries(result).filter_map(Entry::name_and_text).filter(move |_| has_succeeded)
 }
 
 /// Returns the inventory of each node under `System`, with Confluent's names for the items.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::operation::output::power_transition;
 use collective_api::text::armed_note;
 use collective_api::{ErrorCode, REBOOT, Ran, call};
 use collective_types::power::PowerCommand;
@@ -110,7 +111,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     for result in ran.results.iter_mut().filter(|result| trouble(result).is_none()) {
         // `on->reset` already includes the previous state.
         if let (Some(state), [line]) = (states.get(&result.node), &mut result.output[..])
-            && !line.contains("->")
+            && power_transition(line).is_none()
         {
             *line = format!("{state}->{line}");
         }

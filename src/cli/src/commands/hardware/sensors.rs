@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use collective_api::Ran;
+use collective_api::operation::output::{Entry, SENSORS_ACTION, entries, keep_entries};
+use collective_types::bmc::output::Sensor;
 
 use super::{HELP, listed, note_unread, run_listing, run_typed};
 use crate::aliases::formats::{self, ConfluentFormat};
 use crate::commands::export::formats::cell;
 use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
-use crate::hardware_output::sensors::{ACTION, Sensor};
-use crate::hardware_output::{entries, keep_entries};
 use crate::options::Format;
 use crate::text::shown;
 
@@ -60,7 +60,7 @@ impl SensorQuery {
     /// Checks the query. Returns `None` after a dry run.
     pub(crate) fn allow(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<Option<Self>, Failure> {
         let SensorsArgs { run_options, noderange, sensors, csv, skipnumberless } = args;
-        let order = ActionCall::new(&noderange, ACTION, listed(&sensors));
+        let order = ActionCall::new(&noderange, SENSORS_ACTION, listed(&sensors));
         let run = Run::allow(cx, run_options, &order)?;
         Ok(run.map(|run| Self { run, order, csv, skipnumberless, columns: None }))
     }
@@ -76,7 +76,7 @@ impl SensorQuery {
         let mut ran = read(cx, &mut self.run, &self.order)?;
         if self.skipnumberless {
             for result in &mut ran.results {
-                keep_entries(result, |entry| Sensor::of(entry).is_none_or(|sensor| sensor.value.is_some()));
+                keep_entries(result, |entry| entry.sensor().is_none_or(|sensor| sensor.value.is_some()));
             }
         }
         if !self.csv {
@@ -89,7 +89,7 @@ impl SensorQuery {
         note_unread(cx, &ran)?;
         for result in &ran.results {
             // Its cell has only the number.
-            for entry in entries(result).filter(|entry| Sensor::of(*entry).is_some_and(|sensor| sensor.is_faulty())) {
+            for entry in entries(result).filter(|entry| entry.sensor().is_some_and(|sensor| sensor.is_faulty())) {
                 cx.note(&format!("{}: {}", result.node, entry.line))?;
             }
         }
@@ -99,7 +99,7 @@ impl SensorQuery {
     /// Returns the readings as CSV, the first time with a header. A machine that has no such sensor has `N/A`.
     fn table(&mut self, ran: &Ran, time: Option<&str>, is_confluent: bool) -> Vec<u8> {
         let readings = |result| {
-            let sensors = entries(result).filter_map(Sensor::of);
+            let sensors = entries(result).filter_map(Entry::sensor);
             sensors.map(move |sensor| if is_confluent { formats::for_csv(sensor) } else { sensor })
         };
         // Writing into memory cannot fail.

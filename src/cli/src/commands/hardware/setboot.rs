@@ -56,12 +56,13 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
         run.set_confluent_format(cx, ConfluentFormat::NewPowerState);
     }
     // In batches, each node gets its boot device only when its turn has come.
-    if now
-        && run.needs_job(cx, &boot, false)
-        && let Some(ran) = run.try_job(cx, JobSpec { boot: true, ..order.to_job() })?
-    {
-        return run.finish(cx, &ran);
+    if now {
+        let execution = run.execution(cx, &boot, false);
+        if let Some(ran) = run.try_job(cx, execution, JobSpec { boot: true, ..order.to_job() })? {
+            return run.finish(cx, &ran);
+        }
     }
+
     let mut ran = run_with_synonyms(cx, &mut run, &order)?;
     if now {
         let devices: BTreeMap<_, _> = ran.results.iter().map(|result| (result.node.clone(), result.clone())).collect();

@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use collective_api::operation::Operation;
+use collective_api::operation::{Circumstances, Execution, Operation};
 use collective_api::{
     ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, NOT_BEGUN_IN_TIME, Ran,
     Refusal, Response, RunSoFar, StoredJobs, call,
@@ -105,34 +105,29 @@ pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
 }
 
 impl Run {
-    /// Returns whether a call runs as a job: it is a rollout, or it changes nodes in several batches or steps.
-    pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> bool {
-        let operation = Operation::from_call(&order.action, &order.arguments);
-        if self.run_options.rollout.is_set() || operation.requires_job() {
-            return true;
-        }
-        // The steps of an action end with that action.
-        if self.part_of.is_some() {
-            return false;
-        }
-        operation.prefers_job()
-            || ((is_batched || self.run_options.is_paced()) && order.changes(&known_actions(cx)) != Some(false))
+    /// Decides whether a call runs as a job. `is_batched` is whether the command has batches beside the user's.
+    pub(crate) fn execution(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> Execution {
+        let is_batched = is_batched || self.run_options.is_paced();
+        Operation::from_call(&order.action, &order.arguments).execution(Circumstances {
+            is_rollout: self.run_options.rollout.is_set(),
+            changes_in_batches: is_batched && order.changes(&known_actions(cx)) != Some(false),
+            is_tied_to_caller: self.part_of.is_some(),
+        })
     }
 
-    /// Runs an operation as a job. Returns none if no job was stored, and the command can do without one.
-    pub(crate) fn try_job(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<Option<Ran>, Failure> {
-        let is_optional = !(self.run_options.rollout.is_set() || Operation::from_job(&operation).requires_job());
-        let is_batched = self.run_options.is_paced() || operation.at_once.is_some();
+    /// Runs an operation as a job. Returns none if no job was stored, and the nodes are to be called directly.
+    pub(crate) fn try_job(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        execution: Execution,
+        operation: JobSpec,
+    ) -> Result<Option<Ran>, Failure> {
+        if execution == Execution::Direct {
+            return Ok(None);
+        }
         match self.submit(cx, operation) {
             Ok(job) => self.attach(cx, job).map(Some),
-            Err(Failure::Refused(refusal)) if is_optional => {
-                let may_be_stored = matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
-                // A single power cycle must work whenever other power commands do.
-                let goes_on = refusal.code == ErrorCode::VersionMismatch
-                    || !(is_batched || may_be_stored || refusal.code == ErrorCode::ConditionFailed);
-                if !goes_on {
-                    return Err(refusal.into());
-                }
+            Err(Failure::Refused(refusal)) if execution.falls_back_after(refusal.code) => {
                 self.job_refusal = Some(refusal.message);
                 Ok(None)
             }
@@ -161,7 +156,9 @@ impl Run {
                 Err(refusal) => refused.push(ActionResult::not_run(node.clone(), None, refusal.clone())),
             }
         }
-        if nodes.is_empty() || !self.needs_job(cx, order, at_once.is_some()) {
+
+        let execution = if nodes.is_empty() { Execution::Direct } else { self.execution(cx, order, at_once.is_some()) };
+        if execution == Execution::Direct {
             return self.ask_each(cx, &order.action, orders, at_once);
         }
         // Without these nodes, a rollout would seem complete.
@@ -171,8 +168,9 @@ impl Run {
             let message = format!("nothing was done: {node}: {}", refusal.message);
             return Err(Refusal { message, ..refusal.clone() }.into());
         }
+
         operation.nodes = failover::fold(nodes);
-        let Some(mut ran) = self.try_job(cx, operation)? else {
+        let Some(mut ran) = self.try_job(cx, execution, operation)? else {
             return self.ask_each(cx, &order.action, orders, at_once);
         };
         failover::replace(&mut ran, refused);
@@ -323,10 +321,7 @@ fn call_briefly<C: call::Call>(cx: &mut Context<'_, '_>, call: C) -> Result<C::O
     let timeout = cx.timeout.take();
     let answer = cx.call(call, ANSWER_TIMEOUT);
     cx.timeout = timeout;
-    answer.map_err(|failure| match failure {
-        Failure::Refused(refusal) => refusal,
-        Failure::Output(error) => Refusal::new(ErrorCode::Failure, error.to_string(), ""),
-    })
+    Ok(answer?)
 }
 
 /// Returns the present state of a job.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::operation::output::apparent_power_state;
 use collective_api::{ActionResult, ActionSummary, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call};
 use collective_nodes::noderange;
 use collective_types::count::count;
@@ -203,9 +204,8 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
         && let Some(ran) = cx.call_optional(question, POWER_QUERY_TIMEOUT)
     {
         for result in ran.results.iter().filter(|result| trouble(result).is_none()) {
-            let last_word = result.lines(false).next().and_then(|line| line.split_whitespace().last());
-            if let Some(state) = last_word.map(str::to_lowercase).filter(|state| ["on", "off"].contains(&&**state)) {
-                *power.entry(state).or_default() += 1;
+            if let Some(state) = apparent_power_state(result) {
+                *power.entry(state.word().to_owned()).or_default() += 1;
                 unknown.remove(&result.node);
             }
         }

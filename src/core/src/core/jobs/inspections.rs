@@ -1,6 +1,7 @@
 //! Requests and interprets the steps that compare a node's firmware or BIOS settings with the desired state.
 
 use collective_api::operation::Operation;
+use collective_api::operation::output::{comparison, entries};
 use collective_api::{ActionResult, ErrorCode, JobAction};
 use collective_db::Values;
 use collective_nodes::attributes::effective_all;
@@ -11,7 +12,7 @@ use collective_planner::jobs::outcome::Outcome;
 use collective_planner::jobs::record::{Failure, Progress};
 use collective_planner::jobs::rollout::Task;
 use collective_planner::jobs::steps::{Role, Step};
-use collective_types::bmc::{Comparison, RECORD_SEPARATOR};
+use collective_types::bmc::Comparison;
 use collective_types::name::NodeName;
 
 use crate::core::Core;
@@ -51,8 +52,8 @@ impl CoreView<'_> {
 impl Core {
     /// Handles the output of a comparison that has succeeded.
     pub(super) fn on_compared(&mut self, driver: &mut Driver, task: Task, result: &ActionResult) {
-        let text = result.lines(false).filter(|line| !line.starts_with(RECORD_SEPARATOR));
-        let shown = ActionResult { output: text.map(str::to_owned).collect(), stderr: Vec::new(), ..result.clone() };
+        let text = entries(result).map(|entry| entry.line.to_owned());
+        let shown = ActionResult { output: text.collect(), stderr: Vec::new(), ..result.clone() };
         let Some(comparison) = comparison_in(result) else {
             let failure = Failure::new(task.step, ErrorCode::BadData, "the comparison has printed no valid result");
             return self.on_outcome(driver, task, Outcome::Failed(failure), shown);
@@ -67,9 +68,7 @@ impl Core {
 }
 
 fn comparison_in(result: &ActionResult) -> Option<Comparison> {
-    let json = result.lines(false).last()?.strip_prefix(RECORD_SEPARATOR)?;
-    let comparison: Comparison = serde_json::from_str(json).ok()?;
-    (comparison.checkpoint.escape_default().count() <= CHECKPOINT_BYTES_MAX).then_some(comparison)
+    comparison(result).filter(|found| found.checkpoint.escape_default().count() <= CHECKPOINT_BYTES_MAX)
 }
 
 fn hash_bios_values(values: &Values, node: &NodeName) -> String {

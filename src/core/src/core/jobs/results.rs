@@ -1,6 +1,7 @@
 //! Passes the outcomes of tasks to the rollout, and collects the result of each node for an attached client.
 
 use collective_api::operation::Operation;
+use collective_api::operation::output::power_outcome;
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_planner::jobs::convergence::Inspection;
 use collective_planner::jobs::outcome::Outcome;
@@ -8,6 +9,7 @@ use collective_planner::jobs::reads::REMOVED;
 use collective_planner::jobs::record::{Failure, Progress, one_line};
 use collective_planner::jobs::rollout::Task;
 use collective_planner::jobs::steps::{Role, Step};
+use collective_types::bmc::output::PowerOutcome;
 use collective_types::name::NodeName;
 
 use crate::core::Core;
@@ -126,8 +128,10 @@ impl Driver {
                 with_earlier_output(result.clone(), self.results.remove(&task.node))
             }
             // These are the lines of a power cycle in one step.
-            Step::Run(Role::PowerQuery, _) if result.lines(false).eq(["off"]) => line("on"),
-            Step::Run(Role::PowerQuery, _) => line("on->cycle"),
+            Step::Run(Role::PowerQuery, _) if power_outcome(result) == Some(PowerOutcome::Off) => {
+                line(PowerOutcome::On.word())
+            }
+            Step::Run(Role::PowerQuery, _) => line(PowerOutcome::Cycled.word()),
             Step::Run(Role::PowerOn, _) if self.definition.spec.is_reboot() => {
                 with_earlier_output(line("rebooted"), self.results.remove(&task.node))
             }

@@ -1,15 +1,12 @@
 //! Notes which nodes a power action has started, so that their boots can be trusted and given a deadline.
 
 use collective_api::ActionResult;
+use collective_api::operation::output::take_already_on;
 use collective_api::operation::{Operation, PowerCommand};
 use collective_planner::deployment::status::PowerOn;
 
 use super::Actions;
 use crate::event::{InvocationId, Work};
-
-/// The notice that the built-in `power on` prints to stderr if it had nothing to do; see `power.toml`. No boot follows
-/// then.
-const ALREADY_ON: &str = "collective: already on";
 
 /// Returns whether an action starts or restarts its node.
 pub(super) fn starts_node(work: &Work) -> bool {
@@ -22,11 +19,8 @@ impl Actions {
     /// Notes the node of a finished invocation if that has started it, and removes the notice that says otherwise.
     pub(super) fn note_power_on(&mut self, id: InvocationId, result: &mut ActionResult) {
         let Some(invocation) = self.invocations.get(&id).filter(|invocation| invocation.starts_node) else { return };
-        if let Some(notice) = result.output.iter().position(|line| line == ALREADY_ON) {
-            result.output.remove(notice);
-            result.stderr.retain(|line| *line != notice);
-            result.stderr.iter_mut().for_each(|line| *line -= usize::from(*line > notice));
-        } else if result.status == Some(0) {
+        // No boot follows if the node was on.
+        if !take_already_on(result) && result.status == Some(0) {
             let ended_boot = self.resets.remove(&id).and_then(|reset| reset.ended_boot);
             self.powered_on.push(PowerOn { node: invocation.name.clone(), ended_boot });
         }

@@ -11,7 +11,9 @@
 use std::time::Duration;
 
 use collective_api::operation::POWER_ACTION;
+use collective_api::operation::output::power_outcome;
 use collective_api::{ALIVE_ACTION, ActionResult, ErrorCode, JobAction};
+use collective_types::bmc::output::PowerOutcome;
 use collective_types::name::NodeName;
 use collective_types::time::Now;
 
@@ -111,7 +113,7 @@ impl Rollout {
                 return None;
             }
             // A node that is off has no running system to lose. It does not count as a verified canary.
-            Probe::PowerState if status == Some(0) && result.lines(false).eq(["off"]) => {}
+            Probe::PowerState if status == Some(0) && power_outcome(result) == Some(PowerOutcome::Off) => {}
             Probe::PowerState => {
                 self.stop_before_blind_reboot(node, step, &result.node, now);
                 return None;
