@@ -80,7 +80,7 @@ fn a_node_that_requires_encryption_may_be_booted_and_wiped_but_not_installed() {
 fn a_node_that_forbids_plain_http_is_not_deployed_in_any_way() {
     for (value, cause) in [
         ("never", Some("is never")),
-        ("firmware, never", Some("is never")),
+        ("firmware,never", Some("is never")),
         ("firmware", None),
         ("always", None),
         ("", None),
