@@ -1,7 +1,9 @@
 //! The requests that contain another request.
 
+use std::borrow::Cow;
+
 use collective_types::name::MemberName;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::call::Call;
@@ -32,9 +34,22 @@ impl<C: Call> From<At<C>> for Request {
 }
 
 /// The response to a relayed request whose type is not known.
-#[derive(Clone, Debug, JsonSchema)]
-#[schemars(transparent)]
+#[derive(Clone, Debug)]
 pub struct Relayed(pub Response);
+
+impl JsonSchema for Relayed {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Relayed".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        generator.subschema_for::<Response>()
+    }
+}
 
 impl TryFrom<Response> for Relayed {
     type Error = Refusal;
