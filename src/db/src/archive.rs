@@ -352,11 +352,8 @@ mod tests {
                     assert_eq!(versions(&values), versions(now), "seed {seed}, {name}");
                 }
 
-                let parsed = document.parsed();
-                let ops = parsed.iter().flat_map(|change| {
-                    let number = |(index, op)| (change.op_id(index), change.time.seconds, op);
-                    change.ops.iter().enumerate().map(number)
-                });
+                let changes = document.excerpts(&|_, _| true);
+                let ops = changes.iter().flat_map(|it| it.ops.iter().map(|(id, op)| (*id, it.time.seconds, op)));
                 let mut ops: Vec<_> = ops.collect();
                 ops.sort_by_key(|(id, ..)| (id.counter, id.actor));
                 let known = |(id, time, op): &(OpId, i64, &decode::Op)| {

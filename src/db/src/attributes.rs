@@ -25,15 +25,19 @@ impl<'a> attributes::Row<'a> for Row<'a> {
 
 /// The implementation is the same for the database and for a snapshot of its values.
 macro_rules! source {
-    ($documents:ty, $rows:expr) => {
+    ($documents:ty, $values:expr) => {
         impl Source for $documents {
             type Row<'a>
                 = Row<'a>
             where
                 Self: 'a;
 
-            fn rows<'a>(&'a self) -> Rows<'a, Row<'a>> {
-                $rows(self)
+            fn rows(&self) -> Rows<'_, Row<'_>> {
+                Box::new(Values::rows($values(self)))
+            }
+
+            fn may_have_attribute(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+                $values(self).attribute_names().any(is_wanted)
             }
 
             fn node_exists(&self, node: &NodeName) -> bool {
@@ -71,5 +75,5 @@ macro_rules! source {
     };
 }
 
-source!(Documents, |documents: &'a Documents| Box::new(documents.values().rows()));
-source!(Values, |values: &'a Values| Box::new(values.rows()));
+source!(Documents, Documents::values);
+source!(Values, std::convert::identity::<&Values>);

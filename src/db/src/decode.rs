@@ -202,8 +202,9 @@ pub(super) fn time(bytes: &[u8]) -> Option<Timestamp> {
 /// A change whose keys and values are borrowed from its bytes.
 pub(super) struct Raw<'a> {
     pub(super) actor: Actor,
+    pub(super) seq: u64,
     pub(super) start_op: u64,
-    pub(super) time: i64,
+    pub(super) time: Timestamp,
     pub(super) ops: RawOps<'a>,
 }
 
@@ -227,8 +228,8 @@ pub(super) struct RawOp<'a> {
 
 /// Reads a change that [`read`] accepted earlier.
 pub(super) fn raw(bytes: &[u8]) -> Option<Raw<'_>> {
-    let Opened { actor, start_op, time, actors, columns, .. } = Opened::read(body_of(bytes)?).ok()?;
-    Some(Raw { actor, start_op, time: time.seconds, ops: columns.raw_ops(&actors).ok()? })
+    let Opened { actor, seq, start_op, time, actors, columns, .. } = Opened::read(body_of(bytes)?).ok()?;
+    Some(Raw { actor, seq, start_op, time, ops: columns.raw_ops(&actors).ok()? })
 }
 
 /// Returns what follows the header of a change.

@@ -12,10 +12,12 @@ use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
 use super::Documents;
-use super::decode::{GENESIS, Op, Parsed};
+use super::decode::{GENESIS, Op};
+use super::excerpt::Excerpt;
 use super::internal_keys::NAME;
 use super::key::{ChangeId, Entity, ShardId};
 use super::log::PastChange;
+use super::logical_time::LogicalTime;
 use super::read_map::Values;
 use super::record::TOMBSTONE;
 use super::requester::Requester;
@@ -195,17 +197,7 @@ impl ChangeHistory {
     /// Returns everything that is known to have been written to a node or group. Values come after those that their
     /// author had seen.
     pub fn writings(self, entity: &Entity) -> Vec<Writing> {
-        self.writings_of(|of, _| of == entity)
-    }
-
-    /// Returns everything that is known to have been written to some attributes, document by document. Within a
-    /// document, values come after those that their author had seen.
-    pub fn writings_of(self, is_wanted: impl Fn(&Entity, &str) -> bool) -> Vec<Writing> {
-        let mut found = Vec::new();
-        for (shard, document) in self.documents.iter().zip(self.shard_histories()) {
-            writings_in(shard.id(), &document.parsed(), &is_wanted, &mut found);
-        }
-        found
+        self.shard_histories().flat_map(|document| document.writings(&|of, _| of == entity)).collect()
     }
 
     /// Removes the first document, and returns it with its history as a document of Automerge.
@@ -224,16 +216,27 @@ impl ChangeHistory {
 
     /// Returns the values at a given time, according to the clocks of their authors; none if [`Self::lacks`] changes of
     /// that time.
-    pub fn values_at(self, time: WallTime) -> Option<Values> {
+    pub fn values_at(&self, time: WallTime) -> Option<Values> {
+        self.replay_until(time, |document| document.excerpts(&|_, _| true))
+    }
+
+    /// Like [`Self::values_at`], for only the entities that [`ShardHistory::entities_with`] finds.
+    pub fn some_values_at(&self, time: WallTime, is_sought: &dyn Fn(&Entity, &str, &str) -> bool) -> Option<Values> {
+        self.replay_until(time, |document| {
+            let entities = document.entities_with(is_sought);
+            if entities.is_empty() { Vec::new() } else { document.excerpts(&|of, _| entities.contains(of)) }
+        })
+    }
+
+    fn replay_until(&self, time: WallTime, changes_of: impl Fn(&ShardHistory) -> Vec<Excerpt>) -> Option<Values> {
         let mut values = Values::default();
         for document in self.shard_histories() {
             if document.gap().is_some_and(|gap| gap.contains(&time)) {
                 return None;
             }
-            for change in document.parsed().iter().filter(|change| wall_time_from_seconds(change.time.seconds) <= time)
-            {
-                for (index, op) in change.ops.iter().enumerate() {
-                    values.apply(op, change.op_id(index), change.time);
+            for change in changes_of(&document).iter().filter(|it| wall_time_from_seconds(it.time.seconds) <= time) {
+                for (id, op) in &change.ops {
+                    values.apply(op, *id, change.time);
                 }
             }
         }
@@ -241,25 +244,18 @@ impl ChangeHistory {
     }
 }
 
-/// Adds what these changes of a document wrote to some attributes.
-pub(super) fn writings_in(
-    shard: ShardId,
-    changes: &[Parsed],
-    is_wanted: impl Fn(&Entity, &str) -> bool,
-    found: &mut Vec<Writing>,
-) {
+/// Returns what these changes of a document wrote, each with its logical time.
+pub(super) fn writings_in(shard: ShardId, changes: &[Excerpt]) -> Vec<(LogicalTime, Writing)> {
     // The changes are replayed, because only the state at each write tells what it replaced and whether it won.
     let mut values = Values::default();
     let mut written: BTreeMap<(u32, Actor), String> = BTreeMap::new();
     let value_of = |values: &Values, op: &Op| Some(values.by_id(&op.entity)?.get(&op.attribute)?.to_owned());
 
+    let mut found = Vec::new();
     for change in changes {
-        let requester = Requester::from_change(change);
-        let ops = change.ops.iter().enumerate();
-        for (index, op) in ops.filter(|(_, op)| is_wanted(&op.entity, &op.attribute)) {
+        for (op_id, op) in &change.ops {
             let before = value_of(&values, op);
-            let op_id = change.op_id(index);
-            values.apply(op, op_id, change.time);
+            values.apply(op, *op_id, change.time);
 
             // The replaced value is what the author saw. After a concurrent write, it differs from `before`.
             let versions = op.preds.iter().map(|pred| (pred.counter, pred.actor));
@@ -277,7 +273,7 @@ pub(super) fn writings_in(
             if change.actor == GENESIS || (value == before && value == replaced && op.value.is_some()) {
                 continue;
             }
-            found.push(Writing {
+            let writing = Writing {
                 entity: op.entity.clone(),
                 attribute: op.attribute.to_string(),
                 is_in_force: value_of(&values, op) == value,
@@ -285,12 +281,14 @@ pub(super) fn writings_in(
                 before,
                 replaced,
                 actor: change.actor,
-                requester: requester.clone(),
+                requester: change.requester.clone(),
                 time: wall_time_from_seconds(change.time.seconds),
                 change: ChangeId::new(shard, change.actor, change.seq),
-            });
+            };
+            found.push((change.time.logical, writing));
         }
     }
+    found
 }
 
 #[cfg(test)]
@@ -338,7 +336,7 @@ mod tests {
         assert_eq!(writings[3].change, writings[4].change);
         assert!(writings.iter().all(|found| found.requester.is_none()));
         assert_ne!(writings[2].change, writings[3].change);
-        let at = |second: u64| history.clone().values_at(WallTime(second * 1_000)).expect("all is known");
+        let at = |second: u64| history.values_at(WallTime(second * 1_000)).expect("all is known");
         assert_eq!(at(9).get(&node, "custom.a"), None);
         assert_eq!(at(19).get(&node, "custom.a"), Some("old"));
         assert_eq!(at(20).get(&node, "custom.a"), Some("new"));

@@ -22,6 +22,7 @@ use super::key::{Entity, SHARDS, ShardId};
 use super::log::Replaced;
 use super::logical_time::{LogicalTime, Timestamp};
 use super::record::{Cell, Record, Versions};
+use super::selections::{Selections, can_change_selections};
 use super::shared_map::Seen;
 use super::size::value_bytes;
 use super::snapshot::WrittenValue;
@@ -76,6 +77,8 @@ pub struct Values {
     bytes: Vec<usize>,
     /// The group lists that were read since a group was last renamed, with names instead of IDs.
     group_lists: Arc<FrozenBTreeMap<String, Box<str>>>,
+    /// The noderanges that were paged through since their inputs last changed.
+    pub(super) selections: Arc<Selections>,
     /// Whether any entity ever had another name than its ID.
     has_ids: bool,
     /// The logical time of the latest change.
@@ -233,6 +236,10 @@ impl Values {
             self.group_lists = Arc::default();
         }
 
+        if can_change_selections(op) {
+            Selections::forget(&mut self.selections);
+        }
+
         // The history keeps the replaced values, because their own changes may expire.
         let replaced = replaced.into_iter().map(|cell| Replaced {
             counter: cell.counter,
@@ -246,13 +253,23 @@ impl Values {
 
     /// Returns every stored version in a document with the operation that wrote it, by ID.
     pub(super) fn of_shard(&self, shard: ShardId) -> Vec<WrittenValue> {
-        let records = self.records_in(shard);
-        let count = records.iter().map(|(_, record)| record.visible.len() + record.hidden.len()).sum();
-        let mut written = Vec::with_capacity(count);
-        for (entity, record) in records {
-            written.extend(record.visible.iter().chain(&record.hidden).map(|cell| self.written_value(&entity, cell)));
+        self.some_of_shard(shard, |_| true)
+    }
+
+    /// Like [`Self::of_shard`], for the operations that `is_wanted` accepts.
+    pub(super) fn some_of_shard(&self, shard: ShardId, is_wanted: impl Fn(OpId) -> bool) -> Vec<WrittenValue> {
+        let mut written = Vec::new();
+        for (entity, record) in self.records_in(shard) {
+            let cells = record.visible.iter().chain(&record.hidden).filter(|cell| is_wanted(cell.op(&self.actors)));
+            written.extend(cells.map(|cell| self.written_value(&entity, cell)));
         }
         written
+    }
+
+    /// Like [`Self::of_shard`], for one attribute of the entity with this ID.
+    pub(super) fn written_versions(&self, id: &Entity, attribute: &str) -> Vec<WrittenValue> {
+        let cells = self.by_id(id).into_iter().flat_map(|record| record.versions(attribute));
+        cells.map(|cell| self.written_value(id, cell)).collect()
     }
 
     /// Returns the hidden versions in a document that Automerge would show, because it knows no logical times.
@@ -288,6 +305,7 @@ impl Values {
 
     /// Removes every entity of a document that is about to be loaded again.
     pub(super) fn forget(&mut self, shard: ShardId) {
+        Selections::forget(&mut self.selections);
         if let Some(bytes) = self.bytes.get_mut(shard.index()) {
             *bytes = 0;
         }

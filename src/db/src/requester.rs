@@ -84,7 +84,7 @@ impl Requester {
     }
 
     /// Parses the value of [`REQUESTER`].
-    fn parse(value: &str) -> Option<Self> {
+    pub(super) fn parse(value: &str) -> Option<Self> {
         let mut parts = value.splitn(3, '\t').skip(1);
         Some(Self { request: Self::request_in(value), ..Self::new(parts.next()?, parts.next()?) })
     }

@@ -10,12 +10,13 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use collective_nodes::attributes::GROUPS;
+use collective_nodes::attributes::{GROUPS, PRESENT};
 use collective_types::identity::Actor;
 use collective_types::time::WallTime;
 
 use super::archive::{self, Archive, Collector};
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
+use super::excerpt::{Excerpt, IsWanted, each_op};
 use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
 use super::key::{BUCKETS, ChangeId, Entity, SYNTHETIC_SEQ_BASE, ShardId};
@@ -32,9 +33,11 @@ use super::snapshot::{WrittenValue, changes_of};
 pub struct ShardHistory {
     id: ShardId,
     changes: Vec<(Header, PastChange)>,
-    /// The present values.
-    present: Vec<WrittenValue>,
+    /// The present values of all documents.
+    now: Values,
     unknown: OnceCell<Unknown>,
+    /// The changes that stand in for the missing ones.
+    synthetic: OnceCell<Vec<Parsed>>,
 }
 
 /// A change without its operations.
@@ -103,6 +106,11 @@ impl Covered {
         let next = ranges.partition_point(|(first, _)| *first <= counter);
         next.checked_sub(1).is_some_and(|at| counter <= ranges[at].1)
     }
+
+    /// Returns whether a change says something about values whose original changes are missing.
+    fn borders_gap(&self, header: &Header, change: &PastChange) -> bool {
+        !header.is_original() || !change.replaced.iter().all(|one| self.has(one.actor, one.counter))
+    }
 }
 
 /// Values whose changes are not known.
@@ -112,6 +120,8 @@ struct Unknown {
     times: Option<(i64, i64)>,
     /// The first operation of each author.
     first_ops: BTreeMap<Actor, u64>,
+    /// Those of them that are still stored.
+    present: Vec<WrittenValue>,
 }
 
 impl Unknown {
@@ -134,7 +144,18 @@ impl ShardHistory {
         }
         let changes =
             changes.into_iter().filter_map(|change| Some((Header::from_change(shard.id(), &change)?, change)));
-        Self { id: shard.id(), changes: changes.collect(), present: now.of_shard(shard.id()), unknown: OnceCell::new() }
+        Self {
+            id: shard.id(),
+            changes: changes.collect(),
+            now: now.clone(),
+            unknown: OnceCell::new(),
+            synthetic: OnceCell::new(),
+        }
+    }
+
+    /// Returns the number of the document.
+    pub const fn id(&self) -> ShardId {
+        self.id
     }
 
     /// Returns the original changes.
@@ -158,13 +179,14 @@ impl ShardHistory {
 
     fn find_unknown(&self) -> Unknown {
         let covered = self.covered();
+        let present = self.now.some_of_shard(self.id, |id| !covered.has(id.actor, id.counter));
         let mut unknown = Unknown::default();
         let mut add = |actor: Actor, counter: u32, time: i64| {
             if !covered.has(actor, counter) {
                 unknown.add(actor, counter, time);
             }
         };
-        self.present.iter().for_each(|value| add(value.id.actor, value.id.counter, value.time.seconds));
+        present.iter().for_each(|value| add(value.id.actor, value.id.counter, value.time.seconds));
         for (header, change) in &self.changes {
             change.replaced.iter().for_each(|one| add(one.actor, one.counter, one.time.into()));
             if !header.is_original() && header.summary.change.actor != GENESIS {
@@ -173,7 +195,7 @@ impl ShardHistory {
                 ops.for_each(|op| add(header.summary.change.actor, op, time));
             }
         }
-        unknown
+        Unknown { present, ..unknown }
     }
 
     /// Returns the time in which changes may be missing: because they are too old, or because this member was away.
@@ -200,32 +222,63 @@ impl ShardHistory {
         // Values whose changes are missing may also belong to the command.
         let unknown = self.unknown().first_ops.get(&author).copied();
         let first = first.into_iter().chain(unknown).min()?;
-        let mut writings = Vec::new();
-        writings_in(self.id, &self.parsed_since(first), is_wanted, &mut writings);
-        Some(writings)
+        let writings = writings_in(self.id, &self.excerpts_since(first, &is_wanted));
+        Some(writings.into_iter().map(|(_, writing)| writing).collect())
     }
 
-    /// Returns all writes to the wanted attributes with their logical times, which order them across documents.
-    pub fn timed_writings(&self, is_wanted: impl Fn(&Entity, &str) -> bool) -> Vec<(LogicalTime, Writing)> {
-        let changes = self.parsed();
-        let times: BTreeMap<_, _> = changes
-            .iter()
-            .map(|change| (ChangeId::new(self.id, change.actor, change.seq), change.time.logical))
-            .collect();
-        let mut writings = Vec::new();
-        writings_in(self.id, &changes, is_wanted, &mut writings);
-        writings.into_iter().map(|writing| (times[&writing.change], writing)).collect()
+    /// Returns all writes to the wanted attributes. Values come after those that their author had seen.
+    pub fn writings(&self, is_wanted: IsWanted<'_>) -> Vec<Writing> {
+        self.timed_writings(is_wanted).into_iter().map(|(_, writing)| writing).collect()
     }
 
-    /// Returns all original and synthetic changes in causal order.
-    pub(super) fn parsed(&self) -> Vec<Parsed> {
-        self.complete(self.changes.iter().filter_map(|(_, change)| parse(change)).collect(), &[])
+    /// Like [`Self::writings`], with the logical times, which order them across documents.
+    pub fn timed_writings(&self, is_wanted: IsWanted<'_>) -> Vec<(LogicalTime, Writing)> {
+        writings_in(self.id, &self.excerpts(is_wanted))
     }
 
-    /// Like [`Self::parsed`], but omits the values that were overwritten before the operation `first`.
+    /// Returns the IDs of the entities that have ever had an attribute and a value that `is_sought` accepts.
+    pub fn entities_with(&self, is_sought: &dyn Fn(&Entity, &str, &str) -> bool) -> BTreeSet<Entity> {
+        let mut found = BTreeSet::new();
+        let mut visit = |entity: &Entity, attribute: &str, value: Option<&str>| {
+            if value.is_some_and(|value| is_sought(entity, attribute, value)) {
+                found.insert(entity.clone());
+            }
+        };
+        for change in self.original_bytes().filter_map(decode::raw) {
+            each_op(&change.ops.ops, |entity, attribute, op| visit(entity, attribute, op.value));
+        }
+        for op in self.synthetic().iter().flat_map(|change| &change.ops) {
+            visit(&op.entity, &op.attribute, op.value.as_deref());
+        }
+        found
+    }
+
+    fn original_bytes(&self) -> impl Iterator<Item = &[u8]> {
+        self.changes.iter().filter(|(header, _)| header.is_original()).map(|(_, change)| &change.bytes[..])
+    }
+
+    /// Returns the wanted operations of all original and synthetic changes, in causal order.
+    pub(super) fn excerpts(&self, is_wanted: IsWanted<'_>) -> Vec<Excerpt> {
+        let originals = self.original_bytes().filter_map(|bytes| Excerpt::decode(bytes, is_wanted));
+        in_causal_order(originals.chain(self.synthetic().iter().map(|change| Excerpt::of(change, is_wanted))))
+    }
+
+    fn synthetic(&self) -> &[Parsed] {
+        self.synthetic.get_or_init(|| {
+            let covered = self.covered();
+            // Any original change may make a synthetic deletion redundant.
+            let has_deletions = self.changes.iter().any(|(header, _)| header.summary.change.actor == GENESIS);
+            let relevant = self.changes.iter().filter(|(header, it)| has_deletions || covered.borders_gap(header, it));
+            let parsed: Vec<_> = relevant.filter_map(|(_, change)| parse(change)).collect();
+            synthetic_changes(&self.unknown().present, &parsed, &[], &covered)
+        })
+    }
+
+    /// Like [`Self::excerpts`], but omits the values that were overwritten before the operation `first`, and the
+    /// attributes that nobody has written since.
     ///
     /// If two members replaced a value concurrently, it may appear to last until the later of the two changes.
-    fn parsed_since(&self, first: u64) -> Vec<Parsed> {
+    fn excerpts_since(&self, first: u64, is_wanted: IsWanted<'_>) -> Vec<Excerpt> {
         let (later, earlier): (Vec<_>, Vec<_>) = self.changes.iter().partition(|(header, _)| header.last_op >= first);
         let chosen: Vec<_> = later.into_iter().filter_map(|(_, change)| parse(change)).collect();
 
@@ -257,73 +310,26 @@ impl ShardHistory {
             }
         }
 
-        self.complete(chosen, &replaced)
+        let originals = || chosen.iter().map(|(change, _)| change).filter(|change| is_original(change));
+        let covered = Covered::by(originals().map(|change| (change.actor, change.start_op, change.max_op())));
+        let synthetic = synthetic_changes(&self.present_beside(&chosen), &chosen, &replaced, &covered);
+        in_causal_order(originals().chain(&synthetic).map(|change| Excerpt::of(change, is_wanted)))
     }
 
-    /// Adds synthetic changes for the values that `changes` did not write, and returns all in causal order. `more`
-    /// holds replaced values that the changes do not record themselves.
-    fn complete(&self, changes: Vec<(Parsed, &[Replaced])>, more: &[Replaced]) -> Vec<Parsed> {
-        let kept = changes.iter().map(|(change, _)| change).filter(|change| is_original(change));
-        let covered = Covered::by(kept.map(|change| (change.actor, change.start_op, change.max_op())));
-        let others = self.synthetic_changes(&changes, more, &covered);
-        let mut known: Vec<_> = changes.into_iter().map(|(change, _)| change).filter(is_original).collect();
-        known.extend(others);
-        // This order is the same on every member, even for concurrent changes.
-        let order = |change: &Parsed| (change.start_op, change.actor, change.seq, change.hash);
-        known.sort_by_key(order);
-        known.dedup_by_key(|change| order(change));
-        known
-    }
-
-    /// Returns synthetic changes for the current and replaced values whose operations are not in `covered`.
-    fn synthetic_changes(
-        &self,
-        changes: &[(Parsed, &[Replaced])],
-        more: &[Replaced],
-        covered: &Covered,
-    ) -> Vec<Parsed> {
-        let is_covered = |id: OpId| covered.has(id.actor, id.counter);
-        let present = self.present.iter().filter(|value| !is_covered(value.id)).cloned();
-        let mut uncovered: BTreeMap<_, _> = present.map(|value| (key_of(value.id), value)).collect();
-
-        // A replaced value is recorded without its key, which the operation that replaced it supplies.
-        let replaced = changes.iter().flat_map(|(_, replaced)| *replaced).chain(more);
-        let replaced = replaced.filter(|one| !covered.has(one.actor, one.counter));
-        let replaced: BTreeMap<_, &Replaced> = replaced.map(|one| ((one.actor, one.counter), one)).collect();
-        let changes = || changes.iter().map(|(change, _)| change);
-        if !replaced.is_empty() {
-            for op in changes().flat_map(|change| &change.ops) {
-                for id in &op.preds {
-                    if let Some(one) = replaced.get(&key_of(*id)) {
-                        let op = Op { value: Some(one.value.as_str().into()), preds: Default::default(), ..op.clone() };
-                        uncovered.insert(key_of(*id), WrittenValue { op, id: *id, time: one.timestamp() });
-                    }
-                }
-            }
+    /// Returns the stored versions of the attributes that these changes or missing ones have written, and of those
+    /// that decide whether their entities exist, and under which names.
+    fn present_beside(&self, changes: &[(Parsed, &[Replaced])]) -> Vec<WrittenValue> {
+        let unknown = self.unknown().present.iter().map(|value| &value.op);
+        let mut attributes: BTreeMap<&Entity, BTreeSet<&str>> = BTreeMap::new();
+        for op in changes.iter().flat_map(|(change, _)| &change.ops).chain(unknown) {
+            attributes.entry(&op.entity).or_insert_with(|| [PRESENT, NAME].into()).insert(&op.attribute);
         }
 
-        // Merged snapshots left synthetic changes. Their values are preferred, because they name what they replaced.
-        let (deleted, merged): (Vec<_>, Vec<_>) =
-            changes().filter(|change| !is_original(change)).partition(|change| change.actor == GENESIS);
-        for change in merged {
-            let written = change.ops.iter().enumerate().map(|(index, op)| (op, change.op_id(index)));
-            uncovered.extend(written.filter(|(_, id)| !is_covered(*id)).map(|(op, id)| {
-                let value = WrittenValue { op: op.clone(), id, time: change.time };
-                (key_of(id), value)
-            }));
+        let mut present = Vec::new();
+        for (id, attributes) in attributes {
+            present.extend(attributes.into_iter().flat_map(|attribute| self.now.written_versions(id, attribute)));
         }
-        let mut synthetic = changes_of(uncovered.into_values().collect());
-
-        if !deleted.is_empty() {
-            // A synthetic deletion is redundant if the original change was backfilled later.
-            let preds_of = |change: &Parsed| -> Vec<_> {
-                change.ops.iter().flat_map(|op| &op.preds).map(|id| key_of(*id)).collect()
-            };
-            let recorded: BTreeSet<_> = changes().filter(|change| is_original(change)).flat_map(preds_of).collect();
-            let is_new = |change: &&Parsed| !preds_of(change).iter().all(|id| recorded.contains(id));
-            synthetic.extend(deleted.into_iter().filter(is_new).cloned());
-        }
-        synthetic
+        present
     }
 
     /// Returns the document with its known history, in Automerge's format. It has names instead of IDs, and any
@@ -346,25 +352,81 @@ impl ShardHistory {
                 collect(&mut collector, &change.bytes, now)?;
             }
 
-            // Only these changes say something about values whose original changes are missing.
-            if !header.is_original() || !change.replaced.iter().all(|one| covered.has(one.actor, one.counter)) {
+            if covered.borders_gap(&header, &change) {
                 beside_gaps.push(change);
             }
         }
 
         // The gaps are filled with synthetic changes.
-        let document = Self { id, changes: Vec::new(), present: now.of_shard(id), unknown: OnceCell::new() };
+        let present = now.of_shard(id);
         let parsed: Vec<_> = beside_gaps.iter().filter_map(parse).collect();
         // The collector adds the deletions that are needed.
-        for change in document.synthetic_changes(&parsed, &[], &covered).iter().filter(|it| it.actor != GENESIS) {
+        for change in synthetic_changes(&present, &parsed, &[], &covered).iter().filter(|it| it.actor != GENESIS) {
             collect(&mut collector, &change.bytes(), now)?;
         }
 
         // Automerge ignores logical time, so the hidden versions that it would show must be deleted.
         let overruled: BTreeSet<_> = now.overruled_in(id).iter().map(|value| key_of(value.id)).collect();
-        let current = document.present.iter().map(|value| value.id).filter(|id| !overruled.contains(&key_of(*id)));
+        let current = present.iter().map(|value| value.id).filter(|id| !overruled.contains(&key_of(*id)));
         archive::write(&collector.finish(current)?)
     }
+}
+
+/// Returns synthetic changes for the current and replaced values whose operations are not in `covered`.
+fn synthetic_changes(
+    present: &[WrittenValue],
+    changes: &[(Parsed, &[Replaced])],
+    more: &[Replaced],
+    covered: &Covered,
+) -> Vec<Parsed> {
+    let is_covered = |id: OpId| covered.has(id.actor, id.counter);
+    let present = present.iter().filter(|value| !is_covered(value.id)).cloned();
+    let mut uncovered: BTreeMap<_, _> = present.map(|value| (key_of(value.id), value)).collect();
+
+    // A replaced value is recorded without its key, which the operation that replaced it supplies.
+    let replaced = changes.iter().flat_map(|(_, replaced)| *replaced).chain(more);
+    let replaced = replaced.filter(|one| !covered.has(one.actor, one.counter));
+    let replaced: BTreeMap<_, &Replaced> = replaced.map(|one| ((one.actor, one.counter), one)).collect();
+    let changes = || changes.iter().map(|(change, _)| change);
+    if !replaced.is_empty() {
+        for op in changes().flat_map(|change| &change.ops) {
+            for id in &op.preds {
+                if let Some(one) = replaced.get(&key_of(*id)) {
+                    let op = Op { value: Some(one.value.as_str().into()), preds: Default::default(), ..op.clone() };
+                    uncovered.insert(key_of(*id), WrittenValue { op, id: *id, time: one.timestamp() });
+                }
+            }
+        }
+    }
+
+    // Merged snapshots left synthetic changes. Their values are preferred, because they name what they replaced.
+    let (deleted, merged): (Vec<_>, Vec<_>) =
+        changes().filter(|change| !is_original(change)).partition(|change| change.actor == GENESIS);
+    for change in merged {
+        let written = change.ops.iter().enumerate().map(|(index, op)| (op, change.op_id(index)));
+        uncovered.extend(written.filter(|(_, id)| !is_covered(*id)).map(|(op, id)| {
+            let value = WrittenValue { op: op.clone(), id, time: change.time };
+            (key_of(id), value)
+        }));
+    }
+    let mut synthetic = changes_of(uncovered.into_values().collect());
+
+    if !deleted.is_empty() {
+        // A synthetic deletion is redundant if the original change was backfilled later.
+        let preds_of =
+            |change: &Parsed| -> Vec<_> { change.ops.iter().flat_map(|op| &op.preds).map(|id| key_of(*id)).collect() };
+        let recorded: BTreeSet<_> = changes().filter(|change| is_original(change)).flat_map(preds_of).collect();
+        let is_new = |change: &&Parsed| !preds_of(change).iter().all(|id| recorded.contains(id));
+        synthetic.extend(deleted.into_iter().filter(is_new).cloned());
+    }
+    synthetic
+}
+
+fn in_causal_order(changes: impl Iterator<Item = Excerpt>) -> Vec<Excerpt> {
+    let mut changes: Vec<_> = changes.filter(|change| !change.ops.is_empty()).collect();
+    changes.sort_by_key(Excerpt::order);
+    changes.dedup_by_key(|change| change.order());
+    changes
 }
 
 /// Adds an encoded change to an export, with names instead of IDs.
@@ -525,7 +587,20 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_header_of_a_change_matches_its_parsed_operations() {
+    fn the_changes_beside_gaps_give_the_same_synthetic_changes_as_all() {
+        for seed in 0..20 {
+            let pair = Pair::busy(seed);
+            for without in [0, 5, 15, 40] {
+                let document = pair.history(without).shard_histories().next().expect("one");
+                let all: Vec<_> = document.changes.iter().filter_map(|(_, change)| parse(change)).collect();
+                let expected = synthetic_changes(&document.now.of_shard(SHARD), &all, &[], &document.covered());
+                assert_eq!(document.synthetic(), expected, "seed {seed}, without {without}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_header_and_an_excerpt_of_a_change_match_its_parsed_operations() {
         let (mut rng, mut pair) = (Rng(7), Pair::default());
         for request in 1..40 {
             pair.write(rng.below(2) as usize, request, &mut rng);
@@ -538,6 +613,8 @@ pub(super) mod tests {
             let parsed = decode::read(&change.bytes).expect("sound");
             let requester = Requester::from_change(&parsed).expect("signed");
             assert_eq!(header.summary.change, ChangeId::new(SHARD, parsed.actor, parsed.seq));
+            let is_wanted = |_: &Entity, attribute: &str| attribute != "custom.2";
+            assert_eq!(Excerpt::decode(&change.bytes, &is_wanted), Some(Excerpt::of(&parsed, &is_wanted)));
             assert_eq!((header.first_op, header.last_op), (parsed.start_op, parsed.max_op()));
             assert_eq!(
                 (header.summary.request, header.summary.time),

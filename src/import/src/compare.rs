@@ -137,10 +137,16 @@ impl Inventory {
             return;
         }
         let short = |node: &NodeName| node.as_str().split('.').next().unwrap_or_default().to_ascii_lowercase();
-        let names: BTreeMap<_, _> = source.nodes().map(|node| (short(node), node)).collect();
+        let mut names: BTreeMap<_, _> = new.iter().map(|node| (short(node), None)).collect();
+        for stored in source.nodes() {
+            if let Some(other) = names.get_mut(&short(stored)) {
+                *other = Some(stored);
+            }
+        }
+
         let mut notes: Vec<_> = known.iter().map(|known| format!("{known}, but is imported as a new node")).collect();
         for node in new {
-            if let Some(other) = names.get(&short(node)) {
+            if let Some(other) = names[&short(node)] {
                 notes.push(format!(
                     "{node} is imported as a new node, separate from {other}: letter case and domain are part of \
                      the name"

@@ -71,8 +71,7 @@ impl Inventory {
             let own = identity::keys_of(owner.all_own(source));
             changed.extend(self.hardware_keys(node).into_iter().find(|key| !own.contains(key)).map(|key| (node, key)));
         }
-        // The index is expensive, and most imports change no identity.
-        let index = if changed.is_empty() { IdentityIndex::default() } else { IdentityIndex::of(source) };
+        let index = IdentityIndex::of_hardware(source, changed.iter().map(|(_, key)| key));
         let moved = changed.into_iter().filter_map(|(to, key)| match index.holders(&key) {
             [from] if from != to => Some(Rename { from: from.clone(), to: to.clone(), key }),
             _ => None,
@@ -91,8 +90,8 @@ impl Inventory {
             return Vec::new();
         }
 
-        let stored = IdentityIndex::of(source);
         let keys: Vec<_> = new.iter().map(|node| self.hardware_keys(node)).collect();
+        let stored = IdentityIndex::of_hardware(source, keys.iter().flatten());
         let mut renames = Vec::new();
         for (to, found) in new.into_iter().zip(stored.match_all(&keys)) {
             if let Match::Unique(from, key) = found

@@ -109,6 +109,10 @@ pub trait Source {
     fn groups<'a>(&'a self) -> Box<dyn Iterator<Item = &'a GroupName> + 'a>;
     /// Returns every node with its own attributes, in natural order.
     fn rows(&self) -> Rows<'_, Self::Row<'_>>;
+    /// Returns false if it is known, without reading any node, that no attribute has a name that `is_wanted` accepts.
+    fn may_have_attribute(&self, _is_wanted: &dyn Fn(&str) -> bool) -> bool {
+        true
+    }
 }
 
 /// Nodes with their own attributes, in natural order.

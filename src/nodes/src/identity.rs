@@ -2,11 +2,12 @@
 //! all match machines to nodes with [`IdentityIndex::match_all`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use collective_types::name::NodeName;
 
-use crate::attributes::Source;
 use crate::attributes::derived::Resolver;
+use crate::attributes::{Scan, Source};
 use crate::schema::address;
 
 /// The attribute with the serial number.
@@ -133,13 +134,22 @@ fn without_subinterface(name: &str) -> &str {
 }
 
 fn alphanumeric(text: &str) -> String {
+    // This takes a fifth of the time.
+    if text.is_ascii() {
+        let mut letters = text.to_ascii_lowercase();
+        letters.retain(|letter| letter.is_ascii_alphanumeric());
+        return letters;
+    }
     text.chars().filter(|letter| letter.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
 /// Returns whether a text is a known placeholder, or repeats a single character.
 fn is_placeholder(text: &str) -> bool {
+    static KNOWN: LazyLock<BTreeSet<&str>> = LazyLock::new(|| PLACEHOLDERS.split_whitespace().collect());
+
     let text = alphanumeric(text);
-    text.chars().min() == text.chars().max() || PLACEHOLDERS.split_whitespace().any(|known| known == text)
+    let first = text.chars().next();
+    text.chars().all(|letter| Some(letter) == first) || KNOWN.contains(text.as_str())
 }
 
 /// Returns whether the identity of a node depends on an attribute.
@@ -191,12 +201,14 @@ impl IdentityIndex {
     /// Indexes the effective values of all nodes. A switch that is a node is also found by its addresses, because a
     /// DHCP relay often sends only one of those.
     pub fn of(source: &impl Source) -> Self {
-        let resolver = Resolver::new(source);
         let mut index = Self::default();
+        let mut scan = Scan::new(source, is_identifying);
         for node in source.nodes() {
-            let values = resolver.values(node, is_identifying);
-            index.insert(node, keys_of(values.iter().map(|(name, value)| (*name, value.text()))));
+            let values = scan.read(node, source.node_attributes(node));
+            index.insert(node, keys_of(values.iter().map(|(name, value)| (*name, &**value))));
         }
+
+        let resolver = Resolver::new(source);
         let names: BTreeMap<_, _> = index.0.keys().filter_map(|key| switch_node(key, source)).collect();
         for (key, switch) in &names {
             let Key::Port(_, port) = key else { continue };
@@ -205,6 +217,25 @@ impl IdentityIndex {
             for value in resolver.values(switch, is_address).values() {
                 nodes.iter().for_each(|node| index.insert(node, Key::port(value.text(), port)));
             }
+        }
+        index
+    }
+
+    /// Like [`Self::of`], for only these keys, which must be [of the hardware](Key::is_hardware).
+    pub fn of_hardware<'k>(source: &impl Source, keys: impl IntoIterator<Item = &'k Key>) -> Self {
+        let keys: BTreeSet<_> = keys.into_iter().collect();
+        let mut index = Self::default();
+        if keys.is_empty() {
+            return index;
+        }
+
+        let mut scan = Scan::new(source, |name| {
+            is_identifying(name) && !name.ends_with("switch") && !name.ends_with("switchport")
+        });
+        for node in source.nodes() {
+            let values = scan.read(node, source.node_attributes(node));
+            let found = keys_of(values.iter().map(|(name, value)| (*name, &**value)));
+            index.insert(node, found.into_iter().filter(|key| keys.contains(key)));
         }
         index
     }

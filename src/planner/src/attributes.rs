@@ -20,6 +20,7 @@ mod observed;
 pub mod overridden;
 pub mod overview;
 pub(crate) mod plain_secrets;
+pub(crate) mod reader;
 pub mod rename;
 pub mod replacement;
 pub mod reservations;

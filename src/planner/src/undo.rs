@@ -2,12 +2,14 @@
 
 pub mod history;
 pub mod newest;
+pub(crate) mod past_values;
 pub mod renames;
 pub mod summary;
 #[cfg(test)]
 mod tests;
 pub mod whole_command;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
@@ -119,17 +121,26 @@ struct Reverted(BTreeSet<(ChangeId, String)>);
 impl Reverted {
     /// Finds them among the entries of a node or group. `is_earlier` says that a label is one of a change before these.
     fn find(entries: &[&Entry], is_earlier: &dyn Fn(&str) -> bool) -> Self {
+        fn undoes(writing: &Writing) -> Option<&str> {
+            writing.requester.as_ref()?.undoes.as_deref()
+        }
         let names = |writing: &Writing| [label_of(writing), full_label(writing.change)];
-        let known: BTreeSet<String> = entries.iter().flat_map(|entry| names(&entry.writing)).collect();
+        let writings = || entries.iter().map(|entry| &entry.writing);
+        let known = LazyCell::new(|| {
+            let changes = entries.chunk_by(|one, next| one.writing.change == next.writing.change);
+            changes.flat_map(|entries| names(&entries[0].writing)).collect::<BTreeSet<_>>()
+        });
+        // Labels are expensive, and most attributes have never seen an undo.
+        let affected: BTreeSet<_> = writings().filter(|it| undoes(it).is_some()).map(|it| &it.attribute).collect();
+
         let mut reverted = BTreeSet::new();
         let mut undone: BTreeSet<(&str, &str)> = BTreeSet::new();
         // An undo on one node brings back that one, and leaves the others of a group to be undone.
         let mut returned: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-        for Entry { writing, .. } in entries.iter().rev().filter(|entry| entry.writing.is_in_force) {
+        for writing in writings().rev().filter(|it| it.is_in_force && affected.contains(&it.attribute)) {
             let attribute = writing.attribute.as_str();
             // An undo of a group's change is an ordinary change of its nodes.
-            let undoes = writing.requester.as_ref().and_then(|by| by.undoes.as_deref());
-            let undoes = undoes.filter(|change| known.contains(*change) || is_earlier(change));
+            let undoes = undoes(writing).filter(|change| known.contains(*change) || is_earlier(change));
             let nodes: BTreeSet<_> = match &writing.value {
                 Some(nodes) if attribute == NODES => spelt_names(nodes).into_iter().flatten().collect(),
                 _ => BTreeSet::new(),
@@ -153,7 +164,7 @@ impl Reverted {
     }
 
     fn has(&self, writing: &Writing) -> bool {
-        self.0.contains(&(writing.change, writing.attribute.clone()))
+        !self.0.is_empty() && self.0.contains(&(writing.change, writing.attribute.clone()))
     }
 }
 

@@ -65,11 +65,11 @@ struct Row {
 impl Collector {
     /// Adds an encoded change. Returns `None` if the history exceeds 4 GiB.
     pub(crate) fn add(&mut self, change: &[u8]) -> Option<()> {
-        let Some(Raw { actor, start_op, time, ops: RawOps { ops, preds } }) = decode::raw(change) else {
+        let Some(Raw { actor, start_op, time, ops: RawOps { ops, preds }, .. }) = decode::raw(change) else {
             return Some(());
         };
         let author = self.intern_author(actor);
-        let change = self.table.begin_change(author, u32::try_from(start_op).ok()?, time)?;
+        let change = self.table.begin_change(author, u32::try_from(start_op).ok()?, time.seconds)?;
         for op in ops {
             for id in &preds[op.preds] {
                 let author = self.intern_author(id.actor);

@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use collective_types::name::NodeName;
 
-use super::inheritance::{Effective, Lineage, Origin, all_typed, is_inherited};
-use super::{GROUPS, NODERANGE, Owner, Source};
+use super::inheritance::{Lineage, Origin, is_inherited};
+use super::{GROUPS, NODERANGE, Owner, Scan, Source};
 use crate::expression::{Expression, Failure, WORK_BYTES_MAX, Work, has_braces};
 use crate::schema::{self, Values};
 
@@ -58,16 +58,7 @@ fn shown_of_group<'a>(attribute: &str, typed: &'a str) -> Shown<'a> {
 
 /// Returns a node's attributes for users, actions and exports: every value that applies, and its own list of groups.
 pub fn all_of<'a>(source: &'a impl Source, node: &'a NodeName) -> BTreeMap<&'a str, Shown<'a>> {
-    let typed = all_typed(source, node);
-    let raw = |name: &str| typed.get(name).map(|found| found.value);
-    let texts = Texts::default();
-    let mut derivation = Derivation::new(node.as_str(), &raw, &texts);
-    let show = |(name, found): (&&'a str, &Effective<'a>)| {
-        let value = derivation.value(name, found.value);
-        let is_derived = !matches!(value, Ok(Cow::Borrowed(_)));
-        (*name, Shown { value, expression: is_derived.then_some(found.value), from: found.from.clone() })
-    };
-    typed.iter().map(show).collect()
+    Scan::new(source, |_| true).show(node).into_iter().collect()
 }
 
 /// Returns some values of a node as users read them, blank where it has none.
@@ -174,6 +165,11 @@ pub(super) struct Texts<'a> {
 }
 
 impl<'a> Texts<'a> {
+    /// Returns whether the value of an attribute must be evaluated.
+    pub(super) fn is_expression(&self, attribute: &str, text: &'a str) -> bool {
+        !schema::is_internal(attribute) && has_braces(text) && may_be_derived(attribute) && self.read(text).is_some()
+    }
+
     fn read(&self, text: &'a str) -> Option<Rc<Expression>> {
         let mut parsed = self.parsed.borrow_mut();
         if self.bytes.get() > PARSED_BYTES_MAX {

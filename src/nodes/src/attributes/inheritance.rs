@@ -57,16 +57,7 @@ impl<'a, S: Source> Lineage<'a, S> {
 
     /// Returns the value of an attribute that applies.
     pub fn get(&self, attribute: &str) -> Option<Effective<'a>> {
-        if let Some(value) = self.source.node_attribute(self.node, attribute) {
-            return Some(Effective { value, from: Origin::Own });
-        }
-        if !is_inherited(attribute) {
-            return None;
-        }
-        self.groups.iter().find_map(|group| {
-            let value = self.source.group_attribute(group, attribute)?;
-            Some(Effective { value, from: Origin::Group(group.clone()) })
-        })
+        effective_among(self.source, self.node, &self.groups, attribute)
     }
 
     /// Returns every value that applies, by attribute, without the list of groups and internal attributes.
@@ -100,12 +91,23 @@ pub fn effective_all<'a>(source: &'a impl Source, node: &'a NodeName) -> BTreeMa
     Lineage::new(source, node).all()
 }
 
-/// Returns every value that applies to a node as it was typed, and its own list of groups.
-pub(super) fn all_typed<'a>(source: &'a impl Source, node: &'a NodeName) -> BTreeMap<&'a str, Effective<'a>> {
-    let mut all = effective_all(source, node);
-    let groups = source.node_attribute(node, GROUPS);
-    all.extend(groups.map(|value| (GROUPS, Effective { value, from: Origin::Own })));
-    all
+/// Like [`effective`], for a caller that has the [`groups_of`] the node.
+pub(super) fn effective_among<'a>(
+    source: &'a impl Source,
+    node: &NodeName,
+    groups: &[GroupName],
+    attribute: &str,
+) -> Option<Effective<'a>> {
+    if let Some(value) = source.node_attribute(node, attribute) {
+        return Some(Effective { value, from: Origin::Own });
+    }
+    if !is_inherited(attribute) {
+        return None;
+    }
+    groups.iter().find_map(|group| {
+        let value = source.group_attribute(group, attribute)?;
+        Some(Effective { value, from: Origin::Group(group.clone()) })
+    })
 }
 
 /// Returns a node's groups in order of precedence; `everything` is the last.

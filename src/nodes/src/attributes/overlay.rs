@@ -128,6 +128,11 @@ impl<S: Source> Source for Changed<'_, S> {
     where
         Self: 'a;
 
+    fn may_have_attribute(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+        let mut written = self.nodes.values().chain(self.groups.values()).flat_map(|written| &written.0);
+        self.source.may_have_attribute(is_wanted) || written.any(|(name, _)| is_wanted(name))
+    }
+
     fn node_exists(&self, node: &NodeName) -> bool {
         value(self.nodes.get(node), PRESENT, || self.source.node_exists(node).then_some("")).is_some()
     }

@@ -9,6 +9,7 @@ use std::fmt;
 use collective_types::name::GroupName;
 
 use super::evaluate::{TermMatches, Terms};
+use super::name_ranges::{count, each};
 use super::{Atom, Comparison, Expression, Operator, Selection, Universe, few, parse};
 use crate::attributes::{self, GROUPS, NODERANGE, Nodes, Row, Scan, Source};
 use crate::schema;
@@ -16,6 +17,8 @@ use crate::schema;
 /// Maximum number of likely slips, and of other terms, that are reported for one noderange. Those with
 /// [`Cause::WrongCase`] have no limit.
 const REPORTED_MAX: usize = 10;
+/// Maximum number of names in a term that are looked up one by one.
+const LOOKUPS_MAX: usize = 256;
 /// Maximum number of characters of a term that a message shows, and of a value for which a near match is searched.
 const TERM_CHARS_MAX: usize = 100;
 
@@ -130,6 +133,12 @@ pub fn unmatched(source: &impl Source, text: &str) -> Vec<Unmatched> {
 /// Returns the terms of all dynamic groups that have a [wrong name](Cause::is_wrong_name).
 pub fn wrong_names_in_groups(source: &impl Source) -> Vec<Unmatched> {
     let nodes = Nodes::new(source);
+    // Every removal and rename asks this, and the search reads all nodes.
+    let mut noderanges = source.groups().filter_map(|group| parse(noderange_of(source, group)?).ok());
+    if noderanges.all(|noderange| has_right_names(source, &nodes, &noderange.selection)) {
+        return Vec::new();
+    }
+
     let mut found = Vec::new();
     for group in source.groups().filter(|group| noderange_of(source, group).is_some_and(may_exclude)) {
         let mut search = Search::new(source, &nodes);
@@ -142,6 +151,30 @@ pub fn wrong_names_in_groups(source: &impl Source) -> Vec<Unmatched> {
         }
     }
     found
+}
+
+/// Returns whether it is evident, without reading all nodes, that a selection has no wrong name.
+fn has_right_names(source: &impl Source, nodes: &dyn Universe, selection: &Selection) -> bool {
+    let is_group = |name: &str| GroupName::new(name).is_ok_and(|group| attributes::group_exists(source, &group));
+    selection.steps.iter().all(|step| match &step.atom {
+        Atom::All | Atom::Pattern(_) => true,
+        Atom::Parentheses(inner) => has_right_names(source, nodes, inner),
+        Atom::Comparison(comparison) => {
+            comparison.group().is_none_or(is_group) && !may_have_other_case(source, comparison.attribute())
+        }
+        Atom::Names { is_group: is_marked, pieces, .. } => {
+            let exists = |name: &str| is_group(name) || (!is_marked && nodes.contains(name));
+            count(pieces) <= LOOKUPS_MAX
+                && each(pieces, &mut String::new(), &mut |name| if exists(name) { Ok(()) } else { Err(()) }).is_ok()
+        }
+    })
+}
+
+/// Returns false if no attribute matches a name or pattern only in another letter case.
+fn may_have_other_case(source: &impl Source, typed: &str) -> bool {
+    let pattern = typed.to_ascii_lowercase();
+    let is_other = |name: &str| !schema::matches(typed, name) && schema::matches(&pattern, &name.to_ascii_lowercase());
+    !has_fixed_spelling(typed) && source.may_have_attribute(&is_other)
 }
 
 /// Returns whether any group is dynamic.
@@ -305,7 +338,7 @@ impl<'a, S: Source> Search<'a, S> {
 
     fn check_case(&self, comparison: &Comparison, is_exclusion: bool) -> Option<Cause> {
         let typed = comparison.attribute();
-        if has_fixed_spelling(typed) {
+        if !may_have_other_case(self.source, typed) {
             return None;
         }
         let pattern = typed.contains('*').then(|| typed.to_ascii_lowercase());

@@ -217,10 +217,23 @@ pub fn hardware_address(text: &str) -> Option<String> {
     // `ibstat` prints an InfiniBand GUID as one hexadecimal number.
     let text = text.trim();
     let text = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).filter(|it| it.len() == 16).unwrap_or(text);
-    let digits: String = text.chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
-    let is_one = matches!(digits.len(), 12 | 16 | 40) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let pairs = || digits.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_lowercase());
-    is_one.then(|| pairs().collect::<Vec<_>>().join(":"))
+    let digits = || text.bytes().filter(|sign| !matches!(sign, b':' | b'-' | b'.' | b' '));
+    if !digits().all(|digit| digit.is_ascii_hexdigit()) {
+        return None;
+    }
+    let count = digits().count();
+    if !matches!(count, 12 | 16 | 40) {
+        return None;
+    }
+
+    let mut address = String::with_capacity(count / 2 * 3);
+    for (index, digit) in digits().enumerate() {
+        if index > 0 && index % 2 == 0 {
+            address.push(':');
+        }
+        address.push(digit.to_ascii_lowercase().into());
+    }
+    Some(address)
 }
 
 #[cfg(test)]

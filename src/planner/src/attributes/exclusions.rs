@@ -76,8 +76,12 @@ pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Vec<Stri
         .collect();
     let mut found = unmatched(&after, &groups.join(","));
     if removes {
-        let known = [wrong_names_in_groups(values), found.clone()].concat();
-        found.extend(wrong_names_in_groups(&after).into_iter().filter(|term| !known.contains(term)));
+        let mut wrong = wrong_names_in_groups(&after);
+        if !wrong.is_empty() {
+            let known = wrong_names_in_groups(values);
+            wrong.retain(|term| !known.contains(term) && !found.contains(term));
+        }
+        found.extend(wrong);
     }
     found.sort_by_key(|term| !term.cause.is_likely_slip());
     found.iter().take(GROUP_WARNINGS_MAX).map(describe).collect()

@@ -61,7 +61,9 @@ impl Planner {
         refuse_shared_name(stored, &Owner::Group(to.clone()))?;
         let mut plan = self.plan_new_name(&Entity::Group(group.clone()), &Entity::Group(to.clone()));
         for (node, row) in stored.rows() {
-            let groups = listed(row.get(GROUPS).unwrap_or_default());
+            // Parsing every list would take most of the time.
+            let Some(list) = row.get(GROUPS).filter(|list| list.contains(group.as_str())) else { continue };
+            let groups = listed(list);
             if groups.contains(group) {
                 let groups = groups.iter().map(|name| if name == group { to } else { name });
                 plan.puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(groups)));

@@ -12,6 +12,7 @@ use collective_nodes::expression::Expression;
 use collective_nodes::{schema, secrets};
 use collective_types::name::{GroupName, NodeName};
 
+use crate::attributes::reader::AttributeReader;
 use crate::lookups::snapshot::{Chosen, ReadSnapshot};
 use crate::lookups::{owner_name, owner_of, place};
 
@@ -66,7 +67,7 @@ impl ReadSnapshot {
         }
         if exists {
             let entity = place(owner);
-            found.items.push(self.resource(owner, effective)?);
+            found.items = self.page(vec![owner.clone()], 1, effective)?.items;
             found.version = Some(ResourceVersion {
                 owner: owner.clone(),
                 digest: Precondition::digest_of_attributes(&self.values, &entity),
@@ -91,22 +92,23 @@ impl ReadSnapshot {
         after: Option<&NodeName>,
         limit: usize,
     ) -> Result<Vec<NodeName>, Refusal> {
-        if range.is_none() {
-            return Ok(self.values.nodes_after(after).take(limit).cloned().collect());
-        }
-        let mut nodes = self.nodes_or_all(range)?;
-        nodes.retain(|node| Some(node) > after);
-        nodes.sort();
-        nodes.truncate(limit);
-        Ok(nodes)
+        let Some(range) = range else { return Ok(self.values.nodes_after(after).take(limit).cloned().collect()) };
+        let nodes = self.values.sorted_selection(range, || self.nodes_or_all(Some(range)))?;
+        let start = nodes.partition_point(|node| Some(node) <= after);
+        Ok(nodes[start..].iter().take(limit).cloned().collect())
     }
 
     /// Returns as many of these nodes or groups as fit on a page.
     fn page(&self, owners: Vec<Owner>, limit: usize, effective: bool) -> Result<FoundResources, Refusal> {
+        let all = Chosen::new(&[], false)?;
+        let mut reader = AttributeReader::new(self, &all);
         let mut items = Vec::new();
         let mut bytes = 0;
         for owner in owners.iter().take(limit) {
-            let item = self.resource(owner, effective)?;
+            let mut item = self.resource(owner);
+            if effective && matches!(owner, Owner::Node(_)) {
+                item.effective = Some(reader.read(owner).attributes);
+            }
             bytes += text_bytes(&item);
             items.push(item);
             if bytes >= PAGE_BYTES_MAX {
@@ -116,7 +118,7 @@ impl ReadSnapshot {
         Ok(FoundResources { has_more: items.len() < owners.len(), items, ..FoundResources::default() })
     }
 
-    fn resource(&self, owner: &Owner, effective: bool) -> Result<Resource, Refusal> {
+    fn resource(&self, owner: &Owner) -> Resource {
         let id = format!("{RESOURCE_ID_PREFIX}{}", self.values.id(&place(owner)).name());
         let stale = self.standing != Standing::Seated;
         let mut resource = Resource { id, name: owner_name(owner), stale, ..Resource::default() };
@@ -131,12 +133,8 @@ impl ReadSnapshot {
         if let Owner::Node(node) = owner {
             resource.groups = Some(listed(owner.own(&self.values, GROUPS).unwrap_or_default()));
             resource.stale = self.standing_for(node) != Standing::Seated;
-            if effective {
-                let mut found = self.attributes(std::slice::from_ref(owner), &Chosen::new(&[], false)?);
-                resource.effective = found.nodes.pop().map(|node| node.attributes);
-            }
         }
-        Ok(resource)
+        resource
     }
 }
 

@@ -110,7 +110,7 @@ impl Revisions<'_> {
         for profile in self.data.profiles() {
             defaults.extend(self.releases(&profile.name).map(|releases| (profile.name, releases.default.clone())));
         }
-        Survey::new(self.data.values.nodes().map(|node| self.evidence(node)).collect(), &defaults)
+        Survey::new(self.data.nodes_with_os().map(|node| self.evidence(node)).collect(), &defaults)
     }
 
     fn evidence(&self, node: &NodeName) -> NodeEvidence {

@@ -15,7 +15,7 @@ use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY,
 };
 use collective_db::{Entity, Values};
-use collective_nodes::attributes::{EVERYTHING, Source, all_of, groups_of};
+use collective_nodes::attributes::{EVERYTHING, Scan, Shown, Source, groups_of};
 use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_nodes::ssh::public_key;
@@ -41,8 +41,19 @@ pub type Served = (OsProfile, Revision);
 
 /// Returns the attributes, groups and SSH authority of a node, as templates see them.
 pub fn template_values(values: &Values, node: &NodeName, keyring: &Keyring, with_hashes: bool) -> BootSettings {
+    settings_from(values, node, Scan::new(values, |_| true).show(node), keyring, with_hashes)
+}
+
+/// Like [`template_values`], for attributes that are already evaluated.
+fn settings_from(
+    values: &Values,
+    node: &NodeName,
+    attributes: Vec<(&str, Shown<'_>)>,
+    keyring: &Keyring,
+    with_hashes: bool,
+) -> BootSettings {
     let mut settings = BootSettings::default();
-    for (name, shown) in all_of(values, node) {
+    for (name, shown) in attributes {
         let Ok(value) = shown.value else { continue };
         if name == SSH_AUTHORITY {
             settings.ssh_authority = authority_of(keyring, &value);
@@ -89,15 +100,17 @@ impl ReadSnapshot {
             self.values.get(&everything, SSH_AUTHORITY).and_then(|stored| authority_of(keyring, stored));
         let mut expressions = Expressions::default();
         let name_servers = NameServers::of(&self.values, &self.election.roster);
+        let mut scan = Scan::new(&self.values, |_| true);
         for node in nodes.map(|range| nodes_of(&self.values, range)).transpose()?.unwrap_or_default() {
             let candidates = candidates_of(&self.election, &self.values, &node, &mut expressions);
             let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
-            let mut secrets = all_of(&self.values, &node);
-            secrets.retain(|name, shown| {
+            let attributes = scan.show(&node);
+            let secrets = attributes.iter().filter(|(name, shown)| {
                 NODE_SECRETS.iter().any(|family| name.starts_with(family)) && !shown.text().is_empty()
             });
-            let secrets = secrets.into_keys().map(str::to_owned).collect();
-            let mut settings = BootSettings { candidates, ..template_values(&self.values, &node, keyring, false) };
+            let secrets = secrets.map(|(name, _)| (*name).to_owned()).collect();
+            let mut settings =
+                BootSettings { candidates, ..settings_from(&self.values, &node, attributes, keyring, false) };
             name_servers.add_to(&mut settings, &self.values, &node);
             found.nodes.push(NodeSettings {
                 secrets,
@@ -133,9 +146,9 @@ impl ReadSnapshot {
     }
 
     pub(crate) fn deployments(&self, nodes: Option<&str>) -> Result<Deployments, Refusal> {
-        let selected = self.nodes_or_all(nodes)?;
         let is_whole_list = nodes.is_none();
         let data = self.boot_data();
+        let selected = if is_whole_list { data.nodes_with_os().cloned().collect() } else { self.nodes_or_all(nodes)? };
         let mut nodes: Vec<_> = selected.iter().filter_map(|node| data.deployment(node)).collect();
         let stale = match &self.sites.alone_at {
             _ if !is_whole_list => self.is_stale_for(&selected),

@@ -18,7 +18,11 @@ impl ReadSnapshot {
     pub(crate) fn revisions(&self, nodes: Option<&str>) -> Result<answers::Revisions, Refusal> {
         let selected = self.nodes_or_all(nodes)?;
         let revisions = self.boot_data().revisions();
-        let nodes = selected.iter().filter_map(|node| describe(&revisions, node)).collect();
+        let candidates: Vec<_> = match nodes {
+            Some(_) => selected.iter().collect(),
+            None => self.boot_data().nodes_with_os().collect(),
+        };
+        let nodes = candidates.into_iter().filter_map(|node| describe(&revisions, node)).collect();
         Ok(answers::Revisions::new(nodes, self.is_stale_for(&selected)))
     }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use collective_api::{Deployment, DeploymentState, Phase};
 use collective_db::Put;
-use collective_db::internal_keys::{BOOT_ENDED, BOOT_STARTED};
-use collective_nodes::attributes::Source;
+use collective_db::internal_keys::{BOOT_ENDED, BOOT_STARTED, DEPLOYMENT, GOOD_REVISION, LAST_BOOT};
+use collective_nodes::attributes::{Scan, Source};
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 use collective_types::time::millis;
 
+use crate::deployment::failures::FAILED_VERSIONS;
 use crate::deployment::{BootData, BootRecord, DeploymentRecord, PROFILE, put, value_of};
 use crate::jobs::withdrawals::Marks;
 
@@ -32,7 +33,14 @@ pub struct PowerOn {
     pub ended_boot: Option<String>,
 }
 
-impl BootData<'_> {
+impl<'a> BootData<'a> {
+    /// Returns the nodes that have a profile, or any record of a deployment or boot, in natural order.
+    pub(crate) fn nodes_with_os(self) -> impl Iterator<Item = &'a NodeName> {
+        let keys = [PROFILE, DEPLOYMENT, LAST_BOOT, GOOD_REVISION, FAILED_VERSIONS];
+        let mut scan = Scan::new(self.values, move |name| keys.contains(&name));
+        self.values.rows().filter(move |(node, row)| !scan.read(node, row.iter()).is_empty()).map(|(node, _)| node)
+    }
+
     /// Returns the state of a node's last deployment or boot, for users.
     pub fn deployment(self, node: &NodeName) -> Option<Deployment> {
         let stored = self.stored_deployment(node)?;

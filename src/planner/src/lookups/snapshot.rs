@@ -3,20 +3,19 @@
 //! Taking the snapshot costs the core microseconds, while an answer about a hundred thousand nodes may take seconds.
 //! The daemon can compute it on any thread, and later writes do not affect it.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::internal::Internal;
 use collective_api::{
-    AttributeValue, Attributes, Conflict, Conflicts, Done, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
-    ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
-    RuledOut, SavedDocuments, Standing, Target, UndoPlan, call, internal,
+    AttributeValue, Attributes, Conflict, Conflicts, Done, ErrorCode, GroupSummary, Groups, History, ManagerStatus,
+    Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights, RuledOut,
+    SavedDocuments, Standing, Target, UndoPlan, call, internal,
 };
 use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, Entity, Precondition, ReadHistory, Values};
 use collective_import::Inventory;
-use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, PRESENT, Source};
+use collective_nodes::attributes::{self, GROUPS, NODES, Owner, PRESENT, Source};
 use collective_nodes::noderange::exclusions::cannot_exclude;
 use collective_nodes::secrets::{self, Keyring};
 use collective_nodes::{machines, noderange, schema};
@@ -27,7 +26,7 @@ use collective_types::time::{WallTime, millis, time_text};
 
 use crate::attributes::exclusions::check_noderange;
 use crate::lookups::streaming::{Answer, AnswerStream};
-use crate::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
+use crate::lookups::{fold, nodes_of, owners, place, unserved};
 use crate::placement::candidates::ElectionSnapshot;
 use crate::placement::manager_records::record_of;
 use crate::placement::managers::KnownManagers;
@@ -38,6 +37,7 @@ use crate::sites::access::SiteAccess;
 use crate::sites::waiting::ways_to_end_the_wait;
 use crate::undo::history::{EntityHistory, Entry, label_of};
 use crate::undo::newest::{is_former_node, is_noderange};
+use crate::undo::past_values::values_at;
 use crate::undo::{Undo, renames};
 
 /// Up to this many names and patterns, reading the attributes of a node takes a negligible time.
@@ -127,7 +127,7 @@ impl ReadSnapshot {
                     self.history(past, target, names).map_or_else(Answer::from, Answer::from)
                 }
                 Request::PlanUndo(call::PlanUndo { target, names, change }) => {
-                    let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+                    let mut authors = Authors::new(&self.election);
                     let plan = self.undo(past, target, names, change.as_deref());
                     let plan = plan.map(|plan| Response::UndoPlan(plan.with_author(|actor| authors.name(actor))));
                     plan.map_or_else(Answer::from, Answer::from)
@@ -137,7 +137,7 @@ impl ReadSnapshot {
                 }
                 Request::Documents { .. } => Answer::Parts(AnswerStream::of_documents(self.frame_of_documents(), past)),
                 Request::AttributesAt(call::AttributesAt { target, names, at_ms, .. }) => {
-                    let Some(values) = past.values_at(WallTime(*at_ms)) else {
+                    let Some(values) = values_at(&past, target, WallTime(*at_ms)) else {
                         let message = "this member's history is incomplete for that time: it was offline, or \
                              the changes are too old";
                         return Refusal::new(ErrorCode::NotFound, message, "try another member").into();
@@ -179,7 +179,7 @@ impl ReadSnapshot {
                     return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
                 }
                 let owners = owners(&self.values, target)?;
-                let found = self.attributes(&owners, &Chosen::new(names, *blame)?);
+                let found = self.attributes(owners, &Chosen::new(names, *blame)?);
                 // A site may have added nodes to the group.
                 let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
                 Response::Attributes(Attributes {
@@ -265,8 +265,7 @@ impl ReadSnapshot {
     pub(crate) fn answer_for(&self, question: &Question, nodes: &[NodeName]) -> Response {
         match question {
             Question::Attributes(chosen) => {
-                let owners: Vec<_> = nodes.iter().cloned().map(Owner::Node).collect();
-                Response::Attributes(self.attributes(&owners, chosen))
+                Response::Attributes(self.attributes(nodes.iter().cloned().map(Owner::Node), chosen))
             }
             Question::Conflicts => Response::Conflicts(self.conflicts(nodes.iter().cloned().map(Entity::Node))),
             Question::Managers { why } => Response::Managers(self.managers(nodes, *why)),
@@ -293,67 +292,6 @@ impl ReadSnapshot {
                 self.sites.qualify_unknown(&self.election.roster, &self.values, expression, refusal)
             }),
             None => Ok(self.values.nodes().cloned().collect()),
-        }
-    }
-
-    pub(crate) fn attributes(&self, owners: &[Owner], chosen: &Chosen) -> Attributes {
-        let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
-        let mut nodes = Vec::with_capacity(owners.len());
-        // Most nodes have the same attributes.
-        let mut known: BTreeMap<&str, Option<AttributeName>> = BTreeMap::new();
-        for owner in owners {
-            let mut values = BTreeMap::new();
-            for (name, shown) in attributes::shown(&self.values, owner) {
-                let Some(name) = known.entry(name).or_insert_with(|| chosen.choose(name)).clone() else { continue };
-                let from = match shown.from {
-                    Origin::Own => None,
-                    Origin::Group(group) => Some(group),
-                };
-                let read = shown.value.map_err(|failure| failure.to_string());
-                let read = read.and_then(|value| self.readable(name.as_str(), value));
-                let mut value = AttributeValue {
-                    problem: read.as_ref().err().cloned(),
-                    value: read.ok(),
-                    expression: shown.expression.map(str::to_owned),
-                    inherited_from: from,
-                    ..Default::default()
-                };
-                if chosen.blame {
-                    let place = value.inherited_from.clone().map_or_else(|| place(owner), Entity::Group);
-                    if let Some((actor, time)) = self.values.author(&place, name.as_str()) {
-                        value.written_by = Some(authors.name(actor));
-                        value.written_at = Some(time_text(time));
-                    }
-                }
-                values.insert(name, value);
-            }
-            if let Owner::Group(group) = owner
-                && let Some(name) = chosen.choose(NODES)
-                && let Some(nodes) = nodes_of(&self.values, &format!("@{group}")).ok().filter(|nodes| !nodes.is_empty())
-            {
-                values.insert(name, AttributeValue { value: Some(fold(&nodes)), ..Default::default() });
-            }
-            let has_below = |name: &str| values.keys().any(|other| schema::is_below(other.as_str(), name));
-            for name in chosen.asked.iter().filter(|name| !has_below(name.as_str())).collect::<Vec<_>>() {
-                values.entry(name.clone()).or_default();
-            }
-            nodes.push(EntityAttributes { node: owner_name(owner), attributes: values });
-        }
-        Attributes {
-            schema: Default::default(),
-            stale: self.standing != Standing::Seated,
-            stale_for_ms: self.stale_for.map(millis),
-            nodes,
-        }
-    }
-
-    /// Returns the displayed form of a value, or the reason why a secret cannot be shown.
-    fn readable(&self, attribute: &str, value: Cow<'_, str>) -> Result<String, String> {
-        match &self.keyring {
-            Some(ring) if schema::is_sealed(attribute) && !value.is_empty() => ring
-                .read(attribute, &value)
-                .ok_or_else(|| "this member has not received the encryption key yet".to_owned()),
-            _ => Ok(secrets::shown(attribute, &value).to_owned()),
         }
     }
 
@@ -429,7 +367,7 @@ impl ReadSnapshot {
     fn history(&self, past: ChangeHistory, target: &Target, names: &[String]) -> Result<Response, Refusal> {
         let chosen = Chosen::new(names, true)?;
         let history = EntityHistory::find(past, target, &self.values)?;
-        let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+        let mut authors = Authors::new(&self.election);
         let forgotten = history.entries.iter().map(|entry| &entry.writing).filter(|found| !found.change.is_kept());
         let incomplete_until = forgotten.map(|found| found.time).max().map(time_text);
         let written = history.entries.into_iter().filter_map(|Entry { mut writing, edit }| {
@@ -469,7 +407,7 @@ impl ReadSnapshot {
     }
 
     fn conflicts(&self, entities: impl Iterator<Item = Entity>) -> Conflicts {
-        let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+        let mut authors = Authors::new(&self.election);
         let mut conflicts = Vec::new();
         for entity in entities {
             let name = match &entity {
@@ -627,9 +565,9 @@ pub(crate) struct Chosen {
     patterns: Vec<String>,
     /// Attributes that were requested by name. They are listed even without a value, unless there are others below
     /// them.
-    asked: Vec<AttributeName>,
+    pub(crate) asked: Vec<AttributeName>,
     /// Whether to include the author of each value.
-    blame: bool,
+    pub(crate) blame: bool,
 }
 
 impl Chosen {
@@ -677,13 +615,17 @@ pub fn status_of(
 }
 
 /// Looks up the names of the members that wrote values.
-struct Authors<'a> {
+pub(crate) struct Authors<'a> {
     contestants: &'a ElectionSnapshot,
     known: BTreeMap<Actor, String>,
 }
 
-impl Authors<'_> {
-    fn name(&mut self, actor: Actor) -> String {
+impl<'a> Authors<'a> {
+    pub(crate) const fn new(contestants: &'a ElectionSnapshot) -> Self {
+        Self { contestants, known: BTreeMap::new() }
+    }
+
+    pub(crate) fn name(&mut self, actor: Actor) -> String {
         let roster = &self.contestants.roster;
         let look_up = || {
             let id = roster.by_prefix(actor.prefix());

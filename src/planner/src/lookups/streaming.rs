@@ -8,14 +8,15 @@ use collective_types::name::NodeName;
 use data_encoding::BASE64;
 
 use crate::action_results::ActionResults;
+use crate::attributes::reader::AttributeReader;
 use crate::lookups::snapshot::{Chosen, Question, ReadSnapshot};
 
 /// Maximum number of nodes that one part covers. Creating a part takes about a millisecond.
 const PART_NODES: usize = 100;
+/// The same for attributes, where [`PART_BYTES`] usually ends a part sooner.
+const ATTRIBUTE_PART_NODES: usize = 500;
 /// The size from which a part with attributes takes no further nodes, in bytes. All nodes may inherit long values.
 const PART_BYTES: usize = 256 << 10;
-/// Maximum number of nodes that are read between two checks of that size.
-const STEP_NODES: usize = 8;
 
 /// The answer to a request.
 #[derive(Clone, Debug, derive_more::From)]
@@ -102,12 +103,12 @@ impl Iterator for AnswerStream {
         match &mut self.0 {
             Entries::Nodes { snapshot, question, nodes, done } => {
                 let left = &nodes[*done..];
-                let part = &left[..left.len().min(PART_NODES)];
                 if let Question::Attributes(chosen) = question {
-                    let attributes = first_attributes(snapshot, chosen, part)?;
+                    let attributes = first_attributes(snapshot, chosen, left)?;
                     *done += attributes.nodes.len();
                     return Some(Response::Attributes(attributes));
                 }
+                let part = &left[..left.len().min(PART_NODES)];
                 *done += part.len();
                 (!part.is_empty()).then(|| snapshot.answer_for(question, part))
             }
@@ -124,25 +125,23 @@ impl Iterator for AnswerStream {
 
 /// Returns the attributes of as many of the first nodes as fit into one part; none if there are no nodes.
 fn first_attributes(snapshot: &ReadSnapshot, chosen: &Chosen, nodes: &[NodeName]) -> Option<Attributes> {
-    let read =
-        |nodes: &[NodeName]| snapshot.attributes(&Vec::from_iter(nodes.iter().cloned().map(Owner::Node)), chosen);
-    let (first, others) = nodes.split_at_checked(1)?;
-    let mut part = read(first);
-    let mut bytes = text_bytes(&part.nodes);
-    for step in others.chunks(STEP_NODES) {
+    let mut reader = AttributeReader::new(snapshot, chosen);
+    let mut part = snapshot.attributes([], chosen);
+    let mut bytes = 0;
+    for node in nodes.iter().take(ATTRIBUTE_PART_NODES) {
+        let found = reader.read(&Owner::Node(node.clone()));
+        bytes += text_bytes(&found);
+        part.nodes.push(found);
         if bytes >= PART_BYTES {
             break;
         }
-        let more = read(step).nodes;
-        bytes += text_bytes(&more);
-        part.nodes.extend(more);
     }
-    Some(part)
+    (!part.nodes.is_empty()).then_some(part)
 }
 
-fn text_bytes(nodes: &[EntityAttributes]) -> usize {
+fn text_bytes(node: &EntityAttributes) -> usize {
     let mut bytes = 0;
-    for (name, value) in nodes.iter().flat_map(|node| &node.attributes) {
+    for (name, value) in &node.attributes {
         let texts = [&value.value, &value.expression, &value.problem];
         bytes += name.as_str().len() + texts.into_iter().flatten().map(String::len).sum::<usize>();
     }

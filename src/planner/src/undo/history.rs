@@ -14,6 +14,7 @@ use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 
 use crate::lookups::fold;
+use crate::undo::past_values::has_item;
 
 const TARGETS_HINT: &str = "list the nodes: collective node list; a group follows --group; to undo a change of \
     several nodes, use --change with its ID from collective log";
@@ -125,6 +126,26 @@ pub(crate) fn full_label(change: ChangeId) -> String {
     format!("{}-{}.{}", &change.actor.to_string()[16..24], change.shard, change.seq)
 }
 
+/// Returns what was written to a node or group with these IDs. For a group, it adds the group lists, definitions and
+/// removals of the nodes that have ever listed it.
+fn writings_about(history: &ChangeHistory, ids: &[&Entity]) -> Vec<Writing> {
+    let groups: Vec<_> = ids.iter().filter(|id| matches!(id, Entity::Group(_))).map(|id| id.name()).collect();
+    let lists_group = |of: &Entity, attribute: &str, value: &str| {
+        attribute == GROUPS && matches!(of, Entity::Node(_)) && groups.iter().any(|group| has_item(value, group))
+    };
+
+    let mut found = Vec::new();
+    for document in history.shard_histories() {
+        let nodes = if groups.is_empty() { BTreeSet::new() } else { document.entities_with(&lists_group) };
+        if !nodes.is_empty() || ids.iter().any(|id| id.shard() == document.id()) {
+            found.extend(document.writings(&|of, attribute| {
+                ids.contains(&of) || (matches!(attribute, GROUPS | PRESENT) && nodes.contains(of))
+            }));
+        }
+    }
+    found
+}
+
 impl EntityHistory {
     /// Finds what was written to a node or group, also under the names that it had before. `now` are the current
     /// values.
@@ -143,12 +164,8 @@ impl EntityHistory {
             }
         };
         let (asked, entity) = (entity.clone(), now.last_holder(&entity));
-        let is_of_nodes = |of: &Entity, attribute: &str| {
-            matches!((of, &entity), (Entity::Node(_), Entity::Group(_))) && matches!(attribute, GROUPS | PRESENT)
-        };
         let former = former_names(now, &entity);
-        let is_own = |of: &Entity| *of == entity || former.contains(of);
-        let written = full_history.writings_of(|of, attribute| is_own(of) || is_of_nodes(of, attribute));
+        let written = writings_about(&full_history, &Vec::from_iter(former.iter().chain([&entity])));
         let names = former.iter().chain([&entity]).map(|name| (name.clone(), Self::of(name, &written, now)));
         let history = Self::join(&entity, names.collect());
         if history.entries.is_empty() {

@@ -181,7 +181,7 @@ fn last_writes(past: &ChangeHistory, ids: &BTreeSet<Entity>, chosen: Option<&Cho
     for document in past.only_for(ids).shard_histories() {
         let mut times = BTreeMap::new();
         let mut histories: BTreeMap<Entity, Vec<Entry>> = BTreeMap::new();
-        for (time, writing) in document.timed_writings(|id, attribute| ids.contains(id) && is_wanted(attribute)) {
+        for (time, writing) in document.timed_writings(&|id, attribute| ids.contains(id) && is_wanted(attribute)) {
             if !is_bookkeeping(&writing) {
                 times.insert(writing.change, time);
                 histories.entry(writing.entity.clone()).or_default().push(Entry { writing, edit: None });

@@ -17,10 +17,11 @@ use crate::admin::routes::with_warnings;
 pub(in crate::admin) async fn nodes(api: &Api, caller: &Caller, uri: &Uri) -> Reply {
     let parameters = Parameters::parse(uri, &["cursor", "effective", "limit", "nodes", "stale"])?;
     let range = parameters.text("nodes").map(str::to_owned);
-    let warnings =
-        exclusions::check(api, caller, &Request::ListNodes(call::ListNodes { nodes: range.clone(), stale: true }))
-            .await?;
-    let selection = ResourceSelection::Nodes { range, after: parameters.cursor()?, limit: parameters.limit()? };
+    let after = parameters.cursor()?;
+    // The check reads all nodes, so only the first page has its warnings.
+    let listing = Request::ListNodes(call::ListNodes { nodes: range.clone(), stale: true });
+    let warnings = if after.is_none() { exclusions::check(api, caller, &listing).await? } else { Vec::new() };
+    let selection = ResourceSelection::Nodes { range, after, limit: parameters.limit()? };
     let found = api.read_resources(selection, parameters.flag("effective")?, parameters.flag("stale")?, caller).await?;
     let nodes: Vec<NodeName> = found.items.iter().filter_map(|node| node.name.parse().ok()).collect();
     let folded = noderange::fold(nodes.iter().map(NodeName::as_str));
