@@ -244,3 +244,15 @@ fn a_member_is_renamed_only_while_its_site_is_reachable_and_not_after_another_me
     core.follow_renamings();
     assert_eq!(core.membership.renamings.len(), 1, "references change only with the roster");
 }
+
+#[test]
+fn a_member_that_keeps_only_its_site_aborts_only_the_writes_to_other_nodes() {
+    for (name, aborted) in [("n1", 0), ("n2", 1)] {
+        let mut core = seated_in_site(Active);
+        core.write_unchecked(vec![Put::new(Entity::Node(node(name)), "custom.a", Some("1".to_owned()))]);
+        core.leases.standing = Standing::Seated;
+        core.granted_by(&[1, 4]);
+        core.update_standing();
+        assert_eq!(core.data.take_ended(&core.cx, &core.leases).len(), aborted, "{name}");
+    }
+}
