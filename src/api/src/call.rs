@@ -54,7 +54,7 @@ pub use self::status::*;
 pub use self::wrappers::*;
 use crate::answers::{self, NamedKeys, WithNamedKeys};
 pub use crate::scope::Scope;
-use crate::{ErrorCode, Refusal, Request, Response};
+use crate::{Refusal, Request, Response};
 
 /// A request whose response has a known type.
 pub trait Call: Into<Request> {
@@ -77,12 +77,18 @@ pub trait Call: Into<Request> {
 
 /// Returns the error for a response that does not fit its request.
 pub fn unexpected_response() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "unexpected response from the daemon", "this is a bug; please report it")
+    Refusal::bug("unexpected response from the daemon")
 }
 
 /// Lets each type that is a variant of [`Response`] be the output of a call.
 macro_rules! outputs {
     ($($variant:ident($output:ty),)+) => {$(
+        impl From<$output> for Response {
+            fn from(output: $output) -> Self {
+                Self::$variant(output)
+            }
+        }
+
         impl TryFrom<Response> for $output {
             type Error = Refusal;
 
@@ -203,6 +209,7 @@ answers! {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ErrorCode;
 
     #[test]
     fn a_refusal_and_a_response_of_another_type_are_errors() {

@@ -55,8 +55,8 @@ pub mod kind {
     pub enum Write {}
     /// The planner decides the whole next step of the request.
     pub enum Step {}
-    /// The planner imports an inventory.
-    pub enum Import {}
+    /// The planner's pipeline itself takes the request apart.
+    pub enum Pipeline {}
     /// The view of the core answers the request.
     pub enum Lookup {}
     /// The core executes the request.
@@ -69,9 +69,9 @@ pub mod kind {
 pub(crate) mod kind_of {
     pub(crate) use super::kind::{
         Audited as Exposes, Audited as Manages, Audited as Revokes, Audited as Writes, Command as Skip,
-        Command as Wait, Daemon, Import, Lookup as View, Public as Anyone, Query as Managers, Query as Snapshot,
-        Restricted as Admin, Step as Jobs, Step as Sites, Unaudited as Notes, Unaudited as Reads, Unaudited as Acts,
-        Write as Nodes, Write as Settings,
+        Command as Wait, Daemon, Lookup as View, Pipeline as Import, Pipeline as Preview, Public as Anyone,
+        Query as Managers, Query as Snapshot, Restricted as Admin, Step as Jobs, Step as Sites, Unaudited as Notes,
+        Unaudited as Reads, Unaudited as Acts, Write as Nodes, Write as Settings,
     };
 }
 

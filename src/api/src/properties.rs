@@ -63,7 +63,7 @@ impl Request {
             Server::Snapshot | Server::Managers => ServedBy::Snapshot,
             Server::View => ServedBy::View,
             Server::Skip => ServedBy::Command(ReadBarrier::Skip),
-            Server::Wait => ServedBy::Command(ReadBarrier::Wait),
+            Server::Wait | Server::Preview => ServedBy::Command(ReadBarrier::Wait),
             Server::Nodes | Server::Sites | Server::Import => ServedBy::Command(ReadBarrier::Locked(Lock::Nodes)),
             Server::Settings | Server::Jobs => ServedBy::Command(ReadBarrier::Locked(Lock::Settings)),
         }
@@ -264,10 +264,15 @@ impl Request {
         }
         let Self::Preview(call::Preview { question }) = self else { return Ok(self) };
         if matches!(row(&question).dry_run, DryRun::Never) {
-            let message = format!("`{}` has no preview; nothing was done", question.kind());
-            return Err(Refusal::new(ErrorCode::Usage, message, "to check only the rights for it, use `may`"));
+            return Err(question.refuse_preview());
         }
         Ok(question.into_dry_run())
+    }
+
+    /// Returns the refusal of a preview of this request, which has none.
+    pub fn refuse_preview(&self) -> Refusal {
+        let message = format!("`{}` has no preview; nothing was done", self.kind());
+        Refusal::new(ErrorCode::Usage, message, "to check only the rights for it, use `may`")
     }
 
     fn check_names(&self) -> Result<(), Refusal> {

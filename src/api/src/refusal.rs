@@ -77,6 +77,11 @@ impl From<Shortage> for Refusal {
 }
 
 impl Refusal {
+    /// Creates the refusal for a state that only a bug can cause.
+    pub fn bug(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Internal, message, "this is a bug; please report it")
+    }
+
     /// Creates a refusal. The exit code follows from the kind.
     pub fn new(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }

@@ -80,7 +80,7 @@ table! {
     May(May)
         => "may",                        Nothing, View,     Admin,  Whole, Any,   Reads,   Open,     Never,  Brief;
     Preview(Preview)
-        => "preview",                    Seat,    Wait,     Admin,  Whole, Any,   Reads,   Open,     Never,  Brief;
+        => "preview",                    Seat,    Preview,  Admin,  Whole, Any,   Reads,   Open,     Never,  Brief;
     Grant(Grant)
         => "grant",                      Seat,    Settings, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
     Revoke(Revoke)

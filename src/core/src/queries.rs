@@ -9,6 +9,7 @@ pub(crate) mod lookups;
 pub(crate) mod plain_writes;
 pub(crate) mod planner;
 pub(crate) mod refusals;
+pub(crate) mod requests;
 mod retention;
 pub(crate) mod rights;
 pub(crate) mod sites;

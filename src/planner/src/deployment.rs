@@ -21,7 +21,7 @@ pub mod revision_reads;
 pub mod revisions;
 pub mod status;
 mod syncs;
-mod version_rules;
+pub(crate) mod version_rules;
 
 use std::collections::BTreeSet;
 

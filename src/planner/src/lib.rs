@@ -1,7 +1,8 @@
 //! The rules for stored data: what a request may do, what it writes, and what a read returns.
 //!
-//! Everything here is a function of a snapshot, which the core takes. Start at `planner` for writes, and at `lookups`
-//! for reads. Each subject has one directory with its records, plans and reads.
+//! Everything here is a function of a snapshot, which the core takes. Start at `requests`, which has the right, the
+//! audit target and the handler of each request. Writes go on in `planner`, and reads in `lookups`. Each subject has
+//! one directory with its records, plans and reads.
 //!
 //! This crate must never know a live component of the core, and is deterministic like the core.
 
@@ -22,6 +23,7 @@ pub mod planning;
 pub mod plans;
 pub mod rebuilt_records;
 pub mod refusals;
+mod requests;
 pub mod retention;
 pub mod rights;
 pub mod sites;

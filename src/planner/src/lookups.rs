@@ -26,14 +26,6 @@ pub fn members_of(roster: &Roster, expression: &str) -> Result<Vec<MemberName>, 
     Ok(found.iter().filter_map(|name| MemberName::new(name).ok()).collect())
 }
 
-pub fn unserved() -> Refusal {
-    Refusal::new(
-        ErrorCode::Internal,
-        "this member does not support the request",
-        "upgrade all members and the client to the same release",
-    )
-}
-
 pub fn nodes_of(source: &impl Source, expression: &str) -> Result<Vec<NodeName>, Refusal> {
     if let Some(node) = existing_node(source, expression) {
         return Ok(vec![node]);

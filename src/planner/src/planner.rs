@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use collective_api::internal::Internal;
+use collective_api::internal::{ImportParsed, Internal};
 use collective_api::text::undo_note;
 use collective_api::{
-    DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy, call, internal,
+    DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy, call,
 };
 use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Entity, LogicalTime, Put, Requester, Values, WriteOptions};
@@ -32,7 +32,6 @@ use crate::attributes::address_cache::AddressCache;
 use crate::attributes::import::differences;
 use crate::attributes::import::renames::require_renames_made;
 use crate::attributes::sealer::Sealer;
-use crate::jobs::plans::is_job_request;
 use crate::lookups::members_of;
 use crate::placement::candidates::ElectionSnapshot;
 use crate::placement::manager_records::{keep_newest_records, record_by_id};
@@ -42,6 +41,7 @@ use crate::planner::independence::Claims;
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, RequestId, Resolved, Subject};
 use crate::plans::{PlannedWrite, describe};
 use crate::refusals::refuse_write;
+use crate::requests::{Handler, with_handler};
 use crate::rights::needs::check_rights;
 use crate::rights::revocations::put_revocation;
 use crate::sites::access::{SiteAccess, needs_collective, refuse_alone};
@@ -131,27 +131,24 @@ impl Planner {
             let message = "another command has changed these values in the meantime; nothing was changed";
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "check the history, then try again"));
         }
+
         let is_write = matches!(request.served_by(), ServedBy::Command(ReadBarrier::Locked(_)));
         if !is_write && !matches!(request, Request::Preview { .. }) {
             return self.resolve(&request).map(|resolved| Plan::Execute(request, resolved));
         }
-        if is_job_request(request.previewed()) {
-            return self.plan_job_request(request);
-        }
+
         // Data in document format 1 may have unfinished renames, which a change of nodes must not meet.
         if request.lock() == Some(Lock::Nodes) && !self.values.is_migrated() {
             return self.write_first(self.values.migration_step(), Subject::Request(request));
         }
-        if let Request::EndSite(call::EndSite { site, is_gone, dry_run }) = &request {
-            return self.plan_site_end(site, *is_gone, *dry_run);
+        let step = with_handler(request.previewed(), |handler| match handler {
+            Handler::NextStep(command) => Some(command.next_step(self, &request)),
+            _ => None,
+        });
+        if let Some(step) = step {
+            return step;
         }
-        if matches!(request, Request::AddSite { .. } | Request::ChangeSite { .. }) {
-            let (site, done) = self.plan_site(&request)?;
-            if request.is_dry_run() {
-                return Ok(Plan::Reply(Response::Done(done)));
-            }
-            return Ok(Plan::Execute(request, Resolved::Site(Box::new(site), Box::new(done))));
-        }
+
         if self.roster.sites().is_empty() {
             return self.plan_write(request, None);
         }
@@ -160,7 +157,7 @@ impl Planner {
         if self.lacks_locks_of(&owners) {
             return Ok(Plan::Queue(owners, Subject::Request(request)));
         }
-        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = &request {
+        if let Some(ImportParsed { inventory, .. }) = request.parsed_import() {
             self.memory.spend(footprint::of_inventory(inventory))?;
         }
         self.plan_write(request.clone(), Some(request))
@@ -172,10 +169,10 @@ impl Planner {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
             return self.plan_first_key(request);
         }
-        let is_import = matches!(request, Request::Internal(Internal::ImportParsed(_)));
+        let is_import = request.parsed_import().is_some();
         let changes_entities = request.lock() == Some(Lock::Nodes);
         let mut may_remove = changes_entities;
-        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = &request {
+        if let Some(ImportParsed { inventory, .. }) = request.parsed_import() {
             // Only pruning removes anything, and an inventory is too large to copy in vain.
             may_remove &= inventory.pruning.is_some();
             if may_remove {
@@ -184,9 +181,7 @@ impl Planner {
         }
         let may_remove = may_remove.then(|| request.clone());
         let planned = match request {
-            Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, dry_run }))
-                if inventory.is_file() =>
-            {
+            Request::Internal(Internal::ImportParsed(ImportParsed { inventory, dry_run })) if inventory.is_file() => {
                 self.plan_file(*inventory, dry_run).map(|(plan, report)| (plan, Some(Box::new(report))))
             }
             request => self.plan_and_review(request).map(|plan| (plan, None)),
@@ -252,8 +247,8 @@ impl Planner {
     /// Plans what a request would write, and checks that against the limits and the user's rights.
     pub(crate) fn plan_and_review(&self, request: Request) -> Result<PlannedWrite, Refusal> {
         // Whatever an earlier release could store can be restored.
-        let is_restore = matches!(&request, Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) if inventory.replace != Replace::Nothing);
-        let is_typed = !matches!(request, Request::Internal(Internal::ImportParsed(_))) && !self.is_undo();
+        let is_restore = request.parsed_import().is_some_and(|import| import.inventory.replace != Replace::Nothing);
+        let is_typed = request.parsed_import().is_none() && !self.is_undo();
         let mut plan = self.plan(request)?;
         self.check_and_review(&mut plan, is_restore, is_typed)?;
         Ok(plan)
@@ -407,6 +402,16 @@ impl Planner {
         }
     }
 
+    /// Returns the candidates for elections.
+    pub(crate) fn election(&self) -> Result<&ElectionSnapshot, Refusal> {
+        self.extras.as_ref().map(|(election, _)| election).ok_or_else(lacks_extras)
+    }
+
+    /// Returns the random bytes of this command.
+    pub(crate) fn entropy(&self) -> Result<&[u8; 40], Refusal> {
+        self.extras.as_ref().map(|(_, entropy)| entropy).ok_or_else(lacks_extras)
+    }
+
     /// Returns the user who sent the request; `None` for an administrator.
     pub(crate) fn person(&self) -> Option<&Person> {
         self.requester.as_ref()?.limited.as_deref()
@@ -444,6 +449,10 @@ impl Planner {
     }
 }
 
+fn lacks_extras() -> Refusal {
+    Refusal::bug("the snapshot of a plain write was used for another command")
+}
+
 /// Returns the label of a change and the command that undoes it; `None` if it cannot be undone. If it changes several
 /// nodes or groups, a note tells the user.
 fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(String, String)> {
@@ -466,7 +475,7 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(Strin
 
 /// Returns whether a request writes secrets.
 fn sets_secrets(request: &Request) -> bool {
-    if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = request {
+    if let Some(ImportParsed { inventory, .. }) = request.parsed_import() {
         return inventory.assignments.values().flatten().any(|(attribute, _)| schema::is_sealed(attribute.as_str()));
     }
     request.assignments().iter().any(|text| sets_secret(text))

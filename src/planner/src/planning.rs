@@ -204,13 +204,27 @@ pub enum Resolved {
     /// Present and former nodes and groups, and the refusal to use if the audit log has none of them.
     Names(BTreeSet<String>, Option<Refusal>),
     /// A site to add, change or end, and the response once it is.
-    Site(Box<Site>, Box<Done>),
+    Site(Box<SiteGoal>, Box<Done>),
 }
 
 impl Resolved {
     pub fn into_nodes(self) -> Option<Vec<NodeName>> {
         if let Self::Nodes(nodes) = self { Some(nodes) } else { None }
     }
+
+    pub fn members(&self) -> Option<&[MemberName]> {
+        if let Self::Members(members) = self { Some(members) } else { None }
+    }
+}
+
+/// A change of a site that the planner has checked.
+#[derive(Clone, Debug)]
+pub enum SiteGoal {
+    Add(Site),
+    Change(Site),
+    End(SiteName),
+    /// End it without its quorum. Its nodes are waiting already.
+    Abandon(SiteName),
 }
 
 /// Identifies one administrator request; chosen by the daemon.

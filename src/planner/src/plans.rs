@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::change_line::{self, ChangeLine};
 use collective_api::internal::Internal;
 use collective_api::{
-    ErrorCode, Refusal, Request, Response, StateChange, Target, Wait, call, internal, refuse_mistyped_exclusion,
+    ErrorCode, Refusal, Request, Response, StateChange, Target, Wait, internal, refuse_mistyped_exclusion,
 };
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, Put, Values};
@@ -26,10 +26,11 @@ use crate::attributes::plain_secrets::refuse_plain_secrets;
 use crate::attributes::replacement::note_on_replacement;
 use crate::attributes::restore::called;
 use crate::deployment as boot;
-use crate::lookups::{owners, place, some_of, unserved};
+use crate::lookups::{owners, place, some_of};
 use crate::placement::manager_records::put_record;
 use crate::planner::{Planner, footprint};
 use crate::refusals::{member_named, refuse_attribute};
+use crate::requests::{Handler, with_handler};
 use crate::rights::review::{Compared, ReviewContext, review};
 
 /// What a request would write.
@@ -95,7 +96,13 @@ impl Planner {
         }
         let dry_run = request.is_dry_run();
         let request = request.previewed();
-        let mut plan = PlannedWrite { dry_run, ..self.plan_values(request, dry_run)? };
+        let values = with_handler(request, |handler| match handler {
+            Handler::Write(write) => write.plan(self, dry_run),
+            // Only a preview can bring another kind of request here.
+            _ => Err(request.refuse_preview()),
+        })?;
+
+        let mut plan = PlannedWrite { dry_run, ..values };
         if matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::RemoveGroups { .. }) {
             plan.notes.extend(self.notes_on_rights(&plan.puts));
         }
@@ -207,96 +214,7 @@ impl Planner {
         Ok(plan)
     }
 
-    /// Computes the values that a request sets.
-    fn plan_values(&self, request: &Request, dry_run: bool) -> Result<PlannedWrite, Refusal> {
-        match request {
-            Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait, yes, .. })
-            | Request::SetAttributesIf(call::SetAttributesIf { target, assignments, clear, wait, yes, .. }) => {
-                let mut plan = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, dry_run))?;
-                if let Request::SetAttributesIf(call::SetAttributesIf { conditions, .. }) = request {
-                    plan.notes.extend(self.check_conditions(target, conditions)?);
-                }
-                Ok(PlannedWrite { wait: *wait, ..plan })
-            }
-            Request::RemoveNodes(call::RemoveNodes { nodes, yes, .. }) => {
-                self.plan_remove_nodes(nodes, RequestOptions::new(*yes, dry_run))
-            }
-            Request::RemoveGroups(call::RemoveGroups { groups, .. }) => {
-                self.plan_remove_groups(groups, RequestOptions::new(true, dry_run))
-            }
-            Request::Move(call::Move { nodes, to, .. }) => {
-                self.plan_move(nodes, to, RequestOptions::new(true, dry_run))
-            }
-            Request::RestoreSettings(call::RestoreSettings { settings, .. }) => {
-                self.plan_restore_settings(settings, dry_run)
-            }
-            Request::RestoreRevisions(call::RestoreRevisions { settings, records, .. }) => {
-                self.plan_restore_revisions(settings, records, dry_run)
-            }
-            Request::FinishAuditRestore => Ok(self.plan_audit_restore()),
-            Request::SetRetention(call::SetRetention { history_days, audit_log_days, audit_log_mib }) => {
-                self.plan_retention(*history_days, *audit_log_days, *audit_log_mib)
-            }
-            Request::Adopt(call::Adopt { machines, replace, .. }) => self.plan_adoption(machines, *replace, dry_run),
-            Request::DefineNodes { nodes, assignments } => self.plan_define(nodes, assignments, true),
-            Request::DefineGroups(call::DefineGroups { groups, assignments }) => {
-                self.plan_define(groups, assignments, false)
-            }
-            Request::RenameNode(call::RenameNode { node, to }) => self.plan_rename(node, to),
-            Request::RenameGroup(call::RenameGroup { group, to }) => self.plan_rename_group(group, to),
-            Request::ShareAction(call::ShareAction { action, definition, .. }) => {
-                self.plan_share(action, definition.as_ref())
-            }
-            Request::ShareHook(call::ShareHook { hook, script }) => self.plan_share_hook(hook, script.as_ref()),
-            Request::Grant(call::Grant { to, rights, nodes }) => self.plan_grant(to, rights, nodes.as_deref()),
-            Request::Revoke(call::Revoke { from, rights, nodes }) => self.plan_revoke(from, rights, nodes.as_deref()),
-            Request::Reserve(call::Reserve { nodes, for_ms, reason }) => {
-                self.plan_reserve(nodes, self.signature(), *for_ms, reason)
-            }
-            Request::Release(call::Release { nodes, anyway }) => self.plan_release(nodes, &self.signature(), *anyway),
-            Request::Drain(call::Drain { member, drain, now }) => self.plan_drain(member, *drain, *now),
-            Request::Voters(call::Voters { ideal, replace_after_ms }) => {
-                Ok(self.plan_voters(*ideal, *replace_after_ms))
-            }
-            Request::Claim(call::Claim { node, assignments }) => self.plan_claim(node, assignments),
-            Request::CreateToken(call::CreateToken { name, rights, nodes, ttl_ms }) => {
-                self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
-            }
-            Request::RecordAuthority(call::RecordAuthority { node, public_key }) => {
-                self.plan_authority_record(node, public_key)
-            }
-            Request::RevokeToken(call::RevokeToken { name }) => self.plan_token_revocation(name),
-            Request::Internal(Internal::UpdateTokenOwner(internal::UpdateTokenOwner { name, expires_ms, owner })) => {
-                Ok(self.plan_token_owner(name, *expires_ms, owner))
-            }
-            Request::LeaseAddress(call::LeaseAddress { hwaddr, address, declined }) => {
-                self.plan_lease(*hwaddr, *address, *declined)
-            }
-            Request::AddProfile { .. }
-            | Request::AddProfileForDeployment { .. }
-            | Request::StageProfile { .. }
-            | Request::RemoveProfile { .. }
-            | Request::TrustHostKeys { .. }
-            | Request::Internal(Internal::ArmForJob(_))
-            | Request::RollBackProfile { .. }
-            | Request::ReleaseProfile { .. }
-            | Request::AddOverlayToAllVersions { .. }
-            | Request::RecordOverlayGroups { .. }
-            | Request::RecordSync { .. }
-            | Request::AllowPrivateFiles { .. }
-            | Request::StartBoot { .. }
-            | Request::ExpireDeployment { .. }
-            | Request::Deploy { .. }
-            | Request::CancelDeployment { .. }
-            | Request::StartInstallation { .. }
-            | Request::ReportInstallation { .. }
-            | Request::RegisterBootNetworks { .. }
-            | Request::RegisterBootServer { .. } => self.plan_deployment(request),
-            _ => Err(unserved()),
-        }
-    }
-
-    fn plan_set(
+    pub(crate) fn plan_set(
         &self,
         target: &Target,
         assignments: &[String],
@@ -339,7 +257,12 @@ impl Planner {
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
     }
 
-    fn plan_define(&self, names: &str, assignments: &[String], nodes: bool) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn plan_define(
+        &self,
+        names: &str,
+        assignments: &[String],
+        nodes: bool,
+    ) -> Result<PlannedWrite, Refusal> {
         let spelt = spelt_names(names)?;
         let owners = if nodes {
             owners_of(&spelt, NodeName::new, Owner::Node)
@@ -362,7 +285,7 @@ impl Planner {
         Ok(plan)
     }
 
-    fn plan_remove_nodes(&self, nodes: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn plan_remove_nodes(&self, nodes: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
         let meant = self.select_nodes(nodes)?;
         meant.ask_about_groups(ask.yes)?;
         meant.require_confirmation(ask.yes)?;
@@ -377,14 +300,14 @@ impl Planner {
         Ok(plan)
     }
 
-    fn plan_remove_groups(&self, groups: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn plan_remove_groups(&self, groups: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
         let owners = owners_of(&spelt_names(groups)?, GroupName::new, Owner::Group)?;
         let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
         let plan = self.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
         Ok(PlannedWrite { bookkeeping: self.remember_credentials(&plan.puts), ..plan })
     }
 
-    fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
         let target = member_named(&self.roster, to)?;
         let owners = self.select_nodes(nodes)?.owners();
         for entity in owners.iter().map(place) {
@@ -482,7 +405,7 @@ impl Planner {
 
 /// The options of a request that decide the wording of its messages and whether it may change many nodes.
 #[derive(Clone, Copy)]
-struct RequestOptions {
+pub(crate) struct RequestOptions {
     /// Whether large changes are confirmed.
     yes: bool,
     /// Whether nothing is written.
@@ -490,7 +413,7 @@ struct RequestOptions {
 }
 
 impl RequestOptions {
-    const fn new(yes: bool, dry_run: bool) -> Self {
+    pub(crate) const fn new(yes: bool, dry_run: bool) -> Self {
         Self { yes: yes || dry_run, dry_run }
     }
 

@@ -50,6 +50,8 @@ pub(crate) enum Server {
     Sites,
     /// The write of a parsed inventory, under [`Lock::Nodes`].
     Import,
+    /// The plan of a write, after the read barrier.
+    Preview,
 }
 
 /// Whether a command first waits until this member has every write that was acknowledged before the command arrived.

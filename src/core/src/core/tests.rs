@@ -380,7 +380,7 @@ fn attributes_are_read_by_pattern_and_by_prefix() {
     ] {
         let (target, names) = (Target::Nodes("n1".into()), vec![asked.to_owned()]);
         let request = Request::Attributes { target, names, blame: false, stale: false };
-        let Ok(Response::Attributes(answer)) = lone.core.view().look_up(&request, None) else { panic!("{asked}") };
+        let Response::Attributes(answer) = lone.core.view().answer_query(&request) else { panic!("{asked}") };
         let names: Vec<_> = answer.nodes[0].attributes.keys().map(|name| name.as_str()).collect();
         assert_eq!(names, found, "{asked}");
     }

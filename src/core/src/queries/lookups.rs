@@ -1,55 +1,26 @@
-//! Dispatches read requests. Those about members are answered directly, and those about nodes from a snapshot.
+//! Takes the snapshots from which requests about nodes are answered, and looks up the managers of nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{
-    ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText, call,
-};
+use collective_api::{ManagerStatus, Needs, Request, Response, ServedBy, Standing, Target, call};
 use collective_db::retention::{HistoryExpiry, Retention};
 use collective_db::{ChangeHistory, Entity, ShardId};
 use collective_nodes::attributes::{self, EVERYTHING, Source};
 use collective_planner::lookups::snapshot::{ReadSnapshot, status_of};
-use collective_planner::lookups::unserved;
 use collective_planner::undo::history::former_names;
 use collective_planner::undo::newest::is_noderange;
 use collective_protocols::election::{Candidates, Expressions};
 use collective_types::identity::MemberId;
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, NodeName};
 use collective_types::time::Now;
 
 use crate::view::CoreView;
 
 impl CoreView<'_> {
-    /// Answers a request that changes nothing. `members` are those that its noderange of members selects.
-    pub(crate) fn look_up(&self, request: &Request, members: Option<&[MemberName]>) -> Result<Response, Refusal> {
-        Ok(match request {
-            Request::Show => Response::Show(self.show()),
-            Request::Status => Response::Status(Box::new(self.status())),
-            Request::Members { .. } => Response::Members(self.members(members)),
-            Request::Init(call::Init { name, .. }) => self.initialised(name.as_ref()),
-            Request::View => Response::View(self.reachability()),
-            Request::Quorum { .. } => Response::Quorum(self.quorum_report(members.unwrap_or_default())),
-            Request::SecretKeys => {
-                let keys = self.data.keyring(self.cx.me).to_texts().into_iter().map(TokenText).collect();
-                Response::SecretKeys(SecretKeys { schema: Default::default(), keys })
-            }
-            // A denied request has already failed the rights check.
-            Request::May { .. } => Response::done("permission granted"),
-            Request::Invites => Response::Invites(self.membership.pending_invites(self.cx, self.data)),
-            Request::Voters { .. } => self.voters_report(),
-            Request::VoterSettings => self.voter_settings().into(),
-            Request::Retention => collective_planner::retention::report(self.data.documents.values()),
-            Request::BootVersion => Response::BootVersion(self.boot_version()),
-            Request::BootSettings(call::BootSettings { node, ticket: None }) => {
-                Response::BootSettings(self.boot_settings(node, None)?)
-            }
-            Request::Events(call::Events { after, kinds, limit }) => {
-                Response::Events(self.events(*after, kinds, *limit))
-            }
-            request if request.served_by() == ServedBy::Snapshot => self.snapshot(request, self.cx.now).answer(request),
-            _ => return Err(unserved()),
-        })
+    /// Answers a request that a snapshot serves, in the event loop.
+    pub(crate) fn answer_query(&self, request: &Request) -> Response {
+        self.snapshot(request, self.cx.now).answer(request)
     }
 
     /// Returns how long quorum has been missing.

@@ -13,19 +13,18 @@ pub mod boots;
 pub mod holds;
 pub mod profiles;
 pub mod reports;
-mod rollbacks;
+pub(crate) mod rollbacks;
 pub mod trials;
 pub mod versions;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use collective_api::internal::Internal;
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
     BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
-    OsProfile, Person, Phase, Refusal, Request, StateChange, call, internal, overlay_names,
+    OsProfile, Person, Phase, Refusal, StateChange, call, internal, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
@@ -40,10 +39,8 @@ use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 
 use crate::deployment::consent::{Consent, WIPE_DISKS};
 use crate::deployment::interfaces::interfaces_of;
-use crate::deployment::networks::put_networks;
 use crate::deployment::plans::reports::{FailureReport, host_key, one_line};
 use crate::deployment::revisions::Cause;
-use crate::deployment::version_rules::Audience;
 use crate::deployment::{
     BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, put, put_json,
     short_hash, value_of,
@@ -51,7 +48,7 @@ use crate::deployment::{
 use crate::jobs::reads::find_job;
 use crate::jobs::record::StoredJob;
 use crate::jobs::withdrawals::Withdrawal;
-use crate::lookups::{some_of, unserved};
+use crate::lookups::some_of;
 use crate::placement::candidates::ElectionSnapshot;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
@@ -65,98 +62,39 @@ const HOST_KEY: &str = "pubkeys.ssh";
 const STATE_DETAIL: &str = "deployment.state_detail";
 
 impl Planner {
-    /// Plans what a deployment request would write.
-    pub(crate) fn plan_deployment(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
-        let (election, _) = self.extras.as_ref().ok_or_else(unserved)?;
+    /// Plans the arming of nodes by a user.
+    pub(crate) fn plan_deployment(&self, request: &call::Deploy) -> Result<PlannedWrite, Refusal> {
+        let call::Deploy { nodes, profile, anyway, dry_run } = request;
         let deployer = self.deployer()?;
-        match request {
-            Request::AddProfile(call::AddProfile { profile }) => deployer.add_profile(profile, Audience::Default),
-            Request::AddOverlayToAllVersions(call::AddOverlayToAllVersions { profile }) => {
-                deployer.add_profile(profile, Audience::All)
-            }
-            Request::ReleaseProfile(call::ReleaseProfile { profile }) => deployer.release(profile),
-            Request::AddProfileForDeployment(call::AddProfileForDeployment { profile }) => {
-                deployer.add_profile(profile, Audience::Staged)
-            }
-            Request::StageProfile(call::StageProfile { profile }) => deployer.stage_profile(profile),
-            Request::RemoveProfile(call::RemoveProfile { profile }) => deployer.remove_profile(profile),
-            Request::Deploy(call::Deploy { nodes, profile, anyway, dry_run }) => {
-                let nodes = self.some_machines(nodes)?;
-                // A dry run may be that of a job which waits for the nodes.
-                if !(*anyway || *dry_run) {
-                    self.refuse_held(&nodes)?;
-                }
-                let (profile, channel) = Channel::split(profile);
-                let mut plan = deployer.arm(&nodes, profile, channel, *anyway, *dry_run)?;
-                self.check_versions(&nodes, profile, channel, false)?;
-                if *dry_run {
-                    // The preview of that job names the older jobs itself.
-                    plan.changes.extend(deployer.data.preview_versions(&nodes, profile, channel));
-                } else {
-                    self.withdraw_from_jobs(
-                        Withdrawal::by_deployment(deployer.data.is_diskless(profile)),
-                        &nodes,
-                        &mut plan,
-                    );
-                }
-                Ok(plan)
-            }
-            Request::CancelDeployment(call::CancelDeployment { nodes }) => {
-                let nodes = self.some_nodes(nodes)?;
-                let mut plan = deployer.cancel(&nodes);
-                self.withdraw_from_jobs(Withdrawal::Cancellation, &nodes, &mut plan);
-                Ok(plan)
-            }
-            Request::Internal(Internal::ArmForJob(internal::ArmForJob { nodes, job, write, .. })) => {
-                let nodes = self.some_nodes(nodes)?;
-                let job = find_job(&self.values, job, self.roster.version.generation, self.now)?;
-                let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..deployer };
-                match write {
-                    JobWrite::Arm => deployer.arm_for_job(&job, &nodes),
-                    JobWrite::Disarm => Ok(deployer.disarm_for_job(&job, &nodes)),
-                    JobWrite::Reject => Ok(deployer.reject_revisions(&job, &nodes)),
-                    JobWrite::Promote => Ok(deployer.promote_checked(&nodes)),
-                }
-            }
-            Request::RecordOverlayGroups(call::RecordOverlayGroups { profile, sha256, groups }) => {
-                let puts = deployer.data.put_overlay_groups(profile, sha256, groups)?;
-                Ok(plan(puts, format!("the overlay of {profile} reads {}", count(groups.len(), "group"))))
-            }
-            Request::RollBackProfile(call::RollBackProfile { profile, version, system, overlay }) => {
-                deployer.roll_back(profile, version.as_deref(), rollbacks::NamedParts::new(*system, *overlay))
-            }
-            Request::RecordSync(call::RecordSync { node, revision, omitted }) => {
-                deployer.record_sync(node, revision, omitted)
-            }
-            Request::AllowPrivateFiles(call::AllowPrivateFiles { profile, nodes }) => {
-                deployer.data.profile_named(profile)?;
-                let puts = private_files::allow(&self.values, &self.some_nodes(nodes)?, profile);
-                let message =
-                    format!("the private files of {profile} are now allowed on {}", count(puts.len(), "more node"));
-                Ok(plan(puts, message))
-            }
-            Request::TrustHostKeys(call::TrustHostKeys { nodes }) => deployer.trust_host_keys(&self.some_nodes(nodes)?),
-            Request::StartInstallation(call::StartInstallation { node, client, ticket }) => {
-                candidates_with(&self.name, election, &self.values, node)?;
-                deployer.start_installer(node, *client, &ticket.0)
-            }
-            Request::StartBoot(call::StartBoot { node, client, ticket, version }) => {
-                candidates_with(&self.name, election, &self.values, node)?;
-                deployer.start_boot(node, *client, &ticket.0, version.as_deref())
-            }
-            Request::ReportInstallation(call::ReportInstallation { node, ticket, report }) => {
-                match deployer.data.boot_of_ticket(node, &ticket.0) {
-                    Some(boot) => deployer.report_boot(node, boot, report),
-                    None => deployer.report_installation(node, &ticket.0, report),
-                }
-            }
-            Request::ExpireDeployment(call::ExpireDeployment { node }) => Ok(deployer.expire(node)),
-            Request::RegisterBootNetworks(call::RegisterBootNetworks { networks, pools, dns }) => {
-                let put = put_networks(self.me, networks, pools, dns.as_ref())?;
-                Ok(plan(vec![put], format!("the boot service serves {}", count(networks.len(), "network"))))
-            }
-            Request::RegisterBootServer(call::RegisterBootServer { addresses }) => register_server(self.me, addresses),
-            _ => Err(unserved()),
+        let nodes = self.some_machines(nodes)?;
+        // A dry run may be that of a job which waits for the nodes.
+        if !(*anyway || *dry_run) {
+            self.refuse_held(&nodes)?;
+        }
+
+        let (profile, channel) = Channel::split(profile);
+        let mut plan = deployer.arm(&nodes, profile, channel, *anyway, *dry_run)?;
+        self.check_versions(&nodes, profile, channel, false)?;
+        if *dry_run {
+            // The preview of that job names the older jobs itself.
+            plan.changes.extend(deployer.data.preview_versions(&nodes, profile, channel));
+        } else {
+            self.withdraw_from_jobs(Withdrawal::by_deployment(deployer.data.is_diskless(profile)), &nodes, &mut plan);
+        }
+        Ok(plan)
+    }
+
+    /// Plans what a job stores on its next nodes.
+    pub(crate) fn plan_job_write(&self, request: &internal::ArmForJob) -> Result<PlannedWrite, Refusal> {
+        let internal::ArmForJob { nodes, job, write, .. } = request;
+        let nodes = self.some_nodes(nodes)?;
+        let job = find_job(&self.values, job, self.roster.version.generation, self.now)?;
+        let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..self.deployer()? };
+        match write {
+            JobWrite::Arm => deployer.arm_for_job(&job, &nodes),
+            JobWrite::Disarm => Ok(deployer.disarm_for_job(&job, &nodes)),
+            JobWrite::Reject => Ok(deployer.reject_revisions(&job, &nodes)),
+            JobWrite::Promote => Ok(deployer.promote_checked(&nodes)),
         }
     }
 
@@ -205,13 +143,12 @@ impl Planner {
         Ok(puts)
     }
 
-    fn deployer(&self) -> Result<Deployer<'_>, Refusal> {
-        let (_, entropy) = self.extras.as_ref().ok_or_else(unserved)?;
+    pub(crate) fn deployer(&self) -> Result<Deployer<'_>, Refusal> {
         Ok(Deployer {
             data: self.boot_data(),
             me: &self.name,
             by: self.signature(),
-            entropy: &entropy[..],
+            entropy: self.entropy()?,
             person: self.person(),
             job: None,
             is_partitioned_site: self.sites.alone_at.is_some(),
@@ -242,7 +179,7 @@ pub fn candidates_with(
 }
 
 /// The inputs of a plan.
-struct Deployer<'a> {
+pub(crate) struct Deployer<'a> {
     data: BootData<'a>,
     me: &'a MemberName,
     by: String,
@@ -387,7 +324,7 @@ impl Deployer<'_> {
         ReservationRecord::in_force(self.data.values, node, self.data.now).filter(move |found| !found.is_of(by))
     }
 
-    fn cancel(&self, nodes: &[NodeName]) -> PlannedWrite {
+    pub(crate) fn cancel(&self, nodes: &[NodeName]) -> PlannedWrite {
         let mut puts = Vec::new();
         let mut cancelled = 0;
         let mut still_diskless = Vec::new();
@@ -422,7 +359,12 @@ impl Deployer<'_> {
         plan
     }
 
-    fn start_installer(&self, node: &NodeName, client: BootClient, ticket: &str) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn start_installer(
+        &self,
+        node: &NodeName,
+        client: BootClient,
+        ticket: &str,
+    ) -> Result<PlannedWrite, Refusal> {
         let refuse =
             |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot start the installer on {node}: {why}"), "");
         let record = self.data.armed(node).ok_or_else(|| refuse("no deployment is armed"))?;
@@ -467,7 +409,7 @@ impl Deployer<'_> {
         if is_own { Ok(()) } else { Err("the request did not come from one of the node's network interfaces") }
     }
 
-    fn report_installation(
+    pub(crate) fn report_installation(
         &self,
         node: &NodeName,
         ticket: &str,
@@ -562,7 +504,7 @@ impl Deployer<'_> {
     }
 
     /// Stores the end of a state that has missed its deadline, so that it is announced once and no clock can undo it.
-    fn expire(&self, node: &NodeName) -> PlannedWrite {
+    pub(crate) fn expire(&self, node: &NodeName) -> PlannedWrite {
         let is_overdue =
             self.data.stored_deployment(node).and_then(|it| it.deadline_ms).is_some_and(|ms| ms <= self.data.now.0);
         let ended = if is_overdue { self.data.deployment(node) } else { None };
@@ -637,7 +579,7 @@ impl Deployer<'_> {
     }
 }
 
-fn register_server(me: MemberId, addresses: &[SocketAddr]) -> Result<PlannedWrite, Refusal> {
+pub(crate) fn register_server(me: MemberId, addresses: &[SocketAddr]) -> Result<PlannedWrite, Refusal> {
     if addresses.len() > ADDRESSES_MAX {
         let message = format!("a boot service may have at most {ADDRESSES_MAX} addresses");
         return Err(Refusal::new(ErrorCode::BadData, message, "list fewer networks in `boot`"));

@@ -28,7 +28,7 @@ use crate::jobs::reads::{find_job, report};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, Versions, one_line};
 use crate::jobs::steps::{Layout, Step};
 use crate::jobs::withdrawals::Withdrawal;
-use crate::lookups::{fold, some_of, unserved};
+use crate::lookups::{fold, some_of};
 use crate::planner::Planner;
 use crate::planner::capacity::check_capacity;
 use crate::planner::independence::Claims;
@@ -39,37 +39,7 @@ use crate::rights::tokens::creator_of;
 
 const ID_CHARS: usize = 8;
 
-/// Returns whether a request writes the values of a job.
-pub(crate) const fn is_job_request(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::SubmitJob { .. }
-            | Request::Internal(Internal::SubmitDescribedJob(_))
-            | Request::ControlJob { .. }
-            | Request::AbortJob { .. }
-            | Request::RetryJobNodes { .. }
-    )
-}
-
 impl Planner {
-    /// Plans a request that writes the values of a job. Those belong to no node, so it needs no review.
-    pub(crate) fn plan_job_request(&self, request: Request) -> Result<Plan, Refusal> {
-        match request.previewed() {
-            Request::SubmitJob(call::SubmitJob { job, idempotency_key }) => {
-                self.plan_submission(&request, job, idempotency_key.as_deref(), &[])
-            }
-            Request::Internal(Internal::SubmitDescribedJob(internal::SubmitDescribedJob {
-                job,
-                idempotency_key,
-                actions,
-            })) => self.plan_submission(&request, job, idempotency_key.as_deref(), actions),
-            Request::ControlJob(call::ControlJob { job, .. })
-            | Request::AbortJob(call::AbortJob { job })
-            | Request::RetryJobNodes(call::RetryJobNodes { job, .. }) => self.plan_order(&request, job),
-            _ => Err(unserved()),
-        }
-    }
-
     /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
     pub(crate) fn owner_of_job_request(&self, request: &Request) -> Option<Result<Owners, Refusal>> {
         match request {
@@ -97,7 +67,7 @@ impl Planner {
         Ok(Owners::only(site))
     }
 
-    fn plan_submission(
+    pub(crate) fn plan_submission(
         &self,
         request: &Request,
         spec: &JobSpec,
@@ -114,7 +84,7 @@ impl Planner {
         let user = self.requester.as_ref().map_or("", |by| by.user.as_str());
         let seed = match key {
             Some(key) => format!("{user}\n{key}").into_bytes(),
-            None => self.extras.as_ref().ok_or_else(unserved)?.1.to_vec(),
+            None => self.entropy()?.to_vec(),
         };
         let id = &short_hash(&seed)[..ID_CHARS];
         if (key.is_some() || !request.is_dry_run())

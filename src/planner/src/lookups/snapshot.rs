@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use collective_api::internal::Internal;
 use collective_api::{
-    AttributeValue, Attributes, Conflict, Conflicts, Done, ErrorCode, GroupSummary, Groups, History, ManagerStatus,
-    Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights, RuledOut,
-    SavedDocuments, Standing, Target, UndoPlan, call, internal,
+    AttributeValue, Attributes, Conflict, Conflicts, ErrorCode, GroupSummary, Groups, History, ManagerStatus, Managers,
+    Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, RuledOut, SavedDocuments, Standing,
+    Target, UndoPlan, call, internal,
 };
 use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, Entity, Precondition, ReadHistory, Values};
@@ -18,21 +18,20 @@ use collective_import::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Owner, PRESENT, Source};
 use collective_nodes::noderange::exclusions::cannot_exclude;
 use collective_nodes::secrets::{self, Keyring};
-use collective_nodes::{machines, noderange, schema};
+use collective_nodes::{noderange, schema};
 use collective_protocols::election::{ElectionResult, Expressions, Ranked, Reason};
 use collective_types::identity::{Actor, MemberId};
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
-use crate::attributes::exclusions::check_noderange;
 use crate::lookups::streaming::{Answer, AnswerStream};
-use crate::lookups::{fold, nodes_of, owners, place, unserved};
+use crate::lookups::{fold, nodes_of, owners, place};
 use crate::placement::candidates::ElectionSnapshot;
 use crate::placement::manager_records::record_of;
 use crate::placement::managers::KnownManagers;
 use crate::placement::reach::RemainingVotes;
 use crate::refusals::{refuse_attribute, unknown_member};
-use crate::rights;
+use crate::requests::{Handler, with_handler};
 use crate::sites::access::SiteAccess;
 use crate::sites::waiting::ways_to_end_the_wait;
 use crate::undo::history::{EntityHistory, Entry, label_of};
@@ -121,144 +120,91 @@ impl ReadSnapshot {
     /// an answer is never in memory as a whole.
     pub fn answer_in_parts(mut self, request: &Request) -> Answer {
         self.managers.sort();
-        if let Some(past) = self.past.take() {
-            return match request {
-                Request::History(call::History { target, names, .. }) => {
-                    self.history(past, target, names).map_or_else(Answer::from, Answer::from)
-                }
-                Request::PlanUndo(call::PlanUndo { target, names, change }) => {
-                    let mut authors = Authors::new(&self.election);
-                    let plan = self.undo(past, target, names, change.as_deref());
-                    let plan = plan.map(|plan| Response::UndoPlan(plan.with_author(|actor| authors.name(actor))));
-                    plan.map_or_else(Answer::from, Answer::from)
-                }
-                Request::PastChanges(call::PastChanges { after, if_whole, .. }) => {
-                    past_changes(&past, *after, *if_whole).into()
-                }
-                Request::Documents { .. } => Answer::Parts(AnswerStream::of_documents(self.frame_of_documents(), past)),
-                Request::AttributesAt(call::AttributesAt { target, names, at_ms, .. }) => {
-                    let Some(values) = values_at(&past, target, WallTime(*at_ms)) else {
-                        let message = "this member's history is incomplete for that time: it was offline, or \
-                             the changes are too old";
-                        return Refusal::new(ErrorCode::NotFound, message, "try another member").into();
-                    };
-                    let (target, names) = (renames::as_it_was(target, &self.values, &values), names.clone());
-                    if let Err(unknown) = owners(&values, &target)
-                        && unknown.code == ErrorCode::NotFound
-                    {
-                        let message = format!("at that time, {}", unknown.message);
-                        let hint = "for a node's changes: collective attrib history NODE";
-                        return Refusal::new(ErrorCode::NotFound, message, hint).into();
-                    }
-                    self.values = values;
-                    self.answer_in_parts(&Request::Attributes { target, names, blame: true, stale: false })
-                }
-                _ => unserved().into(),
-            };
-        }
-        match self.try_answer(request) {
-            Ok(Found::Whole(response)) => Answer::Whole(response),
-            Ok(Found::Each(question, nodes)) => match self.narrow_to(request, &nodes) {
-                Ok(()) => Answer::Parts(AnswerStream::of_nodes(self, question, nodes)),
-                Err(refusal) => refusal.into(),
-            },
-            Err(refusal) => refusal.into(),
-        }
+        let answer = with_handler(request, |handler| match handler {
+            Handler::Query(query) => query.answer_in_parts(self),
+            _ => Err(Refusal::bug(format!("`{}` is not answered from a snapshot", request.kind()))),
+        });
+        answer.unwrap_or_else(Answer::from)
     }
 
-    fn try_answer(&self, request: &Request) -> Result<Found, Refusal> {
-        let response = match request {
-            Request::Attributes { target, names, blame, .. }
-            | Request::Reveal(call::Reveal { target, names, blame, .. }) => {
-                if let Target::Nodes(nodes) = target {
-                    names
-                        .iter()
-                        .try_for_each(|name| attributes::check_of_node(name))
-                        .map_err(|error| refuse_attribute(&error))?;
-                    let nodes = self.nodes_or_all(Some(nodes))?;
-                    return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
-                }
-                let owners = owners(&self.values, target)?;
-                let found = self.attributes(owners, &Chosen::new(names, *blame)?);
-                // A site may have added nodes to the group.
-                let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
-                Response::Attributes(Attributes {
-                    stale: found.stale || (lists_nodes && self.is_stale_for(&[])),
-                    ..found
-                })
-            }
-            Request::Conflicts(call::Conflicts { groups: true, .. }) => {
-                Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
-            }
-            Request::Conflicts(call::Conflicts { nodes, .. }) => {
-                return Ok(Found::Each(Question::Conflicts, self.nodes_or_all(nodes.as_deref())?));
-            }
-            Request::Managers(call::Managers { nodes, why }) => {
-                return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
-            }
-            Request::FindNodes(call::FindNodes { text, names, partial, .. }) => {
-                let chosen = Chosen::new(names, false)?;
-                let nodes = self.find_nodes(text, &chosen, *partial);
-                return Ok(Found::Each(Question::Attributes(chosen), nodes));
-            }
-            Request::Internal(Internal::Overview(_)) => Response::Overview(self.overview()),
-            Request::PlanBalance(call::PlanBalance { nodes }) => Response::Balance(self.balance(nodes.as_deref())?),
-            Request::Machines(call::Machines { nodes, each }) => {
-                Response::Machines(self.machines(nodes.as_deref(), *each)?)
-            }
-            Request::Rights(call::Rights { person, right, nodes }) => {
-                let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
-                Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
-            }
-            Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
-            Request::Internal(Internal::CheckToken(internal::CheckToken(token))) => {
-                Response::Tokens(rights::tokens::check(&self.values, token, self.time)?)
-            }
-            Request::WhatIf(call::WhatIf { lose }) => Response::Forecast(self.forecast(lose)?),
-            Request::ListNodes(call::ListNodes { nodes: range, .. }) => {
-                let nodes = self.nodes_or_all(range.as_deref())?;
-                let stale = self.is_selection_stale(range.as_deref(), &nodes);
-                Response::Nodes(Nodes { stale, ..named(nodes) })
-            }
-            Request::Expand(call::Expand { expression, .. }) => {
-                let nodes = nodes_of(&self.values, expression)?;
-                let named_at = self.values.named_at(&nodes).map(|time| time.0);
-                Response::Nodes(Nodes {
-                    named_at,
-                    not_machines: machines::skipped(&self.values, expression, &nodes).into_iter().collect(),
-                    stale: self.is_selection_stale(Some(expression), &nodes),
-                    ..named(nodes)
-                })
-            }
-            Request::CheckExclusions(call::CheckExclusions { nodes, for_change }) => {
-                let notes = check_noderange(&self.values, nodes, *for_change)?;
-                Response::Done(Done { message: "exclusions checked".to_owned(), notes, ..Done::default() })
-            }
-            Request::ListGroups { .. } => Response::Groups(self.groups()),
-            Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
-            Request::Internal(Internal::Resources(internal::Resources { selection, effective, .. })) => {
-                Response::Resources(self.resources(request, selection, *effective)?)
-            }
-            Request::DeclaredInventory(call::DeclaredInventory { nodes, .. }) => {
-                Response::DeclaredInventory(self.declared_inventory(nodes.as_deref())?)
-            }
-            Request::Renames => Response::Renames(renames::all(&self.values)),
-            Request::Jobs(call::Jobs { job, nodes, .. }) => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
-            Request::Profiles => Response::Profiles(self.profiles()),
-            Request::ProfileSettings(call::ProfileSettings { profile, version, nodes }) => Response::ProfileSettings(
-                self.profile_settings(profile.as_deref(), version.as_deref(), nodes.as_deref())?,
-            ),
-            Request::Revisions(call::Revisions { nodes }) => self.revisions(nodes.as_deref())?.into(),
-            Request::ProfileVersions(call::ProfileVersions { job }) => self.profile_versions(job.as_deref())?.into(),
-            Request::Deployments(call::Deployments { nodes }) => {
-                Response::Deployments(self.deployments(nodes.as_deref())?)
-            }
-            Request::BootNodes(call::BootNodes { member, known }) => {
-                Response::BootNodes(self.boot_nodes(member, known))
-            }
-            _ => return Err(unserved()),
+    /// Answers a request with an entry for each of these nodes.
+    pub(crate) fn stream(
+        mut self,
+        request: &Request,
+        question: Question,
+        nodes: Vec<NodeName>,
+    ) -> Result<Answer, Refusal> {
+        self.narrow_to(request, &nodes)?;
+        Ok(Answer::Parts(AnswerStream::of_nodes(self, question, nodes)))
+    }
+
+    /// Takes the documents that the core has added for a history query or a backup.
+    pub(crate) fn take_past(&mut self) -> Result<ChangeHistory, Refusal> {
+        self.past.take().ok_or_else(lacks_past)
+    }
+
+    /// Answers a request for the attributes of nodes or of a group.
+    pub(crate) fn read_attributes(
+        self,
+        request: &Request,
+        target: &Target,
+        names: &[String],
+        blame: bool,
+    ) -> Result<Answer, Refusal> {
+        if let Target::Nodes(nodes) = target {
+            names
+                .iter()
+                .try_for_each(|name| attributes::check_of_node(name))
+                .map_err(|error| refuse_attribute(&error))?;
+            let nodes = self.nodes_or_all(Some(nodes))?;
+            return self.stream(request, Question::Attributes(Chosen::new(names, blame)?), nodes);
+        }
+
+        let owners = owners(&self.values, target)?;
+        let found = self.attributes(owners, &Chosen::new(names, blame)?);
+        // A site may have added nodes to the group.
+        let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
+        let stale = found.stale || (lists_nodes && self.is_stale_for(&[]));
+        Ok(Response::Attributes(Attributes { stale, ..found }).into())
+    }
+
+    /// Answers a request for attributes as they were at a time.
+    pub(crate) fn attributes_at(
+        mut self,
+        target: &Target,
+        names: &[String],
+        time: WallTime,
+    ) -> Result<Answer, Refusal> {
+        let past = self.take_past()?;
+        let Some(values) = values_at(&past, target, time) else {
+            let message = "this member's history is incomplete for that time: it was offline, or \
+                 the changes are too old";
+            return Err(Refusal::new(ErrorCode::NotFound, message, "try another member"));
         };
-        Ok(Found::Whole(response))
+
+        let (target, names) = (renames::as_it_was(target, &self.values, &values), names.to_vec());
+        if let Err(unknown) = owners(&values, &target)
+            && unknown.code == ErrorCode::NotFound
+        {
+            let message = format!("at that time, {}", unknown.message);
+            let hint = "for a node's changes: collective attrib history NODE";
+            return Err(Refusal::new(ErrorCode::NotFound, message, hint));
+        }
+
+        self.values = values;
+        Ok(self.answer_in_parts(&Request::Attributes { target, names, blame: true, stale: false }))
+    }
+
+    /// Plans how to undo a change, and names the member that has made it.
+    pub(crate) fn undo_with_author(
+        &self,
+        past: ChangeHistory,
+        target: &Target,
+        names: &[String],
+        change: Option<&str>,
+    ) -> Result<UndoPlan, Refusal> {
+        let mut authors = Authors::new(&self.election);
+        Ok(self.undo(past, target, names, change)?.with_author(|actor| authors.name(actor)))
     }
 
     /// Answers a query about these nodes.
@@ -273,7 +219,7 @@ impl ReadSnapshot {
     }
 
     /// Returns the metadata of a backup, without the documents.
-    fn frame_of_documents(&self) -> SavedDocuments {
+    pub(crate) fn frame_of_documents(&self) -> SavedDocuments {
         SavedDocuments {
             schema: Default::default(),
             time: time_text(self.time),
@@ -348,7 +294,7 @@ impl ReadSnapshot {
     /// # Errors
     /// A refusal if nothing of it is left to undo.
     pub fn takeback(&self, change: &str, nodes: Option<&str>) -> Result<Inventory, Refusal> {
-        let Some(past) = &self.past else { return Err(unserved()) };
+        let past = self.past.as_ref().ok_or_else(lacks_past)?;
         let only = self.named_nodes(nodes.unwrap_or_default())?;
         let undo = Undo { now: &self.values, returning: BTreeSet::new() };
         Ok(undo.takeback(past, change, only.as_ref())?.into_inventory())
@@ -364,7 +310,7 @@ impl ReadSnapshot {
     }
 
     /// Returns everything that was written to one node or group, as far as it is known.
-    fn history(&self, past: ChangeHistory, target: &Target, names: &[String]) -> Result<Response, Refusal> {
+    pub(crate) fn history(&self, past: ChangeHistory, target: &Target, names: &[String]) -> Result<Response, Refusal> {
         let chosen = Chosen::new(names, true)?;
         let history = EntityHistory::find(past, target, &self.values)?;
         let mut authors = Authors::new(&self.election);
@@ -406,7 +352,7 @@ impl ReadSnapshot {
         Ok(Response::History(History { schema, stale, node, written: written.collect(), incomplete_until }))
     }
 
-    fn conflicts(&self, entities: impl Iterator<Item = Entity>) -> Conflicts {
+    pub(crate) fn conflicts(&self, entities: impl Iterator<Item = Entity>) -> Conflicts {
         let mut authors = Authors::new(&self.election);
         let mut conflicts = Vec::new();
         for entity in entities {
@@ -436,7 +382,7 @@ impl ReadSnapshot {
         Conflicts { schema: Default::default(), stale: self.standing != Standing::Seated, conflicts }
     }
 
-    fn groups(&self) -> Groups {
+    pub(crate) fn groups(&self) -> Groups {
         let counts = attributes::Nodes::new(&self.values).sizes();
         Groups {
             schema: Default::default(),
@@ -519,12 +465,16 @@ fn words_used_once(expression: &noderange::Expression) -> Vec<String> {
     words.chunk_by(PartialEq::eq).filter(|equal| equal.len() == 1).flatten().cloned().collect()
 }
 
+fn lacks_past() -> Refusal {
+    Refusal::bug("the snapshot for this request has no history")
+}
+
 fn unknown_because(cause: &str) -> String {
     format!("{} because {cause}", ManagerStatus::UNKNOWN)
 }
 
 /// Answers [`Request::PastChanges`].
-fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
+pub(crate) fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
     if if_whole && !past.is_whole() {
         return Refusal::new(ErrorCode::NotFound, "this member's history is also incomplete", "try another member")
             .into();
@@ -536,15 +486,6 @@ fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
     let lacks_some = !past.is_whole();
     let changes = collective_db::pack(&changes);
     Response::PastChanges(PastChanges { changes, next, lacks_some, ..PastChanges::default() })
-}
-
-/// The result of a lookup.
-#[allow(clippy::large_enum_variant, reason = "it is only returned, never stored")]
-enum Found {
-    /// The whole answer.
-    Whole(Response),
-    /// The answer has an entry for each of these nodes.
-    Each(Question, Vec<NodeName>),
 }
 
 /// The data that a request needs about each node.
@@ -637,6 +578,6 @@ impl<'a> Authors<'a> {
     }
 }
 
-fn named(nodes: Vec<NodeName>) -> Nodes {
+pub(crate) fn named(nodes: Vec<NodeName>) -> Nodes {
     Nodes { folded: fold(&nodes), nodes, ..Nodes::default() }
 }

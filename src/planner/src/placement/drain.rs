@@ -11,7 +11,7 @@ use collective_protocols::election::Expressions;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 
-use crate::lookups::{fold, some_of, unserved};
+use crate::lookups::{fold, some_of};
 use crate::placement::candidates::DRAIN_NOW;
 use crate::placement::forecast::obstacles;
 use crate::planner::Planner;
@@ -33,7 +33,7 @@ impl Planner {
 
     /// Runs the election without a member. It keeps its vote, so no other candidate loses quorum.
     fn notes_on_stranded(&self, member: MemberId, name: &MemberName) -> Result<Vec<String>, Refusal> {
-        let (before, _) = self.extras.as_ref().ok_or_else(unserved)?;
+        let before = self.election()?;
         let mut after = before.clone();
         after.candidates.set_available(member, false);
 

@@ -237,10 +237,7 @@ impl Planner {
                 lines += &format!("\n{right}\t{range}");
             }
         }
-        let (_, entropy) = self.extras.as_ref().ok_or_else(|| {
-            Refusal::new(ErrorCode::Internal, "cannot create a token: the random number generator failed", "")
-        })?;
-        let (secret, id) = entropy.split_at(SECRET_BYTES);
+        let (secret, id) = self.entropy()?.split_at(SECRET_BYTES);
         let id = self.was_token_name(name).then(|| HEXLOWER.encode(id));
         let id_prefix = id.as_ref().map(|id| format!("{id}{TOKEN_ID_SEPARATOR}")).unwrap_or_default();
         let token = TokenText(format!("{TOKEN_PREFIX}{name}.{id_prefix}{}", BASE64URL_NOPAD.encode(secret)));

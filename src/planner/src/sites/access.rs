@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::internal::Internal;
-use collective_api::{ErrorCode, Named, Refusal, Request, internal};
+use collective_api::internal::ImportParsed;
+use collective_api::{ErrorCode, Named, Refusal, Request};
 use collective_db::internal_keys::{IMPORT_PREFIX, MOVED, PROFILE_PREFIX, RENAMED_FROM};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::{self, Assignment, NODES, PRESENT};
@@ -78,7 +78,7 @@ impl Planner {
     /// # Errors
     /// A refusal if a partitioned site finds no node for a noderange, which may select nodes outside by now.
     fn named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
-        if let Request::Internal(Internal::ImportParsed(internal::ImportParsed { inventory, .. })) = request {
+        if let Some(ImportParsed { inventory, .. }) = request.parsed_import() {
             let nodes = inventory.named_nodes();
             return Ok(nodes
                 .filter(|node| !(inventory.skip_unreachable && self.is_unreachable(node)))

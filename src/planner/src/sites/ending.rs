@@ -9,7 +9,7 @@ use collective_types::time::{WallTime, millis, time_text};
 use crate::lookups::some_of;
 use crate::placement::eligibility::RosterPlacement;
 use crate::planner::Planner;
-use crate::planning::{Owners, Plan, Resolved, Subject};
+use crate::planning::{Owners, Plan, Resolved, SiteGoal, Subject};
 use crate::plans::PlannedWrite;
 use crate::sites::plans::{cannot_hand_back, describe_members, describe_nodes, site_not_found};
 use crate::sites::waiting::{puts_for_loss, puts_for_return, waiting_nodes, ways_to_end_the_wait};
@@ -37,7 +37,8 @@ impl Planner {
         if !puts.is_empty() {
             return self.write_first(puts, Subject::Request(request));
         }
-        Ok(Plan::Execute(request, Resolved::Site(Box::new(site.clone()), Box::new(done))))
+        let goal = if is_gone { SiteGoal::Abandon(name.clone()) } else { SiteGoal::End(name.clone()) };
+        Ok(Plan::Execute(request, Resolved::Site(Box::new(goal), Box::new(done))))
     }
 
     /// Makes the nodes of a site wait, and then continues the request that removes its last member.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{Done, ErrorCode, Refusal, Request, call};
+use collective_api::{Done, ErrorCode, Refusal};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
@@ -11,7 +11,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, NodeName, SiteName};
 use collective_types::roster::{Change, Roster, Site, SitePhase};
 
-use crate::lookups::{members_of, nodes_of, some_of, unserved};
+use crate::lookups::{members_of, nodes_of, some_of};
 use crate::planner::Planner;
 use crate::refusals::{refuse_change, refuse_range};
 use crate::sites::UnreachableSite;
@@ -21,29 +21,41 @@ const ALL: &str = "all";
 const NAME_THE_NODES: &str = "name the nodes, such as 'fra[001-200]'; they need not be defined yet";
 
 impl Planner {
-    /// Returns the site that a request adds or changes, and the response.
-    pub(crate) fn plan_site(&self, request: &Request) -> Result<(Site, Done), Refusal> {
-        match request {
-            Request::AddSite(call::AddSite { site: name, members, nodes, dry_run }) => {
-                let site = self.new_site(name, self.site_members(members, None)?, self.site_nodes(nodes)?);
-                self.check_site(&site, &Change::AddSite { site: site.clone() }, *dry_run).map(|done| (site, done))
-            }
-            Request::ChangeSite(call::ChangeSite { site: name, members, nodes, dry_run }) => {
-                let present = self.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
-                if let Some(unreachable) = self.sites.unreachable.get(name) {
-                    return Err(cannot_hand_back(unreachable));
-                }
-                let members = match members {
-                    Some(members) => self.site_members(members, Some(present))?,
-                    None => present.members.clone(),
-                };
-                let nodes =
-                    nodes.as_deref().map_or_else(|| Ok(present.nodes.clone()), |nodes| self.site_nodes(nodes))?;
-                let site = self.new_site(name, members, nodes);
-                self.check_site(&site, &Change::ChangeSite { site: site.clone() }, *dry_run).map(|done| (site, done))
-            }
-            _ => Err(unserved()),
+    /// Checks a new site. Returns it with the response.
+    pub(crate) fn plan_new_site(
+        &self,
+        name: &SiteName,
+        members: &str,
+        nodes: &str,
+        dry_run: bool,
+    ) -> Result<(Site, Done), Refusal> {
+        let site = self.new_site(name, self.site_members(members, None)?, self.site_nodes(nodes)?);
+        let done = self.check_site(&site, &Change::AddSite { site: site.clone() }, dry_run)?;
+        Ok((site, done))
+    }
+
+    /// Checks other members or nodes for a site. Returns the changed site with the response.
+    pub(crate) fn plan_changed_site(
+        &self,
+        name: &SiteName,
+        members: Option<&str>,
+        nodes: Option<&str>,
+        dry_run: bool,
+    ) -> Result<(Site, Done), Refusal> {
+        let present = self.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
+        if let Some(unreachable) = self.sites.unreachable.get(name) {
+            return Err(cannot_hand_back(unreachable));
         }
+
+        let members = match members {
+            Some(members) => self.site_members(members, Some(present))?,
+            None => present.members.clone(),
+        };
+        let nodes = nodes.map_or_else(|| Ok(present.nodes.clone()), |nodes| self.site_nodes(nodes))?;
+
+        let site = self.new_site(name, members, nodes);
+        let done = self.check_site(&site, &Change::ChangeSite { site: site.clone() }, dry_run)?;
+        Ok((site, done))
     }
 
     fn new_site(&self, name: &SiteName, members: BTreeSet<MemberId>, nodes: BTreeSet<NodeName>) -> Site {

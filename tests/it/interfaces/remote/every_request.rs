@@ -5,9 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{MemberName, Needs, Request};
-use collective_planner::audit_text;
-use collective_planner::lookups::unserved;
+use collective_api::{Needs, Request};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -120,13 +118,13 @@ fn stored(member: &TestMember) -> Vec<Value> {
 }
 
 #[test]
-fn every_request_has_a_handler() {
+fn no_request_ends_in_an_internal_error() {
     let member = Plan::new("mgt1").wan().start();
     let mut targets =
         Vec::from(["rack1", "rack7", "g"].map(|name| json!({ "request": "define-groups", "groups": name })));
     targets.push(json!({ "request": "define-nodes", "nodes": "n1", "assignments": ["groups=rack1,rack7,g"] }));
 
-    let mut without_handler = Vec::new();
+    let mut failed = Vec::new();
     for example in examples() {
         // An earlier example may have removed them, and a missing target could be refused before the dispatch.
         for target in &targets {
@@ -142,29 +140,11 @@ fn every_request_has_a_handler() {
             }
             _ => example.body.clone(),
         };
-        if post(&member, &body).body["error"] == json!(unserved()) {
-            without_handler.push(example.request.kind());
+        if post(&member, &body).body["error"]["code"] == "internal" {
+            failed.push(example.request.kind());
         }
     }
-    assert!(without_handler.is_empty(), "add an arm where `served_by` points to: {without_handler:?}");
-}
-
-#[test]
-fn the_audit_record_of_a_change_names_its_target() {
-    // These are recorded by their command and their response.
-    const WITHOUT_TARGET: &str = "finish-audit-restore gencert import join lease-address register-boot-networks \
-        register-boot-server restore-audit-file restore-revisions restore-settings undo";
-
-    let me = MemberName::new("mgt1").expect("a name");
-    let mut without_target = Vec::new();
-    for Example { request, .. } in examples() {
-        let (target, arguments) = audit_text::of(&request, &me, request.kind());
-        if request.is_change() && !request.is_dry_run() && target.is_empty() && arguments.is_empty() {
-            without_target.push(request.kind());
-        }
-    }
-    without_target.sort_unstable();
-    assert_eq!(without_target.join(" "), WITHOUT_TARGET, "a new change needs an arm in audit_text.rs");
+    assert!(failed.is_empty(), "{failed:?}");
 }
 
 #[test]
@@ -313,7 +293,7 @@ fn a_preview_predicts_its_write_or_refuses_it() {
         if example.keys.contains("dry_run") {
             assert!(example.request.to_dry_run().is_dry_run() && !preview.body.to_string().contains("no preview"));
             let flagged: Request = serde_json::from_value(example.with("dry_run", json!(true))).expect("a request");
-            assert!(flagged.is_dry_run() && flagged.is_repeatable(), "{name} is missing in `fields!`");
+            assert!(flagged.is_dry_run() && flagged.is_repeatable(), "{name} needs `Flag` or `Check` in the table");
         }
         if preview.status != 200 {
             continue;

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use collective_api::internal::Internal;
 use collective_api::{Done, ErrorCode, Lock, Needs, Refusal, Request, Response, Wait, call};
 use collective_db::{ChangeId, LogicalTime};
-use collective_planner::lookups::unserved;
 use collective_planner::planner::Planner;
 use collective_planner::planning::{Owners, Plan, PlanResult, PlanTask, PreparedWrite, Resolved, Subject};
 use collective_types::safeguards::PLAN_OUTSIDE_LOOP;
@@ -181,8 +180,9 @@ impl Core {
     }
 
     fn after_barrier(&mut self, command: Command, subject: Subject, began: LogicalTime) {
-        if matches!(subject, Subject::Request(Request::Internal(Internal::CatchUp(_)))) {
-            self.cx.reply(command.id, Response::done("this member has all acknowledged changes"));
+        if let Subject::Request(request @ Request::Internal(Internal::CatchUp(_))) = subject {
+            // Passing the barrier is all that it asks for, so there is nothing to plan.
+            self.execute_planned(command, request, Resolved::Nothing);
         } else if let Some((request, write)) = self.view().as_plain_write(command.id, &subject) {
             let written =
                 self.plan_plain(command.id, request, &write).and_then(|plan| self.write_plain(&command, plan));
@@ -217,7 +217,7 @@ impl Core {
             Plan::Queue(owners, subject) => self.queue_for_locks(command, subject, owners),
             Plan::Write(_) | Plan::Prepare(..) | Plan::CreateKey(_) => {
                 debug_assert!(false, "only a command with a lock is planned as a write");
-                self.cx.reply(id, unserved());
+                self.cx.reply(id, Refusal::bug("a command without a lock was planned as a write"));
             }
         }
     }

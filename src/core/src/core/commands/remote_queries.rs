@@ -2,24 +2,47 @@
 
 use std::time::Duration;
 
-use collective_api::{AuditQuery, ErrorCode, LogFilter, Ran, Refusal, Request, Response};
+use collective_api::{AuditQuery, ErrorCode, LogFilter, Ran, Refusal, Request, Response, call};
 use collective_planner::planning::Resolved;
 use collective_types::name::MemberName;
 
 use crate::calls::encoding::MemberQuery;
 use crate::calls::relay::is_reachable;
 use crate::core::Core;
+use crate::core::commands::dispatch::{Begun, Execute, Execution};
 use crate::event::RequestId;
 
 /// The default number of audit records that each member reads.
 const LOG_LINES: usize = 10_000;
 
-/// The answer to a request, unless that comes later.
-type Begun = Result<Option<Response>, Refusal>;
+impl Execute for call::Ping {
+    fn execute(self, core: &mut Core, command: Execution) -> Begun {
+        core.ask_ping(command.id, &self.member, command.within)
+    }
+}
+
+impl Execute for call::Running {
+    fn execute(self, core: &mut Core, command: Execution) -> Begun {
+        core.ask_running(command.id, &self.member, command.within)
+    }
+}
+
+impl Execute for call::At {
+    fn execute(self, core: &mut Core, command: Execution) -> Begun {
+        core.ask_member(command.id, &self.member, self.call, command.within)
+    }
+}
+
+impl Execute for call::Log {
+    fn execute(self, core: &mut Core, command: Execution) -> Begun {
+        core.ask_log(command.id, command.resolved, (self.since_ms, self.last, self.filter), command.within);
+        Ok(None)
+    }
+}
 
 impl Core {
     /// Times a round trip to a member.
-    pub(super) fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
+    fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
         let member = self.view().member_named(name)?;
         if member != self.cx.me && !self.cx.links.contains_key(&member) {
             let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no connection to it".into());
@@ -31,7 +54,7 @@ impl Core {
     }
 
     /// Asks a member for the actions in progress there.
-    pub(super) fn ask_running(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
+    fn ask_running(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
         let member = self.view().member_named(name)?;
         if member == self.cx.me {
             return Ok(Some(Response::Ran(Ran { results: vec![self.actions.running(&self.cx)], ..Ran::default() })));
@@ -44,13 +67,7 @@ impl Core {
     }
 
     /// Forwards an administrator's query to another member.
-    pub(super) fn ask_member(
-        &mut self,
-        id: RequestId,
-        name: &MemberName,
-        question: Box<Request>,
-        within: Duration,
-    ) -> Begun {
+    fn ask_member(&mut self, id: RequestId, name: &MemberName, question: Box<Request>, within: Duration) -> Begun {
         if !question.is_about_member() {
             let message = format!("`{}` cannot be directed to a specific member", question.kind());
             return Err(Refusal::new(ErrorCode::Usage, message, format!("omit @{name}")));
@@ -64,7 +81,7 @@ impl Core {
     }
 
     /// Asks all members that answer for their audit records since a time, at most the last ones.
-    pub(super) fn ask_log(
+    fn ask_log(
         &mut self,
         id: RequestId,
         resolved: Resolved,

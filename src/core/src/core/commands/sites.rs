@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use collective_api::{Done, ErrorCode, Refusal, Request, Response, Standing};
-use collective_planner::planning::Subject;
+use collective_planner::planning::{SiteGoal, Subject};
 use collective_planner::refusals::refuse_change;
 use collective_planner::sites::plans::cannot_hand_back;
 use collective_planner::sites::waiting::{puts_for_loss, puts_for_return};
@@ -26,7 +26,7 @@ const BLOCKED_AFTER: u32 = 3;
 #[derive(Debug)]
 pub(crate) struct SiteChange {
     id: RequestId,
-    goal: Goal,
+    goal: SiteGoal,
     /// Whether the first step is in a roster. If another command then reverts it, this one fails instead of retrying.
     has_begun: bool,
     /// When this member last reached both quorums.
@@ -43,15 +43,6 @@ enum Then {
     Serve(Box<Request>),
 }
 
-#[derive(Debug)]
-enum Goal {
-    Add(Site),
-    Change(Site),
-    End(SiteName),
-    /// End it without its quorum.
-    Abandon(SiteName),
-}
-
 /// The next step of a site change.
 enum Step {
     Propose(Change),
@@ -66,10 +57,12 @@ impl SiteChange {
     fn step(&self, roster: &Roster) -> Step {
         let begin = |change| if self.has_begun { Step::Fail } else { Step::Propose(change) };
         match &self.goal {
-            Goal::Change(site) if roster.next_site(&site.name).is_some_and(|next| next.is_like(site)) => Step::Wait,
-            Goal::Add(site) | Goal::Change(site) => {
+            SiteGoal::Change(site) if roster.next_site(&site.name).is_some_and(|next| next.is_like(site)) => Step::Wait,
+            SiteGoal::Add(site) | SiteGoal::Change(site) => {
                 match roster.sites().get(&site.name).filter(|it| it.is_like(site)) {
-                    None if matches!(self.goal, Goal::Change(_)) => begin(Change::ChangeSite { site: site.clone() }),
+                    None if matches!(self.goal, SiteGoal::Change(_)) => {
+                        begin(Change::ChangeSite { site: site.clone() })
+                    }
                     None => begin(Change::AddSite { site: site.clone() }),
                     Some(Site { phase: SitePhase::Adding, .. }) => Step::Wait,
                     Some(Site { phase: SitePhase::Active, .. }) => Step::Finish,
@@ -78,12 +71,12 @@ impl SiteChange {
                     }
                 }
             }
-            Goal::End(name) => match roster.sites().get(name) {
+            SiteGoal::End(name) => match roster.sites().get(name) {
                 None => Step::Finish,
                 Some(Site { phase: SitePhase::Ending, .. }) if roster.next_site(name).is_none() => Step::Wait,
                 Some(_) => begin(Change::EndSite { name: name.clone() }),
             },
-            Goal::Abandon(name) => {
+            SiteGoal::Abandon(name) => {
                 let Some(site) = roster.sites().get(name) else { return Step::Finish };
                 // R2: each epoch removes only one voter.
                 Step::Propose(match site.members.intersection(roster.voters()).nth(1) {
@@ -96,26 +89,15 @@ impl SiteChange {
 
     const fn site(&self) -> &SiteName {
         match &self.goal {
-            Goal::Add(site) | Goal::Change(site) => &site.name,
-            Goal::End(name) | Goal::Abandon(name) => name,
+            SiteGoal::Add(site) | SiteGoal::Change(site) => &site.name,
+            SiteGoal::End(name) | SiteGoal::Abandon(name) => name,
         }
     }
 }
 
 impl Core {
-    /// Begins to add a site that the planner has checked.
-    pub(super) fn ask_add_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
-        self.begin_site_change(id, Goal::Add(site), Then::Reply(done), within);
-    }
-
-    /// Begins to change a site as the planner has checked it.
-    pub(super) fn ask_change_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
-        self.begin_site_change(id, Goal::Change(site), Then::Reply(done), within);
-    }
-
-    /// Begins to end a site as the planner has checked it. If it is gone, its nodes are waiting already.
-    pub(crate) fn ask_end_site(&mut self, id: RequestId, name: SiteName, is_gone: bool, done: Done, within: Duration) {
-        let goal = if is_gone { Goal::Abandon(name) } else { Goal::End(name) };
+    /// Begins a change of a site that the planner has checked. `done` is the response once it is complete.
+    pub(crate) fn change_site(&mut self, id: RequestId, goal: SiteGoal, done: Done, within: Duration) {
         self.begin_site_change(id, goal, Then::Reply(done), within);
     }
 
@@ -138,9 +120,9 @@ impl Core {
 
         let name = site.name.clone();
         if let Some(rest) = self.view().site_without(member) {
-            self.begin_site_change(id, Goal::Change(rest), Then::Serve(Box::new(request)), within);
+            self.begin_site_change(id, SiteGoal::Change(rest), Then::Serve(Box::new(request)), within);
         } else if puts_for_loss(self.data.documents.values(), &self.cx.roster, site).is_empty() {
-            self.begin_site_change(id, Goal::End(name), Then::Serve(Box::new(request)), within);
+            self.begin_site_change(id, SiteGoal::End(name), Then::Serve(Box::new(request)), within);
         } else {
             // The site ends with this member, so its nodes must wait first. The request then returns here.
             self.enqueue(id, Subject::SiteLoss { site: name, request }, self.cx.now.boot + within, Box::new([0; 40]));
@@ -158,7 +140,7 @@ impl Core {
         }
     }
 
-    fn begin_site_change(&mut self, id: RequestId, goal: Goal, then: Then, within: Duration) {
+    fn begin_site_change(&mut self, id: RequestId, goal: SiteGoal, then: Then, within: Duration) {
         let now = self.cx.now.boot;
         self.site_changes.push(SiteChange { id, goal, has_begun: false, reached_at: now, then, until: now + within });
     }

@@ -213,7 +213,7 @@ impl Deployer<'_> {
     }
 
     /// Records that a running node has received the overlays of a revision.
-    pub(super) fn record_sync(&self, node: &NodeName, text: &str, omitted: &str) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn record_sync(&self, node: &NodeName, text: &str, omitted: &str) -> Result<PlannedWrite, Refusal> {
         let is_stored =
             |it: &Revision| it.parts().all(|(name, version)| self.data.profile_version(name, version).is_some());
         let sent = Revision::parse(text).filter(is_stored);

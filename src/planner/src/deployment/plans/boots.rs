@@ -41,7 +41,7 @@ impl BootData<'_> {
 }
 
 impl Deployer<'_> {
-    pub(super) fn start_boot(
+    pub(crate) fn start_boot(
         &self,
         node: &NodeName,
         client: BootClient,
@@ -172,7 +172,7 @@ impl Deployer<'_> {
         present.is_empty() || present == key || (!is_trusted && self.key_from_boot(node).is_some())
     }
 
-    pub(super) fn report_boot(
+    pub(crate) fn report_boot(
         &self,
         node: &NodeName,
         boot: BootRecord,
@@ -293,7 +293,7 @@ impl Deployer<'_> {
         Ok(plan(puts, message))
     }
 
-    pub(super) fn trust_host_keys(&self, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn trust_host_keys(&self, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
         let mut puts = Vec::new();
         for node in nodes {
             let withheld = self.data.withheld_host_key(node);

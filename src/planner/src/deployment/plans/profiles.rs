@@ -29,14 +29,14 @@ const PROFILE_BYTES_MAX: usize = 60 << 10;
 const NAME_BYTES_MAX: usize = 63;
 
 impl Deployer<'_> {
-    pub(super) fn stage_profile(&self, profile: &OsProfile) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn stage_profile(&self, profile: &OsProfile) -> Result<PlannedWrite, Refusal> {
         self.check_replacement(profile)?;
         let staged = put_version(STAGED, self.data.now.0, profile.clone());
         Ok(plan(vec![staged], format!("version {} of profile {} is staged", profile.version(), profile.name)))
     }
 
     /// Makes a version the newest one.
-    pub(super) fn add_profile(&self, profile: &OsProfile, audience: Audience) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn add_profile(&self, profile: &OsProfile, audience: Audience) -> Result<PlannedWrite, Refusal> {
         let text = self.check_replacement(profile)?;
         let name = &profile.name;
         let kind = if profile.is_overlay() { "overlay" } else { "profile" };
@@ -80,7 +80,7 @@ impl Deployer<'_> {
         Ok(plan)
     }
 
-    pub(super) fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
         let versions = self.data.stored_versions(&version_key(name, ""));
         // An interrupted import leaves only a staged version.
         if versions.is_empty() || self.data.profile(name).is_some() {

@@ -14,14 +14,14 @@ use crate::plans::PlannedWrite;
 
 /// The parts of an image that a request names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NamedParts {
+pub(crate) enum NamedParts {
     Neither,
     Only(Part),
     Both,
 }
 
 impl NamedParts {
-    pub(super) const fn new(system: bool, overlay: bool) -> Self {
+    pub(crate) const fn new(system: bool, overlay: bool) -> Self {
         match (system, overlay) {
             (false, false) => Self::Neither,
             (true, false) => Self::Only(Part::System),
@@ -33,7 +33,7 @@ impl NamedParts {
 
 impl Deployer<'_> {
     /// Returns a profile or overlay, or one part of an image, to an earlier version.
-    pub(super) fn roll_back(
+    pub(crate) fn roll_back(
         &self,
         name: &str,
         version: Option<&str>,

@@ -131,7 +131,7 @@ pub(super) fn refuse_blocked(
 
 impl Deployer<'_> {
     /// Makes the newest version the default for all nodes.
-    pub(super) fn release(&self, name: &str) -> Result<PlannedWrite, Refusal> {
+    pub(crate) fn release(&self, name: &str) -> Result<PlannedWrite, Refusal> {
         let name = stored_name(name);
         let profile = self.data.profile_named(name)?;
         let revisions = self.data.revisions();

@@ -17,7 +17,7 @@ use crate::planning::{Plan, Subject};
 const SELECTED_MAX: usize = 5_000;
 
 impl Planner {
-    pub(super) fn plan_order(&self, request: &Request, id: &str) -> Result<Plan, Refusal> {
+    pub(crate) fn plan_order(&self, request: &Request, id: &str) -> Result<Plan, Refusal> {
         let mut job = find_job(&self.values, id, self.roster.version.generation, self.now)?;
         let owners = self.owner_of_job(job.name.site())?;
         if self.lacks_locks_of(&owners) {

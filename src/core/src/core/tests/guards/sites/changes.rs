@@ -1,6 +1,7 @@
 //! When the end of a site is proposed or reported as failed, and what a member's seat in a site starts and ends (R20).
 
 use collective_api::call;
+use collective_planner::planning::SiteGoal;
 
 use super::*;
 use crate::leases::write_lock::{Demand, LockName};
@@ -16,7 +17,7 @@ fn ending(roster: Roster, within: Duration) -> Core {
     let mut core = linked(roster);
     core.granted_by(&[1, 2]);
     core.leases.standing = Standing::Seated;
-    core.ask_end_site(RequestId(1), leeds(), false, Default::default(), within);
+    core.change_site(RequestId(1), SiteGoal::End(leeds()), Default::default(), within);
     core
 }
 

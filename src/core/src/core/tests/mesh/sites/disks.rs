@@ -91,8 +91,7 @@ fn a_forecast_promises_no_failover_at_a_site_while_the_voters_renew_leases_but_c
     // Returns how many groups of nodes move, and how many get no manager.
     let forecast = |mesh: &Mesh, lost: &[&str]| {
         let lose = lost.iter().map(|name| name.parse().expect("a name")).collect();
-        let Ok(Response::Forecast(forecast)) = mesh.view(2).look_up(&Request::WhatIf(call::WhatIf { lose }), None)
-        else {
+        let Response::Forecast(forecast) = mesh.view(2).answer_query(&call::WhatIf { lose }.into()) else {
             panic!("no forecast");
         };
         [forecast.moves.len(), forecast.stranded.len()]
