@@ -14,6 +14,7 @@ mod hooks;
 mod joining;
 pub(crate) mod maintenance;
 mod network;
+mod own_requests;
 pub(crate) mod preflight;
 mod requests;
 mod restore_probes;

@@ -18,6 +18,7 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
+use super::own_requests::{Client, Serve};
 use super::{EventLoop, LoopEvent, internal};
 use crate::admin::RequestOrigin;
 use crate::discovery::merge::merge;
@@ -49,51 +50,68 @@ pub(crate) enum DiscoveryEvent {
     AdoptionEnded,
 }
 
+impl Serve for call::Discover {
+    fn serve(self, daemon: &mut EventLoop, client: Client) {
+        let gatherer = daemon.gatherer();
+        tokio::spawn(async move { client.reply(Response::Discovered(gatherer.gather().await)) });
+    }
+}
+
+impl Serve for call::Sightings {
+    fn serve(self, daemon: &mut EventLoop, client: Client) {
+        client.reply(daemon.own_sightings().map_or_else(Response::from, Response::Discovered));
+    }
+}
+
+impl Serve for call::ForgetSightings {
+    fn serve(self, daemon: &mut EventLoop, client: Client) {
+        let changed = match daemon.own_sightings() {
+            Ok(forgotten) => Some(!forgotten.machines.is_empty()),
+            Err(refusal) => return client.reply(refusal),
+        };
+        daemon.discovery.sightings = Sightings::default();
+        let message = "the list of discovered machines was cleared".to_owned();
+        client.reply(Response::Done(Done { message, changed, ..Done::default() }));
+    }
+}
+
+impl Serve for call::ReportSightings {
+    fn serve(self, daemon: &mut EventLoop, client: Client) {
+        client.reply(daemon.report(self.sightings).unwrap_or_else(Response::from));
+    }
+}
+
+impl Serve for call::Scan {
+    fn serve(self, daemon: &mut EventLoop, client: Client) {
+        let (to_loop, interfaces) = (daemon.to_loop.clone(), daemon.machine.interfaces());
+        let mut answer = client.answer;
+        tokio::spawn(async move {
+            let result = tokio::select! {
+                biased;
+                result = scan(self.network.as_deref(), self.routed, &interfaces) => result,
+                () = answer.closed() => return,
+            };
+            match result {
+                Ok(found) => drop(to_loop.send(LoopEvent::Discovery(DiscoveryEvent::Scanned(found, answer)))),
+                Err(refusal) => drop(answer.send(refusal.into())),
+            }
+        });
+    }
+}
+
 impl EventLoop {
-    pub(super) fn on_discovery_request(&mut self, asked: PendingRequest) {
-        let PendingRequest { request, mut answer, .. } = asked;
-        let Some(me) = self.core.view().name() else {
-            return drop(answer.send(internal("this member has no name").into()));
-        };
-        let response = match request {
-            Request::Sightings => Response::Discovered(self.discovery.sightings.list(&me, self.machine.now().boot)),
-            Request::ForgetSightings => {
-                let forgotten = std::mem::take(&mut self.discovery.sightings).list(&me, self.machine.now().boot);
-                let (message, changed) =
-                    ("the list of discovered machines was cleared".into(), !forgotten.machines.is_empty());
-                Response::Done(Done { message, changed: Some(changed), ..Done::default() })
-            }
-            Request::ReportSightings(call::ReportSightings { sightings }) => {
-                self.report(sightings).unwrap_or_else(Response::from)
-            }
-            Request::Scan(call::Scan { network, routed }) => {
-                let (to_loop, interfaces) = (self.to_loop.clone(), self.machine.interfaces());
-                tokio::spawn(async move {
-                    let result = tokio::select! {
-                        biased;
-                        result = scan(network.as_deref(), routed, &interfaces) => result,
-                        () = answer.closed() => return,
-                    };
-                    match result {
-                        Ok(found) => drop(to_loop.send(LoopEvent::Discovery(DiscoveryEvent::Scanned(found, answer)))),
-                        Err(refusal) => drop(answer.send(refusal.into())),
-                    }
-                });
-                return;
-            }
-            _ => {
-                let gatherer = self.gatherer();
-                tokio::spawn(async move { answer.send(Response::Discovered(gatherer.gather().await).into()) });
-                return;
-            }
-        };
-        let _ = answer.send(response.into());
+    /// Lists the machines that this member has seen.
+    fn own_sightings(&self) -> Result<Discovered, Refusal> {
+        let me = self.core.view().name().ok_or_else(|| internal("this member has no name"))?;
+        Ok(self.discovery.sightings.list(&me, self.machine.now().boot))
     }
 
     pub(super) fn on_discovery_event(&mut self, event: DiscoveryEvent) {
         match event {
             DiscoveryEvent::Scanned(Scanned { machines, malformed }, answer) => {
-                let Some(me) = self.core.view().name() else { return };
+                let Some(me) = self.core.view().name() else {
+                    return drop(answer.send(internal("this member has no name").into()));
+                };
                 self.discovery.sightings.malformed += malformed;
                 self.record(machines.clone());
                 let machines = machines.into_iter().map(|sighting| seen_by(&me, sighting, Duration::ZERO)).collect();

@@ -1,14 +1,12 @@
-//! Dispatches API requests in the event loop: the daemon handles some itself, runs expensive queries off the loop, and
-//! passes the rest to the core.
+//! Dispatches API requests in the event loop: the daemon runs expensive queries off the loop, and passes most other
+//! requests to the core. The rest are in `own_requests.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::answers::{Capabilities, Configuration};
 use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::{
-    ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, Target, call,
-    internal,
+    ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, call, internal,
 };
 use collective_core::event::{Event, Invocation, InvocationId, MachineTrouble, RequestId, Work};
 use collective_planner::lookups::streaming::Answer;
@@ -20,14 +18,11 @@ use tokio::sync::{Semaphore, oneshot};
 use super::run_as_job::runs_as_job;
 use super::{EventLoop, LoopEvent, internal};
 use crate::actions::check_script;
-use crate::admin::ServerCertificate;
 use crate::file_scan::Found;
 use crate::handler::PendingRequest;
-use crate::imports;
 use crate::machine::random;
 use crate::memory;
 use crate::passwords;
-use crate::state::PendingJoin;
 
 /// The length of the pieces in which an answer goes to another member.
 const PIECE_CHARS: usize = 16 << 10;
@@ -37,19 +32,16 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 static LARGE_QUERY: Semaphore = Semaphore::const_new(1);
 /// Limits how many noderanges are resolved at a time. Any user can send one that takes long.
 static RESOLVERS: Semaphore = Semaphore::const_new(4);
-/// Limit how many large imports are read, and how many dry runs of imports are planned, at a time. More would starve
-/// the event loop, or take the place of the resolvers that actions need.
-static IMPORT_READERS: Semaphore = Semaphore::const_new(2);
+/// Limits how many dry runs of imports are planned at a time. More would starve the event loop, or take the place of
+/// the resolvers that actions need.
 static IMPORT_PLANNERS: Semaphore = Semaphore::const_new(2);
-/// The size from which the document of an import waits for its turn.
-const LARGE_DOCUMENT_BYTES: usize = 1 << 20;
 
 /// Runs work that resolves a noderange on another thread.
 pub(super) async fn in_background(work: impl FnOnce() + Send + 'static) {
     with_permit(&RESOLVERS, work).await;
 }
 
-async fn with_permit(permits: &Semaphore, work: impl FnOnce() + Send + 'static) {
+pub(super) async fn with_permit(permits: &Semaphore, work: impl FnOnce() + Send + 'static) {
     let _permit = permits.acquire().await;
     let _ = tokio::task::spawn_blocking(work).await;
 }
@@ -69,6 +61,15 @@ impl EventLoop {
         {
             asked.request = (**question).clone();
         }
+
+        let asked = self.refresh_for(asked);
+        if let Some(asked) = self.try_answer_query(asked) {
+            self.dispatch(asked);
+        }
+    }
+
+    /// Updates what this host contributes to the answer to a request.
+    fn refresh_for(&mut self, mut asked: PendingRequest) -> PendingRequest {
         if matches!(asked.request, Request::Status | Request::Members { .. } | Request::Actions) {
             self.note_machine_trouble();
             self.note_routes();
@@ -87,7 +88,12 @@ impl EventLoop {
         if matches!(asked.request, Request::Log { .. }) {
             self.hide_expired_audit_records();
         }
-        let Some(PendingRequest { request, by, within, answer }) = self.try_answer_query(asked) else { return };
+        asked
+    }
+
+    /// Does what needs the host before the core gets a request: hashing, checks of scripts, and preflight checks.
+    pub(super) fn prepare_for_core(&mut self, asked: PendingRequest) {
+        let PendingRequest { request, by, within, answer } = asked;
         match request {
             request if passwords::are_clear_in(&request) => {
                 let (to_loop, machine, stored) =
@@ -97,34 +103,6 @@ impl EventLoop {
                     Ok(request) => drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer }))),
                     Err(_) => drop(answer.send(internal("the system's random number generator failed").into())),
                 });
-            }
-            Request::Join(call::Join { server, token, replace, wait_ms }) => {
-                let pending =
-                    PendingJoin { answer, until: tokio::time::Instant::now() + Duration::from_millis(wait_ms) };
-                self.on_join_request(server, &token.0, replace, pending);
-            }
-            Request::Gencert { .. } => self.rotate(answer),
-            Request::Import(import) => {
-                let (to_loop, machine, stored) =
-                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.view().stored());
-                let is_large = import.document.len() > LARGE_DOCUMENT_BYTES;
-                // Reading a large inventory takes longer than a lease may wait.
-                let work = move || {
-                    if answer.is_closed() {
-                        return;
-                    }
-                    match imports::read(&import, &stored, machine.as_ref()) {
-                        Ok(request) => {
-                            drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer })));
-                        }
-                        Err(refusal) => drop(answer.send(refusal.into())),
-                    }
-                };
-                if is_large {
-                    tokio::spawn(with_permit(&IMPORT_READERS, work));
-                } else {
-                    tokio::task::spawn_blocking(work);
-                }
             }
             request if matches!(request.previewed(), Request::ShareAction { .. } | Request::ShareHook { .. }) => {
                 match self.check_shared(&request) {
@@ -138,33 +116,6 @@ impl EventLoop {
             request if matches!(request.previewed(), Request::SubmitJob { .. }) => {
                 self.on_checked(PendingRequest { request, by, within, answer });
             }
-            Request::Actions => drop(answer.send(Response::Actions(self.invoker.actions()).into())),
-            Request::Configuration => {
-                let configuration = Configuration::new(self.configuration_in_force());
-                let _ = answer.send(Response::from(configuration).into());
-            }
-            Request::Capabilities => drop(answer.send(Response::from(Capabilities::CURRENT).into())),
-            Request::Endpoint => {
-                let me = self.core.view().name().ok_or_else(|| internal("this member has no name"));
-                let https = self.config.https.zip(self.machine.certificate());
-                tokio::spawn(async move {
-                    let endpoint = async { ServerCertificate::endpoint(https, me?).await }.await;
-                    let _ = answer.send(endpoint.map_or_else(Response::from, Response::Endpoint).into());
-                });
-            }
-            Request::Discover
-            | Request::Sightings
-            | Request::ForgetSightings
-            | Request::ReportSightings { .. }
-            | Request::Scan { .. } => self.on_discovery_request(PendingRequest { request, by, within, answer }),
-            Request::Console(_) | Request::ConsoleLog { .. } => self.serve_console_request(request, answer),
-            Request::AuditFiles
-            | Request::AuditFile { .. }
-            | Request::AuditRanges { .. }
-            | Request::RestoreAuditFile { .. } => {
-                self.serve_audit_files(request, answer);
-            }
-            Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),
             Request::Run(call::Run { nodes, action, .. }) if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
@@ -251,40 +202,8 @@ impl EventLoop {
         });
     }
 
-    /// Serves a console request outside the event loop, because it may wait for output.
-    fn serve_console_request(&self, request: Request, mut answer: oneshot::Sender<Answer>) {
-        let Some(consoles) = self.invoker.consoles() else {
-            let refusal = Refusal::new(
-                ErrorCode::NotFound,
-                "consoles are not available on this member",
-                "list the members: collective members",
-            );
-            return drop(answer.send(refusal.into()));
-        };
-        let values = self.core.view().documents().values();
-        match request {
-            Request::Console(call::Console(ask)) => {
-                let key = values.definition_key(&ask.node);
-                tokio::spawn(async move {
-                    tokio::select! {
-                        biased;
-                        response = consoles.attend(key, ask) => drop(answer.send(response.into())),
-                        () = answer.closed() => {}
-                    }
-                });
-            }
-            Request::ConsoleLog(call::ConsoleLog { node, since, last }) => {
-                let values = values.clone();
-                tokio::task::spawn_blocking(move || {
-                    let _ = answer.send(consoles.log(&values, &node, &since, last).into());
-                });
-            }
-            _ => drop(answer.send(internal("internal error while handling the request").into())),
-        }
-    }
-
     /// Passes a request to the core.
-    fn pass_on(&mut self, asked: PendingRequest) {
+    pub(super) fn pass_on(&mut self, asked: PendingRequest) {
         let PendingRequest { request, by, mut within, answer } = asked;
         // R18: a write must not begin after its client has given up, and perhaps retried it on another member.
         if let Some(arrived) = by.arrived
@@ -342,31 +261,6 @@ impl EventLoop {
                 Ok(refusal) => drop(asked.answer.send(refusal.into())),
                 Err(_) => {}
             }
-        });
-    }
-
-    /// Plans an undo outside the event loop, because that reads all documents, and passes the write to the core.
-    fn undo(&mut self, mut asked: PendingRequest) {
-        let Request::Undo(call::Undo { change, nodes, dry_run }) = asked.request.clone() else { return };
-        // An undo reads the same documents as `PlanUndo`, so use the snapshot for that request.
-        let target = Target::Nodes(String::new());
-        let plan = Request::PlanUndo(call::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) });
-        // Without quorum, the core refuses it.
-        let Some(mut snapshot) = self.core.view().snapshot_for(&plan, self.machine.now()) else {
-            return self.pass_on(asked);
-        };
-        self.read_history.iter().for_each(|read| snapshot.remember(read.clone()));
-        let to_loop = self.to_loop.clone();
-        tokio::task::spawn_blocking(move || match snapshot.takeback(&change, nodes.as_deref()) {
-            Ok(inventory) => {
-                if let Some(requester) = &mut asked.by.requester {
-                    requester.set_undoes(&change);
-                    requester.precondition = Some(Arc::new(snapshot.precondition_for(&inventory)));
-                }
-                let request = Request::from(internal::ImportParsed { inventory: Box::new(inventory), dry_run });
-                drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, ..asked })));
-            }
-            Err(refusal) => drop(asked.answer.send(refusal.into())),
         });
     }
 
