@@ -71,7 +71,7 @@ impl Inventory {
             let own = identity::keys_of(owner.all_own(source));
             changed.extend(self.hardware_keys(node).into_iter().find(|key| !own.contains(key)).map(|key| (node, key)));
         }
-        let index = IdentityIndex::of_hardware(source, changed.iter().map(|(_, key)| key));
+        let index = IdentityIndex::of_keys(source, changed.iter().map(|(_, key)| key));
         let moved = changed.into_iter().filter_map(|(to, key)| match index.holders(&key) {
             [from] if from != to => Some(Rename { from: from.clone(), to: to.clone(), key }),
             _ => None,
@@ -91,7 +91,7 @@ impl Inventory {
         }
 
         let keys: Vec<_> = new.iter().map(|node| self.hardware_keys(node)).collect();
-        let stored = IdentityIndex::of_hardware(source, keys.iter().flatten());
+        let stored = IdentityIndex::of_keys(source, keys.iter().flatten());
         let mut renames = Vec::new();
         for (to, found) in new.into_iter().zip(stored.match_all(&keys)) {
             if let Match::Unique(from, key) = found

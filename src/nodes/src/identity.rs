@@ -91,6 +91,16 @@ impl Key {
             Self::Port(..) => "port",
         }
     }
+
+    /// Returns whether keys of this kind come from an identifying attribute.
+    fn is_from(&self, attribute: &str) -> bool {
+        match self {
+            Self::Mac(_) => attribute.ends_with("hwaddr"),
+            Self::Uuid(_) => attribute == UUID,
+            Self::Serial(_) => attribute == SERIAL,
+            Self::Port(..) => attribute.ends_with("switch") || attribute.ends_with("switchport"),
+        }
+    }
 }
 
 /// Returns the switch, if it is named, and the port in a circuit ID of DHCP option 82. Switches write `sw1:Ethernet4`,
@@ -201,11 +211,32 @@ impl IdentityIndex {
     /// Indexes the effective values of all nodes. A switch that is a node is also found by its addresses, because a
     /// DHCP relay often sends only one of those.
     pub fn of(source: &impl Source) -> Self {
+        Self::build(source, &is_identifying, &|_| true)
+    }
+
+    /// Like [`Self::of`], for a caller that looks up only these keys.
+    pub fn of_keys<'k>(source: &impl Source, keys: impl IntoIterator<Item = &'k Key>) -> Self {
+        let keys: BTreeSet<_> = keys.into_iter().collect();
+        if keys.is_empty() {
+            return Self::default();
+        }
+
+        let mut kinds = Vec::from_iter(&keys);
+        kinds.dedup_by_key(|key| std::mem::discriminant::<Key>(key));
+        let is_read = |name: &str| is_identifying(name) && kinds.iter().any(|key| key.is_from(name));
+        // One of the keys may name a switch by its address.
+        Self::build(source, &is_read, &|key| keys.contains(key) || switch_node(key, source).is_some())
+    }
+
+    fn build(source: &impl Source, is_read: &dyn Fn(&str) -> bool, is_kept: &dyn Fn(&Key) -> bool) -> Self {
         let mut index = Self::default();
-        let mut scan = Scan::new(source, is_identifying);
+        let mut scan = Scan::new(source, is_read);
         for node in source.nodes() {
             let values = scan.read(node, source.node_attributes(node));
-            index.insert(node, keys_of(values.iter().map(|(name, value)| (*name, &**value))));
+            index.insert(
+                node,
+                keys_of(values.iter().map(|(name, value)| (*name, &**value))).into_iter().filter(is_kept),
+            );
         }
 
         let resolver = Resolver::new(source);
@@ -217,25 +248,6 @@ impl IdentityIndex {
             for value in resolver.values(switch, is_address).values() {
                 nodes.iter().for_each(|node| index.insert(node, Key::port(value.text(), port)));
             }
-        }
-        index
-    }
-
-    /// Like [`Self::of`], for only these keys, which must be [of the hardware](Key::is_hardware).
-    pub fn of_hardware<'k>(source: &impl Source, keys: impl IntoIterator<Item = &'k Key>) -> Self {
-        let keys: BTreeSet<_> = keys.into_iter().collect();
-        let mut index = Self::default();
-        if keys.is_empty() {
-            return index;
-        }
-
-        let mut scan = Scan::new(source, |name| {
-            is_identifying(name) && !name.ends_with("switch") && !name.ends_with("switchport")
-        });
-        for node in source.nodes() {
-            let values = scan.read(node, source.node_attributes(node));
-            let found = keys_of(values.iter().map(|(name, value)| (*name, &**value)));
-            index.insert(node, found.into_iter().filter(|key| keys.contains(key)));
         }
         index
     }
@@ -404,4 +416,40 @@ mod tests {
         }
         assert!(Key::serial("PENDING7").is_some());
     }
+
+    proptest::proptest! {
+        #[test]
+        fn an_index_of_some_keys_has_the_same_holders_as_the_whole(
+            nodes in proptest::collection::vec(proptest::sample::subsequence(ATTRIBUTES, 0..5), 1..6),
+            sought in proptest::sample::subsequence(ATTRIBUTES, 0..5),
+        ) {
+            let mut memory = crate::attributes::testing::Memory::default();
+            for (number, values) in nodes.into_iter().enumerate() {
+                let values = values.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+                memory.nodes.insert(NodeName::new(&format!("n{number}")).expect("a name"), values.collect());
+            }
+            let keys = keys_of(sought);
+
+            let whole = IdentityIndex::of(&memory);
+            let some = IdentityIndex::of_keys(&memory, &keys);
+
+            for key in &keys {
+                proptest::prop_assert_eq!(some.holders(key), whole.holders(key), "{}", key);
+            }
+        }
+    }
+
+    /// The node `n0` may be a switch, which is then also known by its addresses.
+    const ATTRIBUTES: &[(&str, &str)] = &[
+        (SERIAL, "sn{n1}"),
+        (SERIAL, "SN1"),
+        (UUID, "6f1c2a9e-0b7d-4c55-9a31-2d8e4f607b13"),
+        ("net.hwaddr", "52-54-00-12-34-56"),
+        ("net.eth0.hwaddr", "5254.0012.3456,52:54:00:12:34:57"),
+        ("net.ipv4_address", "10.0.0.1"),
+        ("net.switch", "n0"),
+        ("net.switch", "10.0.0.1"),
+        ("net.switch", "52:54:00:12:34:56"),
+        ("net.switchport", "7"),
+    ];
 }

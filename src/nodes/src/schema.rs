@@ -10,6 +10,8 @@ mod confluent;
 mod definitions;
 mod effect;
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use collective_types::name::AttributeName;
@@ -195,7 +197,7 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
     if name.starts_with(CUSTOM) {
         return None;
     }
-    let exact = |name: &str| DEFINITIONS.iter().find(|definition| definition.name == name);
+    let exact = |name: &str| Some(&DEFINITIONS[position_of(name)?]);
     if let Some(family) = named_family(name).filter(|family| name.len() > family.len()) {
         return exact(&format!("{family}NAME"));
     }
@@ -207,6 +209,13 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
         let (instance, last) = rest.rsplit_once('.')?;
         (INSTANCED.contains(&family) && !instance.is_empty()).then(|| exact(&format!("{family}.{last}")))?
     })
+}
+
+/// Returns the position in [`DEFINITIONS`] of the one with exactly this name. Every computed value needs it.
+fn position_of(name: &str) -> Option<usize> {
+    static POSITIONS: LazyLock<BTreeMap<&str, usize>> =
+        LazyLock::new(|| DEFINITIONS.iter().enumerate().map(|(index, definition)| (definition.name, index)).collect());
+    POSITIONS.get(name).copied()
 }
 
 /// Returns whether a name is an attribute: a defined one, or one under `custom`.

@@ -25,7 +25,7 @@ const METHOD: &str = "hardwaremanagement.method";
 /// Hexadecimal digits in a SHA-256 fingerprint.
 const FINGERPRINT_DIGITS: usize = 64;
 
-/// The stored nodes, by their identities and by the addresses of some BMCs.
+/// The stored nodes, by the identities and the BMC addresses of some machines.
 pub(crate) struct KnownMachines<'a> {
     pub(crate) identities: IdentityIndex,
     addresses: AddressIndex<'a>,
@@ -38,9 +38,11 @@ impl<'a> KnownMachines<'a> {
         placement: &'a dyn Placement,
         sightings: impl Iterator<Item = &'s Sighting>,
     ) -> Self {
-        let wanted: BTreeSet<_> = sightings.filter_map(|sighting| sighting.address.map(Address::Ip)).collect();
+        let sightings = Vec::from_iter(sightings);
+        let keys: Vec<_> = sightings.iter().flat_map(|sighting| sighting.keys()).collect();
+        let wanted: BTreeSet<_> = sightings.iter().filter_map(|sighting| sighting.address.map(Address::Ip)).collect();
         let addresses = AddressIndex::filtered(&AddressReader::new(values, placement), |found| wanted.contains(found));
-        Self { identities: IdentityIndex::of(values), addresses }
+        Self { identities: IdentityIndex::of_keys(values, &keys), addresses }
     }
 
     /// Returns the nodes whose BMC has the address of a machine, at the site of the members that saw it.

@@ -48,8 +48,7 @@ impl Effect {
 impl Definition {
     /// Returns what the product does with the attribute.
     pub fn effect(&self) -> Effect {
-        let index = DEFINITIONS.iter().position(|other| other.name == self.name);
-        index.map_or(Effect::None, |index| EFFECTS[index])
+        super::position_of(self.name).map_or(Effect::None, |index| EFFECTS[index])
     }
 }
 

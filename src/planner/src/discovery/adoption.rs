@@ -130,7 +130,7 @@ impl Planner {
         let mut keys = identity::keys_of(values);
         keys.retain(Key::is_hardware);
         if !keys.is_empty() {
-            refuse_known(&IdentityIndex::of(&self.values), node, &keys)?;
+            refuse_known(&IdentityIndex::of_keys(&self.values, &keys), node, &keys)?;
         }
         assignments.push(claim.clone());
         let owners = [self.owner_to_define(node)?];

@@ -418,3 +418,30 @@ fn the_request_undo_reports_the_nodes_and_groups_that_it_does_not_remove() {
         assert!(warnings.contains(expected), "{warnings}");
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn the_past_of_a_group_needs_only_the_nodes_that_listed_it(
+        lines in proptest::collection::vec(proptest::sample::select(&[
+            "@a !present 1", "@a !present -", "@a custom.x {custom.y}", "@a noderange n1,n2", "@a noderange -",
+            "@b !present 1", "@b custom.x b", "n1 !present 1", "n1 !present -", "n1 groups a", "n1 groups b,a",
+            "n1 groups b", "n1 custom.y 1", "n2 !present 1", "n2 groups a,b", "n2 groups -", "n2 custom.y 2",
+            "a !present 1", "a custom.y 3",
+        ][..]), 1..40),
+    ) {
+        let mut member = Member::default();
+        lines.iter().for_each(|line| member.ask(&[line]));
+        let past = member.documents.history(collective_db::ShardId::all());
+        let all = past.values_at(WallTime(0)).expect("no gap");
+
+        for word in ["a", "@a", "b"] {
+            let read = |values: &Values| {
+                let nodes = crate::lookups::nodes_of(values, word).ok()?;
+                let shown = |node| format!("{node} {:?}", collective_nodes::attributes::all_of(values, node));
+                Some(nodes.iter().map(shown).collect::<Vec<_>>())
+            };
+            let some = past_values::values_at(&past, &Target::Nodes(word.to_owned()), WallTime(0)).expect("no gap");
+            proptest::prop_assert_eq!(read(&some), read(&all), "{}", word);
+        }
+    }
+}
