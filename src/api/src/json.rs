@@ -40,6 +40,10 @@ impl Response {
             Some(b"collective.attributes/1") => serde_json::from_slice(text).map(Self::Attributes),
             Some(b"collective.managers/1") => serde_json::from_slice(text).map(Self::Managers),
             Some(b"collective.documents/1") => serde_json::from_slice(text).map(Self::Documents),
+            Some(b"collective.profile-settings/1") => serde_json::from_slice(text).map(Self::ProfileSettings),
+            Some(b"collective.boot-nodes/1") => serde_json::from_slice(text).map(Self::BootNodes),
+            Some(b"collective.declared-inventory/1") => serde_json::from_slice(text).map(Self::DeclaredInventory),
+            Some(b"collective.log/1") => serde_json::from_slice(text).map(Self::Log),
             _ => serde_json::from_slice(text),
         }
     }

@@ -18,7 +18,7 @@ use collective_api::{
 };
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
-use collective_client::{Client, ClientError};
+use collective_client::{Client, ClientError, NodeSink};
 use collective_config::Environment;
 use collective_types::name::{MemberName, NodeName};
 use nix::unistd::{Uid, User};
@@ -322,6 +322,26 @@ impl<'a, 'io> Context<'a, 'io> {
         request: &Request,
         usual: Duration,
     ) -> Result<Response, Failure> {
+        self.send(precondition, request, usual, None)
+    }
+
+    /// Sends a request as [`Self::request`] does. The nodes of a response with attributes go to `nodes` as they arrive.
+    pub(super) fn request_into(
+        &mut self,
+        request: &Request,
+        usual: Duration,
+        nodes: &mut dyn NodeSink,
+    ) -> Result<Response, Failure> {
+        self.send(None, request, usual, Some(nodes))
+    }
+
+    fn send(
+        &mut self,
+        precondition: Option<&str>,
+        request: &Request,
+        usual: Duration,
+        nodes: Option<&mut dyn NodeSink>,
+    ) -> Result<Response, Failure> {
         self.review_exclusions(request)?;
         let limit = self.timeout.unwrap_or(usual);
         let relayed =
@@ -341,7 +361,11 @@ impl<'a, 'io> Context<'a, 'io> {
         if let Some(change) = &self.undoes {
             client.set_undoes(change);
         }
-        match runtime.block_on(client.request(request, limit)) {
+        let answer = match nodes {
+            Some(nodes) => runtime.block_on(client.request_into(request, limit, nodes)),
+            None => runtime.block_on(client.request(request, limit)),
+        };
+        match answer {
             Ok(Response::Error(Refused { error })) if error.is_unknown_request() => Err(refuse(
                 ErrorCode::VersionMismatch,
                 "this member runs an older release, which does not know the request",

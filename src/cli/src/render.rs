@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use collective_api::text::shortened;
 use collective_api::{
-    ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
-    Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, PastValue, QuorumReport,
-    Response, Show, Standing, Status, Tolerance, View, Votes,
+    ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, EntityAttributes, Events, Groups,
+    Health, History, Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves,
+    PastValue, QuorumReport, Response, Show, Standing, Status, Tolerance, View, Votes,
 };
+use collective_client::NodeSink;
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::NodeName;
@@ -473,17 +474,49 @@ fn invites(invites: &Invites, style: Style) -> String {
 
 /// Formats attributes as Confluent does: `node: attribute: value`, with its text for blame, plus author and date.
 fn attributes(attributes: &Attributes, style: Style) -> String {
-    let mut text = Text::default();
-    for entity in &attributes.nodes {
+    let mut lines = AttributeLines::new(style.form);
+    attributes.nodes.iter().for_each(|entity| lines.write(entity));
+    lines.text.finish()
+}
+
+/// The text of a response with attributes. It takes a fraction of the memory of that response.
+pub(crate) struct AttributeLines {
+    pub(crate) text: Text,
+    /// The number of nodes, including those without attributes.
+    pub(crate) nodes: usize,
+    form: Form,
+}
+
+impl AttributeLines {
+    pub(crate) fn new(form: Form) -> Self {
+        Self { text: Text::default(), nodes: 0, form }
+    }
+
+    fn write(&mut self, entity: &EntityAttributes) {
+        self.nodes += 1;
         for (name, value) in &entity.attributes {
-            text.line(format!("{}: {name}:{}", entity.node, value_text(value, style.form == Form::Blame)));
+            let value = value_text(value, self.form == Form::Blame);
+            self.text.line([&entity.node, ": ", name.as_str(), ":", &value].concat());
         }
     }
-    text.finish()
+}
+
+impl NodeSink for AttributeLines {
+    fn restart(&mut self) {
+        *self = Self::new(self.form);
+    }
+
+    fn add(&mut self, node: EntityAttributes) {
+        self.write(&node);
+    }
 }
 
 fn value_text(value: &AttributeValue, blame: bool) -> String {
-    let mut text = value.value.as_ref().map(|value| format!(" {value}")).unwrap_or_default();
+    let mut text = value.value.as_ref().map(|value| [" ", value].concat()).unwrap_or_default();
+    if !blame && value.problem.is_none() {
+        return text;
+    }
+
     // Scripts search for this text of Confluent.
     text.extend(value.problem.as_ref().map(|problem| format!(" *ERROR* BROKEN EXPRESSION: {problem}")));
     let mut origin = Vec::new();
@@ -495,7 +528,7 @@ fn value_text(value: &AttributeValue, blame: bool) -> String {
         (None, Some(when)) => origin.push(format!("written at {when}")),
         (None, None) => {}
     }
-    if (blame || value.problem.is_some()) && !origin.is_empty() {
+    if !origin.is_empty() {
         text.push_str(&format!(" ({})", origin.join(", ")));
     }
     text

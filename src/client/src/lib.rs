@@ -64,6 +64,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
+pub use crate::body::NodeSink;
 use crate::liveness::{Probe, SILENT_SECONDS_MAX, unless_silent};
 use crate::remote::Remote;
 use crate::transport::{
@@ -353,9 +354,28 @@ impl Client {
     /// # Errors
     /// [`ClientError`] when there is no answer that this client can read.
     pub async fn request(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
+        let mut nodes = Vec::new();
+        let mut response = self.request_into(request, limit, &mut nodes).await?;
+        if let Response::Attributes(found) = &mut response {
+            found.nodes = nodes;
+        }
+        Ok(response)
+    }
+
+    /// Like [`Self::request`], but the nodes of a response with attributes go to `nodes` as they arrive. They are
+    /// complete only if that response is returned.
+    ///
+    /// # Errors
+    /// The same as [`Self::request`].
+    pub async fn request_into(
+        &mut self,
+        request: &Request,
+        limit: Duration,
+        nodes: &mut dyn NodeSink,
+    ) -> Result<Response, ClientError> {
         let result = match self.remote.clone() {
-            Some(remote) => self.request_with_failover(&remote, request, limit).await,
-            None => match self.request_once(request, limit).await {
+            Some(remote) => self.request_with_failover(&remote, request, limit, nodes).await,
+            None => match self.request_once(request, limit, nodes).await {
                 Err(cause @ (ClientError::Broken(_) | ClientError::Silent)) if !request.is_repeatable() => {
                     Err(ClientError::Indeterminate { host: self.path.display().to_string(), cause: cause.to_string() })
                 }
@@ -369,7 +389,12 @@ impl Client {
         result
     }
 
-    async fn request_once(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
+    async fn request_once(
+        &mut self,
+        request: &Request,
+        limit: Duration,
+        nodes: &mut dyn NodeSink,
+    ) -> Result<Response, ClientError> {
         if self.read_only && !request.is_read_only() {
             return Err(ClientError::ReadOnly { path: self.path.clone(), request: request.kind() });
         }
@@ -384,7 +409,7 @@ impl Client {
             message.headers_mut().insert(RESTORE_HEADER, HeaderValue::from_static("1"));
         }
         let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);
-        let exchange = self.exchange(&message, retry_until, !is_for_console(request));
+        let exchange = self.exchange(&message, retry_until, !is_for_console(request), nodes);
         timeout(limit.saturating_add(GRACE), exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 
@@ -422,6 +447,7 @@ impl Client {
         message: &Message,
         retry_until: Instant,
         is_probed: bool,
+        nodes: &mut dyn NodeSink,
     ) -> Result<Response, ClientError> {
         loop {
             let (connection, answer) = self.send(message, is_probed).await?;
@@ -431,7 +457,7 @@ impl Client {
                 continue;
             }
             let probe = if is_probed { connection.probe.as_ref() } else { None };
-            let response = unless_silent(probe, self.read_answer(answer)).await??;
+            let response = unless_silent(probe, self.read_answer(answer, nodes)).await??;
             self.connection = Some(Connection { idle_since: Instant::now(), ..connection });
             return Ok(response);
         }
@@ -465,12 +491,16 @@ impl Client {
         Ok((connection, answer.map_err(|error| foreign(&self.path, &error))?))
     }
 
-    async fn read_answer(&self, answer: hyper::Response<Incoming>) -> Result<Response, ClientError> {
+    async fn read_answer(
+        &self,
+        answer: hyper::Response<Incoming>,
+        nodes: &mut dyn NodeSink,
+    ) -> Result<Response, ClientError> {
         let server = answer.headers().get(header::SERVER).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let version = server.strip_prefix(SERVER_PREFIX).map(str::to_owned);
         let status = answer.status();
         let mut body = Limited::new(answer.into_body(), usize::try_from(DATABASE_BYTES_MAX).unwrap_or(usize::MAX));
-        let mut received = body::Body::new(self.packs_output);
+        let mut received = body::Body::new(self.packs_output, nodes);
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| ClientError::Broken(error.to_string()))?;
             if let Some(data) = frame.data_ref() {

@@ -21,7 +21,7 @@ use crate::liveness::Probe;
 use crate::ssh::{self, Login};
 use crate::tls::Trust;
 use crate::transport::HTTPS_PORT;
-use crate::{Client, ClientError, Connection};
+use crate::{Client, ClientError, Connection, NodeSink};
 
 /// How one member is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,6 +165,7 @@ impl Client {
         remote: &Remote,
         request: &Request,
         limit: Duration,
+        nodes: &mut dyn NodeSink,
     ) -> Result<Response, ClientError> {
         let mut attempts = remote.0.hosts.len();
         if attempts > 1 && request.changes_its_member() {
@@ -177,7 +178,7 @@ impl Client {
             if !self.connection.as_ref().is_some_and(Connection::is_usable) {
                 self.connection = Some(self.reconnect().await?);
             }
-            let result = self.request_once(request, limit).await;
+            let result = self.request_once(request, limit, nodes).await;
             if matches!(&result, Ok(response) if !was_not_executed(request, response)) {
                 return result;
             }

@@ -12,7 +12,6 @@
 use std::io::{self, Write};
 
 use collective_api::{ErrorCode, Refusal, Request, Response};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Session;
@@ -30,7 +29,7 @@ pub enum Message {
 
 /// Does the work of the process, which must exit afterwards.
 pub fn run() -> io::Result<()> {
-    let preflight: Preflight = read_line()?;
+    let preflight: Preflight = serde_json::from_str(&read_line()?)?;
     let mut session = PipeSession { notes: Vec::new() };
     let verdict = preflight.run(&mut session).map(|()| session.notes);
     write_line(&Message::Verdict(verdict))
@@ -42,7 +41,8 @@ struct PipeSession {
 
 impl Session for PipeSession {
     fn send(&mut self, request: Request) -> Result<Response, Refusal> {
-        let response = write_line(&Message::Query(Box::new(request))).and_then(|()| read_line());
+        let response = write_line(&Message::Query(Box::new(request)))
+            .and_then(|()| Ok(Response::from_json(read_line()?.as_bytes())?));
         response.map_err(|error| Refusal::new(ErrorCode::Internal, format!("cannot query the daemon: {error}"), ""))
     }
 
@@ -55,10 +55,10 @@ impl Session for PipeSession {
     }
 }
 
-fn read_line<T: DeserializeOwned>() -> io::Result<T> {
+fn read_line() -> io::Result<String> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
-    Ok(serde_json::from_str(&line)?)
+    Ok(line)
 }
 
 fn write_line(message: &Message) -> io::Result<()> {

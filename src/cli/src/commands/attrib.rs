@@ -23,8 +23,9 @@ use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
 use crate::noderanges::{is_node, note_condition};
+use crate::options::Format;
 use crate::prompts::confirm_node_limit;
-use crate::render::Form;
+use crate::render::{AttributeLines, Form};
 use crate::timeouts::HISTORY_TIMEOUT;
 use crate::unreachable::{with_skip_hint, without_unreachable};
 use crate::warnings::confirm_warnings;
@@ -171,7 +172,12 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     if args.watch {
         return watch::watch(cx, &request, form);
     }
-    let response = match cx.request(&request, usual) {
+
+    // Plain text needs no node twice, so the response is left without its nodes.
+    let mut lines = AttributeLines::new(form);
+    let is_plain = !cx.is_confluent && matches!(cx.format, Format::Table | Format::Wide);
+    let answer = if is_plain { cx.request_into(&request, usual, &mut lines) } else { cx.request(&request, usual) };
+    let response = match answer {
         Err(Failure::Refused(refusal)) if !cx.is_confluent => meant_otherwise(cx, &request, usual, refusal)?,
         answer => answer?,
     };
@@ -188,8 +194,12 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
         cx.note_stale(found.stale_for_ms, OWN_COPY)?;
     }
     // An assignment without nodes before it is a condition that selects nodes.
-    if found.nodes.is_empty() && is_condition {
+    if found.nodes.is_empty() && lines.nodes == 0 && is_condition {
         cx.note("no node matches this condition; to set a value: collective attrib NODES NAME=VALUE")?;
+    }
+    if lines.nodes > 0 && found.nodes.is_empty() {
+        cx.print_text(&lines.text.finish())?;
+        return Ok(0);
     }
     cx.print(&Response::Attributes(found), form)?;
     Ok(0)

@@ -16,6 +16,7 @@ use collective_boot::templates::{OMITTED, TemplateInput, Texts};
 use collective_nodes::schema::CUSTOM_SECRET;
 use collective_types::name::NodeName;
 use minijinja::value::Value;
+use smol_str::SmolStr;
 
 use super::engine::{Engine, RENDER_TIMEOUT, within_limits};
 use super::omissions;
@@ -142,11 +143,10 @@ fn variables(input: &TemplateInput) -> Value {
 pub(super) fn variables_with(input: &TemplateInput, inventory: Option<&Inventory>) -> Value {
     let settings = &input.settings;
     // A key or a certificate needs its line breaks, and only users with the right `secrets` can set it.
-    let text =
-        |name: &str, value: &str| if name.starts_with(CUSTOM_SECRET) { value.to_owned() } else { one_line(value) };
-    let values = settings.attributes.iter().map(|(name, value)| (name.clone(), text(name, value)));
-    let candidates: Vec<_> = settings.candidates.iter().map(|name| name.as_str()).collect();
-    let (node, _) = Attributes::of_node(input.node.as_str(), &settings.groups, &candidates, values, &mut Vec::new());
+    let text = |name: &str, value: SmolStr| if name.starts_with(CUSTOM_SECRET) { value } else { one_line(value) };
+    let values = settings.attributes.iter().map(|(name, value)| (name.into(), text(name, value.into())));
+    let node =
+        Attributes::of_node(input.node.as_str(), &settings.groups, &settings.candidates, values, &mut Vec::new());
     let others =
         input.variables.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), from_json(value)));
     let inventory = inventory.into_iter().flat_map(inventory_variables);
@@ -157,8 +157,8 @@ pub(super) fn variables_with(input: &TemplateInput, inventory: Option<&Inventory
 fn inventory_variables<'a>(inventory: &Inventory) -> [(&'a str, Value); 2] {
     let mut nodes = Vec::new();
     for InventoryNode { name, groups, attributes } in &inventory.nodes {
-        let values = attributes.iter().map(|(name, value)| (name.clone(), one_line(value)));
-        nodes.push(Value::from_object(Attributes::of_node(name, groups, &[], values, &mut Vec::new()).0));
+        let values = attributes.iter().map(|(name, value)| (name.into(), one_line(value.into())));
+        nodes.push(Value::from_object(Attributes::of_node(name, groups, &[], values, &mut Vec::new())));
     }
     let groups = inventory.groups.iter().map(|(name, nodes)| (name, nodes.iter().collect::<Value>()));
     [("nodes", nodes.into()), ("groups", Value::from_pairs(groups))]

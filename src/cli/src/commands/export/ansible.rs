@@ -19,7 +19,7 @@ use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
 use collective_nodes::expression::has_braces;
 use serde_json::{Value as Json, json};
 
-use super::formats::{Fleet, Node, pretty};
+use super::formats::{Document, Fleet, Node, pretty};
 
 /// Attributes by their names.
 type Texts<'s> = BTreeMap<&'s str, Cow<'s, str>>;
@@ -30,6 +30,8 @@ struct Names {
     is_exact: bool,
     /// The real name of each name that was given.
     given: BTreeMap<String, String>,
+    /// The reverse of `given`.
+    allowed: BTreeMap<String, String>,
 }
 
 impl Names {
@@ -37,15 +39,20 @@ impl Names {
         if self.is_exact {
             return name.to_owned();
         }
+        if let Some(allowed) = self.allowed.get(name) {
+            return allowed.clone();
+        }
+
         let mut allowed: String =
             name.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect();
         if allowed.starts_with(|first: char| first.is_ascii_digit()) {
             allowed.insert(0, '_');
         }
-        while self.given.get(&allowed).is_some_and(|other| other != name) {
+        while self.given.contains_key(&allowed) {
             allowed.push('_');
         }
         self.given.insert(allowed.clone(), name.to_owned());
+        self.allowed.insert(name.to_owned(), allowed.clone());
         allowed
     }
 
@@ -66,22 +73,43 @@ impl Names {
 /// Creates an Ansible inventory. With `exact_names`, groups and variables have the names that they have here, which
 /// Ansible reports or refuses.
 pub(crate) fn ansible(fleet: &Fleet, exact_names: bool) -> String {
-    let mut inventory = inventory(fleet);
-    let (mut groups, mut variables) =
-        (Names { is_exact: exact_names, ..Names::default() }, Names { is_exact: exact_names, ..Names::default() });
-    let mut meta = inventory.as_object_mut().and_then(|parts| parts.remove("_meta")).unwrap_or_default();
-    for part in inventory.as_object_mut().into_iter().flat_map(|parts| parts.values_mut()) {
-        part.get_mut("vars").into_iter().for_each(|vars| variables.rename(vars));
+    let mut group_names = Names { is_exact: exact_names, ..Names::default() };
+    let mut variable_names = Names { is_exact: exact_names, ..Names::default() };
+    let (mut groups, our_groups) = groups(fleet);
+    for part in groups.values_mut() {
+        part.get_mut("vars").into_iter().for_each(|vars| variable_names.rename(vars));
     }
-    let hosts = meta.get_mut("hostvars").and_then(Json::as_object_mut);
-    hosts.into_iter().flat_map(|hosts| hosts.values_mut()).for_each(|host| variables.rename(host));
-    groups.rename(&mut inventory);
-    if !groups.changed().is_empty() || !variables.changed().is_empty() {
-        meta[OUR_SECTION]["names"] = json!({"groups": groups.changed(), "variables": variables.changed()});
+
+    // Of two names that differ only in forbidden characters, the later one in the file gets a suffix.
+    let mut nodes = Vec::from_iter(&fleet.nodes);
+    nodes.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    let mut hosts = BTreeMap::new();
+    let mut our_hosts = BTreeMap::new();
+    for node in nodes {
+        let variables = host_variables(fleet, node).into_iter();
+        let variables = variables.map(|(name, value)| (variable_names.of(name), Json::from(value))).collect();
+        hosts.insert(node.name.clone(), Document::formatted(&marked(Json::Object(variables)), 3));
+        let ours = our_part(fleet, node);
+        if !ours.is_empty() {
+            our_hosts.insert(node.name.clone(), Document::formatted(&marked(json!(ours)), 4));
+        }
     }
-    inventory["_meta"] = meta;
-    mark_unsafe(&mut inventory);
+
+    let groups = groups.into_iter().map(|(name, part)| (group_names.of(name), Document::Tree(marked(part))));
+    let mut inventory = BTreeMap::from_iter(groups);
+    let mut ours = vec![("groups", Document::Tree(marked(json!(our_groups)))), ("hosts", Document::Object(our_hosts))];
+    if !group_names.changed().is_empty() || !variable_names.changed().is_empty() {
+        let names = json!({"groups": group_names.changed(), "variables": variable_names.changed()});
+        ours.push(("names", Document::Tree(names)));
+    }
+    let meta = Document::object([(OUR_SECTION, Document::object(ours)), ("hostvars", Document::Object(hosts))]);
+    inventory.insert("_meta".to_owned(), meta);
     pretty(&inventory)
+}
+
+fn marked(mut value: Json) -> Json {
+    mark_unsafe(&mut value);
+    value
 }
 
 /// Marks every string that Ansible could execute as a template. Other strings stay plain, for other readers of the
@@ -102,7 +130,8 @@ fn may_be_template(text: &str) -> bool {
     ["{{", "{%", "{#", "#jinja2:", "\\"].iter().any(|marker| text.contains(marker)) || text.ends_with('{')
 }
 
-fn inventory(fleet: &Fleet) -> Json {
+/// Returns the groups for Ansible, and the values of each that its variables cannot express.
+fn groups(fleet: &Fleet) -> (BTreeMap<&str, Json>, BTreeMap<&str, Texts<'_>>) {
     let mut inventory: BTreeMap<&str, Json> = BTreeMap::new();
     let mut our_groups: BTreeMap<&str, Texts<'_>> = BTreeMap::new();
     for (name, group) in &fleet.groups {
@@ -130,32 +159,27 @@ fn inventory(fleet: &Fleet) -> Json {
     let ungrouped: Vec<&str> =
         fleet.nodes.iter().map(|node| node.name.as_str()).filter(|name| !in_groups.contains(name)).collect();
     inventory.insert("ungrouped", json!({"hosts": ungrouped}));
-    let hosts: BTreeMap<&str, BTreeMap<&str, &str>> =
-        fleet.nodes.iter().map(|node| (node.name.as_str(), host_variables(fleet, node))).collect();
-    let our_hosts = fleet.nodes.iter().map(|node| (node.name.as_str(), our_part(fleet, node)));
-    let our_hosts: BTreeMap<&str, Texts<'_>> = our_hosts.filter(|(_, ours)| !ours.is_empty()).collect();
-    inventory.insert("_meta", json!({OUR_SECTION: {"groups": our_groups, "hosts": our_hosts}, "hostvars": hosts}));
-    json!(inventory)
+    (inventory, our_groups)
 }
 
 /// Returns the variables that one host needs itself.
 fn host_variables<'s>(fleet: &'s Fleet, node: &'s Node) -> BTreeMap<&'s str, &'s str> {
+    let groups: Vec<_> = node.groups.iter().filter_map(|group| fleet.groups.get_key_value(group)).collect();
     let mut variables = BTreeMap::new();
-    for (attribute, held) in &node.attributes {
-        let Some(value) = &held.value else { continue };
-        let from = held.from.as_ref().filter(|from| fleet.groups.contains_key(*from));
-        let is_set_by_group = from.is_some_and(|from| {
-            let mut others =
-                node.groups.iter().filter(|group| *group != from).filter_map(|group| fleet.groups.get(group));
-            is_plain(&held.typed)
-                && !others.any(|group| group.attributes.get(attribute).is_some_and(|other| other != value))
+    for held in &node.attributes {
+        let Some(value) = held.value.as_deref() else { continue };
+        let attribute = held.name().as_str();
+        let is_set_by_group = held.from().is_some_and(|from| {
+            let mut others = groups.iter().filter(|(name, _)| *name != from);
+            is_plain(held.typed())
+                && fleet.groups.contains_key(from)
+                && !others.any(|(_, group)| group.attributes.get(attribute).is_some_and(|other| other != value))
         });
         if !is_set_by_group {
-            variables.insert(attribute.as_str(), value.as_str());
+            variables.insert(attribute, value);
         }
     }
-    let value = |attribute: &str| node.attributes.get(attribute).and_then(|held| held.value.as_deref());
-    variables.extend(ansible_host(value).map(|address| ("ansible_host", address)));
+    variables.extend(ansible_host(|attribute| node.value(attribute)).map(|address| ("ansible_host", address)));
     variables
 }
 
@@ -167,14 +191,12 @@ fn our_part<'s>(fleet: &'s Fleet, node: &'s Node) -> Texts<'s> {
     if !groups.is_sorted_by_key(|name| Reverse(*name)) {
         ours.insert(GROUPS, groups.join(",").into());
     }
-    let inherited = |attribute: &str| {
-        let groups = groups.iter().copied().chain([EVERYTHING]).filter_map(|group| fleet.groups.get(group));
-        groups.filter_map(|group| group.attributes.get(attribute)).next()
-    };
-    for (attribute, held) in node.attributes.iter().filter(|(_, held)| held.from.is_none()) {
-        let is_like_inherited = inherited(attribute).is_some_and(|typed| *typed == held.typed || !is_plain(typed));
-        if held.value.as_ref() != Some(&held.typed) || is_like_inherited {
-            ours.insert(attribute, held.typed.as_str().into());
+    let groups: Vec<_> = groups.into_iter().chain([EVERYTHING]).filter_map(|group| fleet.groups.get(group)).collect();
+    for held in node.attributes.iter().filter(|held| held.from().is_none()) {
+        let inherited = groups.iter().find_map(|group| group.attributes.get(held.name().as_str()));
+        let is_like_inherited = inherited.is_some_and(|typed| typed == held.typed() || !is_plain(typed));
+        if held.value.as_deref() != Some(held.typed()) || is_like_inherited {
+            ours.insert(held.name().as_str(), held.typed().into());
         }
     }
     ours
@@ -233,11 +255,14 @@ mod tests {
         assert_eq!(read_back(&ansible(&fleet, true), "hosts.json"), everything());
         // Cover a group order that differs from Ansible's, and a node value that equals the inherited one.
         fleet.nodes[1].groups.reverse();
-        let rack = |from| NodeValue { typed: "1-2".to_owned(), value: Some("1-2".to_owned()), from };
-        fleet.nodes[1].attributes.insert("location.rack".to_owned(), rack(Some("rack1".to_owned())));
-        fleet.nodes[0].attributes.insert("location.rack".to_owned(), rack(None));
-        let nothing = NodeValue { typed: "{n2}".to_owned(), ..NodeValue::default() };
-        fleet.nodes[0].attributes.insert("custom.none".to_owned(), nothing);
+        let mut replace = |node: usize, new: NodeValue| {
+            let attributes = &mut fleet.nodes[node].attributes;
+            attributes.retain(|held| held.name() != new.name());
+            attributes.insert(attributes.partition_point(|held| held.name() < new.name()), new);
+        };
+        replace(1, NodeValue::new("location.rack", Some("1-2"), None, Some("rack1")));
+        replace(0, NodeValue::new("location.rack", Some("1-2"), None, None));
+        replace(0, NodeValue::new("custom.none", None, Some("{n2}"), None));
         let found = read_back(&ansible(&fleet, true), "hosts.json");
         for line in ["node n2 in rack1,rack2", "node n1 location.rack=1-2", "node n1 custom.none={n2}"] {
             assert!(found.iter().any(|found| found == line), "{line} in {found:#?}");

@@ -17,7 +17,7 @@ use collective_nodes::schema::{self, CONTROLLER, INDEX, MANAGER, Values};
 use collective_types::name::MemberName;
 use serde_json::{Value as Json, json};
 
-use super::formats::{Fleet, Group, Node, pretty};
+use super::formats::{Document, Fleet, Group, Node, pretty};
 use crate::format::fold_for_people;
 use crate::render::shortened;
 
@@ -28,14 +28,14 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug)]
 pub(crate) struct Dump {
     /// The content of main.json.
-    pub(crate) main: Json,
+    pub(crate) main: Document,
     /// The content of globals.json. Without it, a new node could get the index of another one.
     pub(crate) globals: String,
     /// Notes for users about what is different in Confluent.
     pub(crate) notes: Vec<String>,
 }
 
-/// Nodes or groups with their attributes.
+/// Groups with their attributes.
 type Section = BTreeMap<String, BTreeMap<String, Json>>;
 
 /// A dump that is being written.
@@ -60,7 +60,8 @@ struct Writer<'k> {
 /// Creates an export for Confluent. Secrets are in plain text, unless there is a new key to seal them.
 pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     let mut writer = Writer { key, members: fleet.members.clone(), ..Writer::default() };
-    let [mut groups, mut our_groups, mut nodes, mut our_nodes] = [(); 4].map(|()| Section::new());
+    let mut groups = Section::new();
+    let mut our_groups = Section::new();
     // This group has every node, and `restore` refuses nodes in groups that do not exist.
     groups.entry(EVERYTHING.to_owned()).or_default().insert("nodes".to_owned(), json!([]));
     let node_names: BTreeSet<&str> = fleet.nodes.iter().map(|node| node.name.as_str()).collect();
@@ -87,28 +88,41 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
         groups.insert(name.clone(), theirs);
         our_groups.extend(Some((name.clone(), ours)).filter(|(_, ours)| !ours.is_empty()));
     }
+
+    let mut nodes = BTreeMap::new();
+    let mut our_nodes = BTreeMap::new();
     let mut next_index = 1;
     for node in &fleet.nodes {
         let is_known = |group: &&str| fleet.groups.contains_key(*group);
         let listed = node.groups.iter().map(String::as_str).filter(is_known);
         let listed: Vec<&str> = listed.chain([EVERYTHING]).collect();
-        let mut theirs = BTreeMap::from([(GROUPS.to_owned(), json!(listed))]);
+        let mut theirs = BTreeMap::from([(GROUPS, json!(listed))]);
         let mut ours = BTreeMap::new();
-        for (attribute, held) in node.attributes.iter().filter(|(_, held)| held.from.is_none()) {
-            let known = writer.attribute(&node.name, attribute, &held.typed, held.value.as_deref());
+        for held in node.attributes.iter().filter(|held| held.from().is_none()) {
+            let attribute = held.name().as_str();
+            let known = writer.attribute(&node.name, attribute, held.typed(), held.value.as_deref());
             if known.as_ref().is_none_or(|known| known.is_other) {
-                ours.insert(attribute.clone(), writer.own(attribute, &held.typed));
+                ours.insert(attribute, writer.own(attribute, held.typed()));
             }
-            theirs.extend(known.map(|known| (attribute.clone(), known.json)));
+            theirs.extend(known.map(|known| (attribute, known.json)));
         }
         let index = theirs.get(INDEX).and_then(|index| index["value"].as_u64());
         next_index = next_index.max(index.unwrap_or(0) + 1);
-        nodes.insert(node.name.clone(), theirs);
-        our_nodes.extend(Some((node.name.clone(), ours)).filter(|(_, ours)| !ours.is_empty()));
+        nodes.insert(node.name.clone(), Document::formatted(&theirs, 2));
+        if !ours.is_empty() {
+            our_nodes.insert(node.name.clone(), Document::formatted(&ours, 3));
+        }
     }
+
     // An import trusts the names in a dump that has this section, even if it is empty.
-    let ours = json!({"nodegroups": our_groups, "nodes": our_nodes});
-    let main = json!({"nodegroups": groups, "nodes": nodes, "usergroups": {}, "users": {}, OUR_SECTION: ours});
+    let ours = [("nodegroups", Document::formatted(&our_groups, 2)), ("nodes", Document::Object(our_nodes))];
+    let main = Document::object([
+        ("nodegroups", Document::formatted(&groups, 1)),
+        ("nodes", Document::Object(nodes)),
+        ("usergroups", Document::object([])),
+        ("users", Document::object([])),
+        (OUR_SECTION, Document::object(ours)),
+    ]);
     let notes = [writer.notes(), notes_on_nodes(fleet)].concat();
     Dump { main, globals: pretty(&json!({"max_node_index": next_index})), notes }
 }
@@ -116,7 +130,7 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
 /// Returns a note for each reason why Confluent could not control some nodes after the restore.
 fn notes_on_nodes(fleet: &Fleet) -> Vec<String> {
     fn value<'a>(node: &'a Node, attribute: &str) -> &'a str {
-        node.attributes.get(attribute).and_then(|held| held.value.as_deref()).unwrap_or_default()
+        node.value(attribute).unwrap_or_default()
     }
     let mut nodes_by_note: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in &fleet.nodes {
@@ -263,8 +277,7 @@ mod tests {
     use collective_nodes::schema::CANDIDATES;
     use collective_nodes::secrets::passwords::GRUB;
 
-    use super::super::formats::NodeValue;
-    use super::super::formats::testing::read_back;
+    use super::super::formats::testing::{held, read_back};
     use super::*;
 
     fn texts(texts: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -273,21 +286,13 @@ mod tests {
 
     /// A node with its own attributes: name, as typed, value.
     fn node(name: &str, groups: &[&str], attributes: &[(&str, &str, &str)]) -> Node {
-        let held =
-            |typed: &str, value: &str| NodeValue { typed: typed.to_owned(), value: Some(value.to_owned()), from: None };
-        Node {
-            name: name.to_owned(),
-            groups: groups.iter().map(|group| (*group).to_owned()).collect(),
-            attributes: attributes
-                .iter()
-                .map(|(name, typed, value)| ((*name).to_owned(), held(typed, value)))
-                .collect(),
-        }
+        let values = attributes.iter().map(|(name, typed, value)| held(name, typed, value, None));
+        Node::new(name.to_owned(), groups.iter().map(|group| (*group).to_owned()).collect(), values.collect())
     }
 
     fn written(fleet: &Fleet) -> (Json, Dump) {
         let dump = dump(fleet, None);
-        (dump.main.clone(), dump)
+        (serde_json::from_str(&pretty(&dump.main)).expect("JSON"), dump)
     }
 
     #[test]

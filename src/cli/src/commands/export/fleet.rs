@@ -4,20 +4,23 @@
 use std::collections::BTreeMap;
 
 use collective_api::{AttributeValue, Attributes, EntityAttributes, Request, Target, call};
+use collective_client::NodeSink;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
 use collective_nodes::schema;
-use collective_types::name::{AttributeName, GroupName};
+use collective_types::name::GroupName;
+use smol_str::SmolStr;
 
 use super::formats::{Fleet, Group, Node, NodeValue};
-use super::{EXPORT_TIMEOUT, ExportArgs};
+use super::{EXPORT_TIMEOUT, ExportArgs, ExportFormat};
 use crate::context::{Context, Failure, OWN_COPY};
 
 /// Reads the nodes, and the groups that are relevant for them.
 pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Fleet, Failure> {
     let wanted = args.noderange.clone().unwrap_or_else(|| EVERYTHING.to_owned());
-    let nodes = attributes(cx, args, Target::Nodes(wanted), Vec::new())?;
-    let mut has_secrets = nodes.iter().flat_map(|node| &node.attributes).any(|(name, it)| is_secret(name.as_str(), it));
-    let nodes: Vec<Node> = nodes.into_iter().map(|found| node(found, args.has_secrets())).collect();
+    let mut collector = Collector::new(args.has_secrets());
+    request_attributes(cx, args, Target::Nodes(wanted), used_attributes(args), &mut collector)?;
+    let Collector { nodes, mut has_secrets, .. } = collector;
+
     let positions: BTreeMap<&str, usize> = nodes.iter().map(|node| node.name.as_str()).zip(0..).collect();
     let mut members: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (position, node) in nodes.iter().enumerate() {
@@ -50,6 +53,16 @@ pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<
     Ok(Fleet { groups, nodes, omits_secrets: has_secrets && !args.has_secrets(), ..Fleet::default() })
 }
 
+/// Returns the attributes of nodes that the format uses; none if it uses all.
+fn used_attributes(args: &ExportArgs) -> Vec<String> {
+    let names: &[&str] = match args.format {
+        ExportFormat::Prometheus => &[GROUPS, schema::CONTROLLER],
+        ExportFormat::Hosts => &[GROUPS],
+        ExportFormat::Yaml | ExportFormat::Confluent | ExportFormat::Ansible | ExportFormat::Csv => &[],
+    };
+    names.iter().map(|name| (*name).to_owned()).collect()
+}
+
 /// A blank value is no secret, because it only masks an inherited one.
 fn is_secret(name: &str, found: &AttributeValue) -> bool {
     schema::is_sealed(name) && found.value.as_ref().is_some_and(|value| !value.is_empty())
@@ -69,7 +82,8 @@ fn group_values(
         && let Ok(group) = GroupName::new(group)
     {
         // The pattern matches all secrets, but not `nodes`, which takes a scan of all nodes.
-        let found = attributes(cx, args, Target::Group(group), vec!["*.*".to_owned()])?;
+        let mut found: Vec<EntityAttributes> = Vec::new();
+        request_attributes(cx, args, Target::Group(group), vec!["*.*".to_owned()], &mut found)?;
         let found = found.into_iter().flat_map(|found| found.attributes);
         values.extend(found.filter_map(|(name, found)| Some((name.to_string(), found.expression.or(found.value)?))));
     }
@@ -77,38 +91,79 @@ fn group_values(
 }
 
 /// Requests attributes of nodes or a group: all of them if none is named.
-fn attributes(
+fn request_attributes(
     cx: &mut Context<'_, '_>,
     args: &ExportArgs,
     target: Target,
     names: Vec<String>,
-) -> Result<Vec<EntityAttributes>, Failure> {
+    nodes: &mut dyn NodeSink,
+) -> Result<(), Failure> {
     let is_of_nodes = matches!(target, Target::Nodes(_));
     let request = if args.has_secrets() {
         Request::Reveal(call::Reveal { target, names, blame: false, stale: args.stale })
     } else {
         Request::Attributes { target, names, blame: false, stale: args.stale }
     };
-    let found = Attributes::try_from(cx.request(&request, EXPORT_TIMEOUT)?)?;
+    let found = Attributes::try_from(cx.request_into(&request, EXPORT_TIMEOUT, nodes)?)?;
     if found.stale && is_of_nodes {
         cx.note_stale(found.stale_for_ms, OWN_COPY)?;
     }
-    Ok(found.nodes)
+    Ok(())
 }
 
-/// Converts the attributes that the daemon returned for a node. Secrets are included if `secrets` is set.
-fn node(found: EntityAttributes, secrets: bool) -> Node {
-    let mut node = Node { name: found.node, ..Node::default() };
-    let is_written = |attribute: &AttributeName| secrets || !schema::is_sealed(attribute.as_str());
-    for (attribute, found) in found.attributes.into_iter().filter(|(attribute, _)| is_written(attribute)) {
-        let value = if found.problem.is_none() { found.value } else { None };
-        if attribute.as_str() == GROUPS {
-            let names = value.as_deref().unwrap_or_default().split(',').map(str::trim);
-            node.groups = names.filter(|name| !name.is_empty() && *name != EVERYTHING).map(str::to_owned).collect();
-        } else if let Some(typed) = found.expression.or_else(|| value.clone()) {
-            let from = found.inherited_from.map(|group| group.to_string());
-            node.attributes.insert(attribute.to_string(), NodeValue { typed, value, from });
-        }
+/// Converts the nodes as they arrive.
+struct Collector {
+    nodes: Vec<Node>,
+    /// Whether secrets are exported, and whether any node has one.
+    keeps_secrets: bool,
+    has_secrets: bool,
+    /// The last value of each attribute. The next node usually shares its origin, and often its text.
+    last: BTreeMap<SmolStr, NodeValue>,
+}
+
+impl Collector {
+    const fn new(keeps_secrets: bool) -> Self {
+        Self { nodes: Vec::new(), keeps_secrets, has_secrets: false, last: BTreeMap::new() }
     }
-    node
+
+    /// Returns a value that shares as much memory as possible with the previous one of its attribute.
+    fn share(&mut self, name: &str, found: &AttributeValue) -> NodeValue {
+        let expression = found.expression.as_deref();
+        let from = found.inherited_from.as_ref().map(GroupName::as_str);
+        if let Some(last) = self.last.get_mut(name)
+            && (last.expression(), last.from()) == (expression, from)
+        {
+            if last.value.as_deref() != found.value.as_deref() {
+                last.value = found.value.as_deref().map(SmolStr::new);
+            }
+            return last.clone();
+        }
+
+        let new = NodeValue::new(name, found.value.as_deref(), expression, from);
+        self.last.insert(name.into(), new.clone());
+        new
+    }
+}
+
+impl NodeSink for Collector {
+    fn restart(&mut self) {
+        *self = Self::new(self.keeps_secrets);
+    }
+
+    fn add(&mut self, found: EntityAttributes) {
+        let mut groups = Vec::new();
+        let mut values = Vec::with_capacity(found.attributes.len());
+        for (name, found) in &found.attributes {
+            let name = name.as_str();
+            self.has_secrets |= is_secret(name, found);
+            let is_set = found.value.is_some() || found.expression.is_some();
+            if name == GROUPS {
+                let names = found.value.as_deref().unwrap_or_default().split(',').map(str::trim);
+                groups = names.filter(|name| !name.is_empty() && *name != EVERYTHING).map(str::to_owned).collect();
+            } else if is_set && (self.keeps_secrets || !schema::is_sealed(name)) {
+                values.push(self.share(name, found));
+            }
+        }
+        self.nodes.push(Node::new(found.node, groups, values));
+    }
 }

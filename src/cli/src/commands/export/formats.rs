@@ -1,6 +1,7 @@
 //! The data model that all export formats share, and the simple formats, such as CSV and Prometheus targets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use collective_inventory::is_no_value;
 use collective_nodes::attributes::GROUPS;
@@ -8,7 +9,10 @@ use collective_nodes::attributes::derived::may_be_derived;
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 use collective_types::name::MemberName;
+use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
+use smol_str::SmolStr;
 
 /// The nodes and groups of an export.
 #[derive(Debug, Default)]
@@ -32,55 +36,135 @@ pub(crate) struct Group {
 }
 
 /// A node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) name: String,
     /// In order of precedence, without `everything`.
     pub(crate) groups: Vec<String>,
-    pub(crate) attributes: BTreeMap<String, NodeValue>,
+    /// Ordered by the bytes of their names.
+    pub(crate) attributes: Vec<NodeValue>,
 }
 
-/// An attribute value of a node, own or inherited.
-#[derive(Debug, Default)]
+impl Node {
+    pub(crate) fn new(name: String, groups: Vec<String>, mut attributes: Vec<NodeValue>) -> Self {
+        attributes.sort_unstable_by(|one, other| one.name().cmp(other.name()));
+        Self { name, groups, attributes }
+    }
+
+    /// Returns the effective value of an attribute.
+    pub(crate) fn value(&self, attribute: &str) -> Option<&str> {
+        let place = self.attributes.binary_search_by(|held| held.name().as_str().cmp(attribute)).ok()?;
+        self.attributes[place].value.as_deref()
+    }
+}
+
+/// An attribute value of a node, own or inherited. An export may have millions of them, so it is small.
+#[derive(Clone, Debug)]
 pub(crate) struct NodeValue {
-    /// As it was typed.
-    pub(crate) typed: String,
+    origin: Arc<Origin>,
     /// The value for this node; none if its expression has no value.
-    pub(crate) value: Option<String>,
-    /// The group that it comes from, if it is not the node's own.
-    pub(crate) from: Option<String>,
+    pub(crate) value: Option<SmolStr>,
+}
+
+/// What the values of many nodes have in common.
+#[derive(Debug)]
+struct Origin {
+    name: SmolStr,
+    expression: Option<SmolStr>,
+    from: Option<SmolStr>,
+}
+
+impl NodeValue {
+    pub(crate) fn new(name: &str, value: Option<&str>, expression: Option<&str>, from: Option<&str>) -> Self {
+        let origin = Origin { name: name.into(), expression: expression.map(Into::into), from: from.map(Into::into) };
+        Self { origin: Arc::new(origin), value: value.map(Into::into) }
+    }
+
+    /// Returns the name of the attribute.
+    pub(crate) fn name(&self) -> &SmolStr {
+        &self.origin.name
+    }
+
+    pub(crate) fn expression(&self) -> Option<&str> {
+        self.origin.expression.as_deref()
+    }
+
+    /// Returns the value as it was typed.
+    pub(crate) fn typed(&self) -> &str {
+        self.expression().or(self.value.as_deref()).unwrap_or_default()
+    }
+
+    /// Returns the group that it comes from, if it is not the node's own.
+    pub(crate) fn from(&self) -> Option<&str> {
+        self.origin.from.as_deref()
+    }
+}
+
+/// A part of a JSON document. As a tree, the entries of all nodes would take ten times the memory of their text.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Document {
+    Tree(Json),
+    Object(BTreeMap<String, Self>),
+    List(Vec<Self>),
+    Text(Box<RawValue>),
+}
+
+impl Document {
+    pub(super) fn object<'a>(entries: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+        Self::Object(entries.into_iter().map(|(key, part)| (key.to_owned(), part)).collect())
+    }
+
+    /// Formats a value for its place within `depth` objects or lists.
+    pub(super) fn formatted(value: &impl Serialize, depth: usize) -> Self {
+        // Line breaks within strings are escaped.
+        let text = pretty(value).trim_end().replace('\n', &["\n", &"  ".repeat(depth)].concat());
+        Self::Text(RawValue::from_string(text).expect("indented JSON is valid"))
+    }
 }
 
 /// Creates Prometheus file-based discovery targets for a BMC exporter. Nodes without a BMC address are omitted.
 pub(crate) fn prometheus(fleet: &Fleet, managers: &BTreeMap<String, String>) -> String {
     let target = |node: &Node| {
-        let address = node.attributes.get("hardwaremanagement.manager")?.value.as_deref()?;
+        let address = node.value(schema::CONTROLLER)?;
         let address = schema::address::without_url(address).split('/').next().filter(|address| !address.is_empty())?;
         let manager = managers.get(&node.name).map_or("", String::as_str);
         let labels = json!({ "node": node.name, "manager": manager, "groups": node.groups.join(",") });
-        Some(json!({ "targets": [address], "labels": labels }))
+        Some(Document::formatted(&json!({ "targets": [address], "labels": labels }), 1))
     };
-    let targets: Vec<_> = fleet.nodes.iter().filter_map(target).collect();
-    format!("{:#}\n", Json::from(targets))
+    pretty(&Document::List(fleet.nodes.iter().filter_map(target).collect()))
 }
 
 /// Creates a table with one row for each node and its present values.
 pub(crate) fn csv(fleet: &Fleet) -> String {
-    let columns: BTreeSet<&String> = fleet.nodes.iter().flat_map(|node| node.attributes.keys()).collect();
+    let mut names = BTreeSet::new();
+    for nodes in fleet.nodes.chunk_by(|one, next| names_of(one).eq(names_of(next))) {
+        names.extend(names_of(&nodes[0]));
+    }
     let mut writer = csv::Writer::from_writer(Vec::new());
-    let header = ["node", GROUPS].into_iter().chain(columns.iter().map(|name| name.as_str()));
-    let rows = fleet.nodes.iter().map(|node| {
-        let value = |name: &&String| node.attributes.get(*name).and_then(|held| held.value.clone()).unwrap_or_default();
-        let literal = |name: &&String| {
-            if may_be_derived(name) { Expression::literal(value(name)) } else { value(name) }
-        };
-        let values = columns.iter().map(literal).map(cell);
-        [cell(node.name.clone()), cell(node.groups.join(","))].into_iter().chain(values).collect::<Vec<String>>()
-    });
     // Writing into memory cannot fail.
-    let _ = writer.write_record(header);
-    rows.for_each(|row| drop(writer.write_record(row)));
+    let _ = writer.write_record(["node", GROUPS].into_iter().chain(names.iter().copied()));
+
+    // Each column has its last value and the cell for it, because most values repeat the one above.
+    let mut columns: Vec<_> = names.into_iter().map(|name| (name, "", cell(String::new()))).collect();
+    for node in &fleet.nodes {
+        let mut attributes = node.attributes.iter().peekable();
+        for (name, above, text) in &mut columns {
+            let held = attributes.next_if(|held| held.name().as_str() == *name);
+            let value = held.and_then(|held| held.value.as_deref()).unwrap_or_default();
+            if value != *above {
+                *text = cell(if may_be_derived(name) { Expression::literal(value.into()) } else { value.into() });
+                *above = value;
+            }
+        }
+        let first = [cell(node.name.clone()), cell(node.groups.join(","))];
+        let _ = writer.write_record(first.iter().chain(columns.iter().map(|(_, _, text)| text)));
+    }
     String::from_utf8(writer.into_inner().unwrap_or_default()).unwrap_or_default()
+}
+
+fn names_of(node: &Node) -> impl Iterator<Item = &str> {
+    node.attributes.iter().map(|held| held.name().as_str())
 }
 
 /// Formats a value so that a spreadsheet shows it unchanged. Spreadsheets evaluate formulas, turn `1-2` into a date,
@@ -109,7 +193,7 @@ pub(crate) fn cell(value: String) -> String {
     }
 }
 
-pub(super) fn pretty(document: &Json) -> String {
+pub(super) fn pretty(document: &impl Serialize) -> String {
     // Maps with text keys can always be serialized.
     serde_json::to_string_pretty(document).unwrap_or_default() + "\n"
 }
@@ -122,6 +206,10 @@ pub(super) mod testing {
 
     use super::*;
 
+    pub(in crate::commands::export) fn held(name: &str, typed: &str, value: &str, from: Option<&str>) -> NodeValue {
+        NodeValue::new(name, Some(value), (typed != value).then_some(typed), from)
+    }
+
     /// Two racks, and three nodes of which one is in both; values that need care.
     pub(in crate::commands::export) fn fleet() -> Fleet {
         let texts = |texts: &[(&str, &str)]| -> BTreeMap<String, String> {
@@ -131,14 +219,11 @@ pub(super) mod testing {
             attributes: texts(attributes),
             nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
         };
-        let own =
-            |typed: &str, value: &str| NodeValue { typed: typed.to_owned(), value: Some(value.to_owned()), from: None };
-        let of =
-            |group: &str, typed: &str, value: &str| NodeValue { from: Some(group.to_owned()), ..own(typed, value) };
-        let node = |name: &str, groups: &[&str], attributes: Vec<(&str, NodeValue)>| Node {
-            name: name.to_owned(),
-            groups: groups.iter().map(|group| (*group).to_owned()).collect(),
-            attributes: attributes.into_iter().map(|(name, held)| (name.to_owned(), held)).collect(),
+        let own = |typed, value| (typed, value, None);
+        let of = |group, typed, value| (typed, value, Some(group));
+        let node = |name: &str, groups: &[&str], attributes: Vec<(&str, (&str, &str, Option<&str>))>| {
+            let values = attributes.into_iter().map(|(name, (typed, value, from))| held(name, typed, value, from));
+            Node::new(name.to_owned(), groups.iter().map(|group| (*group).to_owned()).collect(), values.collect())
         };
         let address = "192.0.2.{n1}";
         Fleet {
@@ -213,8 +298,8 @@ pub(super) mod testing {
             "node n2 in rack2,rack1".to_owned(),
         ];
         for node in fleet().nodes {
-            let own = node.attributes.iter().filter(|(_, held)| held.from.is_none());
-            expected.extend(own.map(|(name, held)| format!("node {} {name}={}", node.name, held.typed)));
+            let own = node.attributes.iter().filter(|held| held.from().is_none());
+            expected.extend(own.map(|held| format!("node {} {}={}", node.name, held.name(), held.typed())));
         }
         expected.sort();
         expected
@@ -225,8 +310,8 @@ pub(super) mod testing {
 mod tests {
     use serde_json::json;
 
-    use super::super::confluent;
-    use super::testing::{everything, fleet, read_back};
+    use super::super::{ansible, confluent};
+    use super::testing::{everything, fleet, held, read_back};
     use super::*;
 
     #[test]
@@ -244,18 +329,26 @@ mod tests {
     }
 
     #[test]
+    fn documents_of_formatted_parts_are_indented_like_one_tree() {
+        let mut fleet = fleet();
+        fleet.nodes.push(Node::new("n4".to_owned(), Vec::new(), vec![held(schema::CONTROLLER, "bmc4", "bmc4", None)]));
+        let dump = pretty(&confluent::dump(&fleet, None).main);
+        for text in [dump, ansible::ansible(&fleet, false), prometheus(&fleet, &BTreeMap::new())] {
+            assert_eq!(text, pretty(&serde_json::from_str::<Json>(&text).expect("JSON")));
+            assert!(text.contains("n4"), "{text}");
+        }
+    }
+
+    #[test]
     fn a_csv_export_has_effective_values_quoted_for_spreadsheets() {
         let text = csv(&fleet());
         assert!(text.contains(r#""=""007""""#) && text.contains(r#""=""1-2""""#), "{text}");
         assert!(!text.contains(",=") && !text.contains(";=") && !text.contains("\n="), "{text}");
         let found = read_back(&text, "nodes.csv");
         for node in fleet().nodes {
-            for (name, held) in &node.attributes {
-                let line = format!(
-                    "node {} {name}={}",
-                    node.name,
-                    if held.from.is_some() { held.value.as_ref() } else { Some(&held.typed) }.expect("a value")
-                );
+            for held in &node.attributes {
+                let value = if held.from().is_some() { held.value.as_deref().expect("a value") } else { held.typed() };
+                let line = format!("node {} {}={value}", node.name, held.name());
                 assert!(found.contains(&line), "{line} in {found:#?}");
             }
         }

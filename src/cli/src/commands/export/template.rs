@@ -6,10 +6,12 @@ use std::path::Path;
 
 use collective_api::call;
 use collective_provision::templates::engine::{RENDER_TIMEOUT, render};
-use collective_provision::templates::values::{Attributes, fields, one_line};
+use collective_provision::templates::values::{Attributes, one_line};
+use collective_types::name::MemberName;
 use minijinja::value::Value;
+use smol_str::{SmolStr, ToSmolStr};
 
-use super::formats::Fleet;
+use super::formats::{Fleet, Node};
 use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_fleet};
 use crate::context::{Context, Failure};
 use crate::output_file::{confirm_replacement, is_up_to_date, write_file};
@@ -26,12 +28,10 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
     };
     let status = cx.call(call::Status, EXPORT_TIMEOUT)?;
     let request = call::Managers { nodes: args.noderange.clone(), why: false };
-    let found = cx.call(request, EXPORT_TIMEOUT)?;
-    let candidates =
-        found.nodes.iter().map(|node| (node.node.as_str(), node.candidates.iter().map(|name| name.as_str()).collect()));
+    let found = cx.call(request, EXPORT_TIMEOUT)?.nodes;
+    let candidates = found.into_iter().map(|status| (status.node.to_string(), status.candidates)).collect();
     let mut notes = Vec::new();
-    let known =
-        variables(&fleet, is_stale, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
+    let known = variables(fleet, is_stale, status.me.as_ref(), candidates, &mut notes);
     let (text, more_notes) = render(file, template, known, cx.timeout.unwrap_or(RENDER_TIMEOUT))?;
     notes.iter().chain(&more_notes).try_for_each(|note| cx.note(note))?;
     let Some(path) = &args.to else {
@@ -52,51 +52,61 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
 
 /// Returns the template context on a member, given the candidates of each node.
 fn variables(
-    fleet: &Fleet,
+    fleet: Fleet,
     is_stale: bool,
-    member: &str,
-    candidates: &BTreeMap<&str, Vec<&str>>,
+    member: Option<&MemberName>,
+    mut candidates: BTreeMap<String, Vec<MemberName>>,
     notes: &mut Vec<String>,
 ) -> Value {
-    let (mut nodes, mut leases, mut taken) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for node in &fleet.nodes {
-        let values =
-            node.attributes.iter().filter_map(|(name, held)| Some((name.clone(), one_line(held.value.as_deref()?))));
-        let candidates = candidates.get(node.name.as_str()).map_or(&[][..], Vec::as_slice);
-        let (attributes, networks) = Attributes::of_node(&node.name, &node.groups, candidates, values, notes);
-        // The node may have been installed since, so a stale pending profile must not reach a DHCP server.
-        let without_profile = is_stale.then(|| Value::from_object(attributes.without(PENDING_PROFILE)));
-        let shown = Value::from_object(attributes);
-        let in_lease = without_profile.as_ref().unwrap_or(&shown);
-        let served = if candidates.contains(&member) { &networks[..] } else { &[] };
-        for network in served {
-            let (Some(hwaddr), Some(address)) = (network.hwaddrs.first(), network.ipv4.address) else { continue };
-            // The interfaces of a bond have one address, and share the lease of the first.
-            let bond = served.iter().filter(|other| other.ipv4.address == Some(address));
-            let hwaddrs: Vec<_> = bond.flat_map(|other| other.hwaddrs.clone()).collect();
-            if hwaddrs[0] != *hwaddr {
-                continue;
-            }
-            // A server refuses its whole file if an address is in it twice.
-            let keys = [hwaddrs.clone(), vec![address.to_string()]].concat();
-            if let Some((key, other)) = keys.iter().find_map(|key| taken.get_key_value(key)) {
-                notes.push(format!("no DHCP lease for {}: {other} also has {key}", node.name));
-                continue;
-            }
-            taken.extend(keys.into_iter().map(|key| (key, &node.name)));
-            let mut lease = fields(network);
-            lease.extend([("node", in_lease.clone()), ("hwaddrs", hwaddrs.into_iter().collect())]);
-            leases.push(Value::from_pairs(lease));
+    let mut nodes = Vec::new();
+    let mut leases = Leases::default();
+    for Node { name, groups, attributes } in fleet.nodes {
+        let values = attributes.into_iter().filter_map(|held| Some((held.name().clone(), one_line(held.value?))));
+        let candidates = candidates.remove(&name).unwrap_or_default();
+        let node = Attributes::of_node(&name, &groups, &candidates, values, notes);
+        if member.is_some_and(|member| candidates.contains(member)) {
+            // The node may have been installed since, so a stale pending profile must not reach a DHCP server.
+            leases.add(&if is_stale { node.without(PENDING_PROFILE) } else { node.clone() }, notes);
         }
-        nodes.push(shown);
+        nodes.push(Value::from_object(node));
     }
+
     let groups =
         Value::from_pairs(fleet.groups.iter().map(|(name, group)| (name, group.nodes.iter().collect::<Value>())));
     Value::from_pairs([
-        ("member", member.into()),
+        ("member", member.map_or("", MemberName::as_str).into()),
         ("nodes", nodes.into()),
-        ("leases", leases.into()),
+        ("leases", leases.values.into()),
         ("groups", groups),
         ("stale", is_stale.into()),
     ])
+}
+
+/// The DHCP leases of the nodes that a member serves.
+#[derive(Default)]
+struct Leases {
+    values: Vec<Value>,
+    /// The node that has each MAC address and IP address.
+    taken: BTreeMap<SmolStr, SmolStr>,
+}
+
+impl Leases {
+    fn add(&mut self, node: &Attributes, notes: &mut Vec<String>) {
+        for (index, network) in node.networks().iter().enumerate() {
+            let (Some(hwaddr), Some(address)) = (network.hwaddrs.first(), network.ipv4.address) else { continue };
+            // The interfaces of a bond have one address, and share the lease of the first.
+            if node.hwaddrs_beside(network).next() != Some(hwaddr) {
+                continue;
+            }
+
+            // A server refuses its whole file if an address is in it twice.
+            let keys: Vec<_> = node.hwaddrs_beside(network).map(SmolStr::new).chain([address.to_smolstr()]).collect();
+            if let Some((key, other)) = keys.iter().find_map(|key| self.taken.get_key_value(key)) {
+                notes.push(format!("no DHCP lease for {}: {other} also has {key}", node.name()));
+                continue;
+            }
+            self.taken.extend(keys.into_iter().map(|key| (key, node.name().into())));
+            self.values.push(node.lease(index));
+        }
+    }
 }

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use collective_api::{Attributes, ErrorCode, Request, Target, call};
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Request, Target, call};
+use collective_client::NodeSink;
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
 use collective_nodes::noderange;
@@ -133,14 +134,22 @@ fn site_of_each_name(cx: &mut Context<'_, '_>) -> BTreeMap<String, SiteName> {
 /// Prints which attributes still refer to nodes by their old names, each with the command that corrects it.
 fn note_references(cx: &mut Context<'_, '_>, renames: &BTreeMap<&str, &str>) -> Result<(), Failure> {
     let names = REFERENCES.map(str::to_owned).to_vec();
-    let target = Target::Nodes(EVERYTHING.to_owned());
-    let request = call::Attributes { target, names, blame: true, stale: true };
-    let Ok(found) = cx.call(request, ANSWER_TIMEOUT) else { return Ok(()) };
+    let request = match renames.first_key_value() {
+        // The daemon finds one name, so that the attributes of the other nodes need not be sent.
+        Some((old, _)) if renames.len() == 1 => {
+            call::FindNodes { text: (*old).to_owned(), names, partial: false, stale: true }.into()
+        }
+        _ => call::Attributes { target: Target::Nodes(EVERYTHING.to_owned()), names, blame: false, stale: true }.into(),
+    };
+    let mut found = Referrers { renames, nodes: Vec::new() };
+    if cx.request_into(&request, ANSWER_TIMEOUT, &mut found).is_err() {
+        return Ok(());
+    }
+
     let mut places: BTreeMap<(&AttributeName, Option<&GroupName>, &str), Vec<&str>> = BTreeMap::new();
     for entity in &found.nodes {
         for (attribute, value) in &entity.attributes {
-            let old = value.value.as_deref().filter(|value| renames.contains_key(value));
-            if let Some(old) = old {
+            if let Some(old) = &value.value {
                 places.entry((attribute, value.inherited_from.as_ref(), old)).or_default().push(&entity.node);
             }
         }
@@ -158,4 +167,23 @@ fn note_references(cx: &mut Context<'_, '_>, renames: &BTreeMap<&str, &str>) -> 
         ))?;
     }
     Ok(())
+}
+
+/// The nodes that refer to an old name, each with only those attributes.
+struct Referrers<'a> {
+    renames: &'a BTreeMap<&'a str, &'a str>,
+    nodes: Vec<EntityAttributes>,
+}
+
+impl NodeSink for Referrers<'_> {
+    fn restart(&mut self) {
+        self.nodes.clear();
+    }
+
+    fn add(&mut self, mut node: EntityAttributes) {
+        node.attributes.retain(|_, found| found.value.as_deref().is_some_and(|old| self.renames.contains_key(old)));
+        if !node.attributes.is_empty() {
+            self.nodes.push(node);
+        }
+    }
 }
