@@ -139,9 +139,8 @@ mod tests {
             serde_json::json!({"node": format!("n{number}"), "attributes": {"node": {"value": value}}})
         };
         let sent: Vec<EntityAttributes> = serde_json::from_value((0..300).map(node).collect()).expect("nodes");
-        let frame = collective_api::Attributes { stale: true, stale_for_ms: Some(7), ..Default::default() };
-        let text = serde_json::to_vec(&collective_api::Attributes { nodes: sent.clone(), ..frame.clone() });
-        let text = text.expect("plain data");
+        let frame = || collective_api::Attributes { stale: true, stale_for_ms: Some(7), ..Default::default() };
+        let text = serde_json::to_vec(&collective_api::Attributes { nodes: sent.clone(), ..frame() }).expect("JSON");
 
         for size in [13, 4_099, 70_001, text.len()] {
             // It has the nodes of a member that failed in the middle of its response.
@@ -149,7 +148,7 @@ mod tests {
             let mut body = Body::new(false, &mut received);
             text.chunks(size).for_each(|data| body.push(data));
             assert!(body.text.len() < text.len() / 10, "{size}");
-            assert_eq!(body.finish().expect("a response"), Response::Attributes(frame.clone()));
+            assert_eq!(body.finish().expect("a response"), Response::Attributes(frame()));
             assert!(received == sent, "{size}");
         }
     }

@@ -1,7 +1,7 @@
 //! The effect of each attribute. Many names come from Confluent, and are only stored here.
 
 use super::definitions::EFFECTS;
-use super::{DEFINITIONS, Definition, definition};
+use super::{Definition, definition};
 
 /// The built-in effect of an attribute. Custom templates and actions may read any attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -206,6 +206,9 @@ pub(super) mod testing {
 
     use super::*;
 
+    /// A value as it was typed, its result, and the group that it comes from.
+    type Stored = (&'static str, &'static str, Option<&'static str>);
+
     pub(in crate::commands::export) fn held(name: &str, typed: &str, value: &str, from: Option<&str>) -> NodeValue {
         NodeValue::new(name, Some(value), (typed != value).then_some(typed), from)
     }
@@ -221,7 +224,7 @@ pub(super) mod testing {
         };
         let own = |typed, value| (typed, value, None);
         let of = |group, typed, value| (typed, value, Some(group));
-        let node = |name: &str, groups: &[&str], attributes: Vec<(&str, (&str, &str, Option<&str>))>| {
+        let node = |name: &str, groups: &[&str], attributes: Vec<(&str, Stored)>| {
             let values = attributes.into_iter().map(|(name, (typed, value, from))| held(name, typed, value, from));
             Node::new(name.to_owned(), groups.iter().map(|group| (*group).to_owned()).collect(), values.collect())
         };
