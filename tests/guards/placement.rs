@@ -115,6 +115,7 @@ fn forecast(planner: &Planner, lost: &[u8], without_quorum: &[u8]) -> String {
     let snapshot = ReadSnapshot {
         time: planner.now,
         values: planner.values.clone(),
+        caches: Default::default(),
         keyring: None,
         past: None,
         standing: Standing::Seated,

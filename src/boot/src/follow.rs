@@ -25,7 +25,7 @@ pub(crate) fn run(service: &Service) {
         if error != last_error {
             eprintln!("{}", error.as_deref().unwrap_or("the daemon is reachable again"));
         }
-        // In a mass boot, each report changes the database, and each update makes the daemon hash all nodes.
+        // In a mass boot, each report changes the database, and each update resends its bucket.
         let slows_down = error.is_some() || service.deliveries.has_backlog();
         // Sleep longer after a slow update, so that constant changes cost the daemon about half a CPU.
         sleep(if slows_down { RETRY_AFTER } else { POLL_EVERY.max(began.elapsed()).min(RETRY_AFTER) });

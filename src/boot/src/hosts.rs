@@ -3,14 +3,16 @@
 //! A name or an address that several hosts have belongs to a member, or else to a node that this member serves, and
 //! among those to the one that had it first.
 
-use std::collections::HashMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, SocketAddr};
 
-use collective_api::{BootNode, Profiles};
+use collective_api::{BootNode, NameServer, Profiles};
 use collective_nodes::interfaces::names::qualified;
 use collective_nodes::interfaces::{BMC, name_with_suffix};
-use collective_types::name::{NodeName, natural_cmp};
+use collective_types::name::{MemberName, NodeName, natural_cmp};
 use serde::Serialize;
+
+use crate::table::Table;
 
 /// The name of every machine for itself, which no node can take.
 pub(crate) const LOCALHOST: &str = "localhost";
@@ -41,6 +43,29 @@ impl Host {
     pub(crate) fn all_names(&self) -> impl Iterator<Item = &String> {
         self.qualified.iter().chain(&self.names)
     }
+}
+
+/// Is equal for two states of the service only if they have the same hosts and name servers.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct HostsVersion {
+    host_changes: u64,
+    servers: BTreeMap<MemberName, Vec<SocketAddr>>,
+    name_servers: BTreeMap<MemberName, NameServer>,
+}
+
+impl HostsVersion {
+    pub(crate) fn of(table: &Table, profiles: &Profiles) -> Self {
+        Self {
+            host_changes: table.host_changes,
+            servers: profiles.servers.clone(),
+            name_servers: profiles.name_servers.clone(),
+        }
+    }
+}
+
+/// Returns the parts of a node that its hosts depend on. A boot or a deployment changes none of them.
+pub(crate) fn host_inputs(node: &BootNode) -> impl PartialEq {
+    (&node.node, node.served, &node.domain, &node.interfaces, &node.bmc)
 }
 
 /// Who has a name or an address, in the order of precedence.

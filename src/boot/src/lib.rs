@@ -106,6 +106,8 @@ struct Service {
     cd_image: Mutex<Option<Arc<iso::Template>>>,
     /// The cached inventory for templates, and when reading it began.
     inventory: Mutex<Option<(Instant, Arc<overlay::Inventory>)>>,
+    /// The hosts for overlays, as they were last needed.
+    hosts: Mutex<Option<(hosts::HostsVersion, Arc<[hosts::Host]>)>>,
     sightings: sightings::Pending,
     peers: peers::Peers,
     leases: pool::Leases,
@@ -153,6 +155,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         unavailable: RwLock::default(),
         cd_image: Mutex::default(),
         inventory: Mutex::default(),
+        hosts: Mutex::default(),
         sightings: sightings::Pending::default(),
         peers: peers::Peers::default(),
         leases: pool::Leases::default(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use collective_api::{BootBucket, BootClient, BootInterface, BootNode};
 
+use crate::hosts::host_inputs;
 use crate::networks::{LocalAddress, Network};
 
 /// An identifier of a node on the network.
@@ -35,6 +36,8 @@ pub(crate) struct Table {
     /// The digest of each bucket.
     pub(crate) digests: Vec<u64>,
     buckets: Vec<Vec<Arc<BootNode>>>,
+    /// Counts the updates that may have changed a host name or its address.
+    pub(crate) host_changes: u64,
     /// The nodes that have each key, with the time at which they got it. The earliest comes first and owns the key.
     /// Nodes that this member does not serve come last, because they may be on another network.
     holders: HashMap<Key, Vec<(u64, Arc<BootNode>)>>,
@@ -52,6 +55,9 @@ impl Table {
                 self.digests.resize(index + 1, 0);
             }
             self.digests[index] = digest;
+            if !self.buckets[index].iter().map(|node| host_inputs(node)).eq(nodes.iter().map(host_inputs)) {
+                self.host_changes += 1;
+            }
             let nodes: Vec<_> = nodes.into_iter().map(Arc::new).collect();
             added.extend(nodes.iter().cloned());
             for old in std::mem::replace(&mut self.buckets[index], nodes) {

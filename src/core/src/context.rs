@@ -21,7 +21,7 @@ use collective_protocols::lease::Stamp;
 use collective_protocols::message::{Delivery, Message};
 use collective_protocols::record::Record;
 use collective_types::identity::{Fingerprint, MemberId, SessionId};
-use collective_types::name::{MemberName, NodeName};
+use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, Now, time_text};
 
@@ -102,9 +102,13 @@ pub(crate) struct Link {
 /// Changes since the last update that may affect which member manages which node.
 #[derive(Debug, Default)]
 pub(crate) struct Changed {
-    /// Whether everything must be checked: the roster, a group or this member's standing changed.
+    /// Whether everything must be checked: the roster, a drain or this member's standing changed.
     pub(crate) all: bool,
     pub(crate) nodes: BTreeSet<NodeName>,
+    /// The groups whose nodes must be checked. A node that has left one is in `nodes`.
+    pub(crate) groups: BTreeSet<GroupName>,
+    /// Whether any setting changed. Voters, keys and invitations depend on those, so the next update is a full one.
+    pub(crate) has_settings: bool,
     /// Names whose node was removed or renamed.
     pub(crate) vacated: BTreeSet<NodeName>,
     /// Whether any node was defined or renamed.
@@ -121,7 +125,9 @@ impl Changed {
     /// Returns whether nothing changed.
     pub(crate) fn is_empty(&self) -> bool {
         !self.all
+            && !self.has_settings
             && self.nodes.is_empty()
+            && self.groups.is_empty()
             && self.released.is_empty()
             && self.records.is_empty()
             && self.members.is_empty()

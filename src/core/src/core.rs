@@ -85,7 +85,7 @@ use crate::operations::services::Services;
 use crate::operations::states::States;
 use crate::ownership::Ownership;
 use crate::peers::Peers;
-pub use crate::queries::status::duplicate_addresses::AddressScan;
+pub use crate::queries::status::inventory::AddressScan;
 use crate::view::CoreView;
 
 pub use crate::core::input::{Input, Output};

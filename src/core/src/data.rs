@@ -20,15 +20,15 @@ mod voter_catch_up;
 pub(crate) mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use collective_api::EventKind;
-use collective_db::internal_keys::REQUESTER;
+use collective_db::internal_keys::{REMOVING, REQUESTER};
 use collective_db::{ChangeId, Documents, Entity, JOB_PREFIX, NewChange, Touched};
-use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
-use collective_nodes::attributes::PRESENT;
-use collective_nodes::schema::CONTROLLER;
-use collective_planner::attributes::address_cache::AddressCache;
+use collective_nodes::attributes::{GROUPS, PRESENT};
+use collective_planner::caches::Caches;
 use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
+use collective_planner::placement::inputs::{affects_placement, may_affect_elections};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::{self, Acks, SyncMessage};
@@ -78,7 +78,7 @@ pub(crate) struct Data {
     /// The keys that seal secrets.
     keys: Keys,
     compaction: Compaction,
-    pub(crate) addresses: AddressCache,
+    pub(crate) caches: Arc<Caches>,
 }
 
 impl Data {
@@ -104,7 +104,7 @@ impl Data {
             exchanges: Vec::new(),
             refill: is_refilling.then(|| Refill::new(site_changes.is_some())),
             acknowledged_revocation: 0,
-            addresses: AddressCache::default(),
+            caches: Arc::default(),
             site_merge: SiteMerge::new(site_changes),
             keys,
             compaction: Compaction::default(),
@@ -217,11 +217,17 @@ impl Data {
 
     /// Marks the jobs and nodes whose derived state depends on the changed attributes.
     fn touch(&self, cx: &mut Context, touched: &[Touched]) {
+        let placement = self.documents.values().inputs(affects_placement);
         for touched in touched {
             match &touched.entity {
                 // A concurrent version may count for a job although it is not the visible one.
                 Entity::Node(job) if job.as_str().starts_with(JOB_PREFIX) => {
                     cx.out.changed_jobs.insert(job.clone());
+                }
+                // A new manager record mostly confirms the last election, and so gets a cheaper check. Of concurrent
+                // records, the one with the highest token counts, even if it is not the visible one.
+                Entity::Node(node) if touched.attribute == ManagerRecord::ATTRIBUTE => {
+                    cx.changed.records.insert(node.clone());
                 }
                 _ if !touched.is_changed => {}
                 Entity::Node(node) => {
@@ -234,25 +240,23 @@ impl Data {
                         }
                     }
 
-                    // A new manager record mostly confirms the last election, and so gets a cheaper check.
-                    if touched.attribute == ManagerRecord::ATTRIBUTE {
-                        cx.changed.records.insert(node.clone());
-                    } else if (touched.attribute.starts_with('!')
-                        && ![REQUESTER, ASSIGNMENT_MET].contains(&&*touched.attribute))
-                        || touched.attribute == "groups"
-                        || affects_placement(&touched.attribute)
+                    if (touched.attribute.starts_with('!')
+                        && ![REQUESTER, ASSIGNMENT_MET, REMOVING].contains(&&*touched.attribute))
+                        || touched.attribute == GROUPS
+                        || placement.contains(&touched.attribute)
                     {
                         cx.changed.nodes.insert(node.clone());
                     }
                 }
-                Entity::Group(_) => {
-                    // Any node may inherit from the group.
-                    if [PRESENT, ASSIGNMENT].contains(&&*touched.attribute) || affects_placement(&touched.attribute) {
-                        cx.changed.all = true;
+                Entity::Group(group) => {
+                    if [PRESENT, ASSIGNMENT].contains(&&*touched.attribute) || placement.contains(&touched.attribute) {
+                        cx.changed.groups.insert(group.clone());
                     }
                 }
-                // The settings include the drains of members.
-                Entity::Settings => cx.changed.all = true,
+                Entity::Settings => {
+                    cx.changed.has_settings = true;
+                    cx.changed.all |= may_affect_elections(&touched.attribute);
+                }
             }
         }
     }
@@ -288,9 +292,4 @@ impl Data {
             [self.writes.next_due(cx.now.boot), watch, ahead, renewal, self.exchanges_due(), self.barrier.next_due()];
         due.into_iter().flatten().min()
     }
-}
-
-/// Returns whether the manager or the services of a node depend on an attribute.
-fn affects_placement(attribute: &str) -> bool {
-    attribute.starts_with("collective.") || matches!(attribute, CONTROLLER | BMC_PORT | BMC_SYSTEM)
 }

@@ -281,13 +281,34 @@ impl Ownership {
         self.dirty.extend(released.filter_map(|id| leased_node(data.documents.values(), &id).cloned()));
         add_all(&mut self.new_records, std::mem::take(&mut cx.changed.records));
 
-        // The roster, a group or a setting can affect any election.
+        self.note_group_changes(cx, data);
+        cx.changed.has_settings = false;
+
+        // The roster or a drain can affect any election.
         if std::mem::take(&mut cx.changed.all) {
             self.electorate = None;
             self.all_dirty = true;
             self.cover.begin_anew();
             self.all_members_dirty = true;
             self.fail_backs.mark_changed(cx.now.boot);
+        }
+    }
+
+    /// Marks the nodes of the groups that have changed.
+    fn note_group_changes(&mut self, cx: &mut Context, data: &Data) {
+        let groups = std::mem::take(&mut cx.changed.groups);
+        if groups.is_empty() || cx.changed.all {
+            return;
+        }
+
+        let heirs = data.documents.values().heirs(&groups);
+        if heirs.len() > CHUNK_NODES.max(data.documents.nodes().count() / 2) {
+            // Marking that many nodes one by one would hold up the event loop.
+            cx.changed.all = true;
+        } else if !heirs.is_empty() {
+            self.cover.forget(&heirs);
+            self.fail_backs.mark_changed(cx.now.boot);
+            add_all(&mut self.dirty, heirs.into_iter().cloned().collect());
         }
     }
 
@@ -430,7 +451,8 @@ impl Ownership {
             return self.available_until.into_iter().chain([until]).min();
         }
         let changed = [&self.dirty, &self.new_records, &cx.changed.nodes, &cx.changed.records];
-        if self.all_dirty || !cx.changed.released.is_empty() || changed.iter().any(|nodes| !nodes.is_empty()) {
+        let has_others = !cx.changed.released.is_empty() || !cx.changed.groups.is_empty();
+        if self.all_dirty || has_others || changed.iter().any(|nodes| !nodes.is_empty()) {
             // The next chunk.
             return Some(cx.now.boot);
         }

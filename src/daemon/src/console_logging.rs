@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, Request, Response, call, internal};
+use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, Request, Response, internal};
+use collective_planner::attributes::monitors::ManagedNodes;
 use collective_types::name::NodeName;
 use futures_util::FutureExt as _;
 use tokio::sync::mpsc;
@@ -17,17 +18,17 @@ use tokio::time::sleep;
 
 use super::handler::{PendingRequest, ask};
 use super::logins::REJECTED;
-use super::monitoring::{ANSWER_WITHIN, Monitors, own_nodes};
+use super::managed_nodes::CurrentSession;
+use super::monitoring::Monitors;
 
 /// How often to check for consoles to open.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The nodes whose consoles are recorded all the time.
-const RECORDED: &str = "console.logging=full";
 /// How long one request keeps a console open. Another one follows.
 const CONSOLE_WITHIN: Duration = Duration::from_secs(86_400);
 
 struct Recorder {
     requests: mpsc::Sender<PendingRequest>,
+    session: CurrentSession,
     monitors: Arc<Monitors>,
     /// The request that keeps each console open.
     open: BTreeMap<NodeName, JoinHandle<Option<Response>>>,
@@ -36,10 +37,10 @@ struct Recorder {
 }
 
 /// Starts to keep consoles open; ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, session: CurrentSession, monitors: Arc<Monitors>) {
     tokio::spawn(async move {
-        let mut recorder = Recorder { requests, monitors, open: BTreeMap::new(), paused: BTreeSet::new() };
-        while recorder.update().await.is_some() {
+        let mut recorder = Recorder { requests, session, monitors, open: BTreeMap::new(), paused: BTreeSet::new() };
+        while !recorder.requests.is_closed() && recorder.update().await.is_some() {
             sleep(INTERVAL).await;
         }
     });
@@ -48,11 +49,12 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monito
 impl Recorder {
     /// Opens the consoles that should be open, and closes the others. Returns `None` if the daemon ends.
     async fn update(&mut self) -> Option<()> {
-        let request = Request::ListNodes(call::ListNodes { nodes: Some(RECORDED.to_owned()), stale: false });
-        let Response::Nodes(recorded) = ask(&self.requests, request, ANSWER_WITHIN).await? else { return Some(()) };
-        let recorded: BTreeSet<_> = recorded.nodes.into_iter().collect();
+        let read = |managed: ManagedNodes| (managed.caches.recorded_consoles(&managed.values), managed);
+        let Some((recorded, managed)) = self.session.read(read).await else { return Some(()) };
+        let own: Vec<_> = recorded.iter().filter(|node| managed.contains(node)).cloned().collect();
+        drop(managed);
+
         self.remove_ended(&recorded);
-        let own = if recorded.is_empty() { Vec::new() } else { own_nodes(&self.requests, Some(RECORDED)).await? };
         self.paused = own.iter().filter(|node| self.paused.contains(*node)).cloned().collect();
         self.monitors.set_paused_consoles(self.paused.clone());
         self.poll_paused().await?;

@@ -301,6 +301,9 @@ impl EventLoop {
         let (invoker, read_history) = (machine.jobs(config), machine.past(config));
         let records = machine.records(config);
         let maintenance_tasks = records.as_ref().map(|records| records.start_tasks(LoopHandle(to_loop.clone())));
+        if let Some(session) = machine.current_session() {
+            session.set(LoopHandle(to_loop.clone()));
+        }
         if let Some(at) = machine.restored_at(config) {
             core.apply(Input::Restored(at), machine.now());
         }

@@ -11,19 +11,20 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::handler::{PendingRequest, ask};
-use super::monitoring::{ANSWER_WITHIN, own_nodes};
+use super::managed_nodes::CurrentSession;
+use super::monitoring::ANSWER_WITHIN;
 
 const PERIOD_HOURS: u64 = 14 * 24;
 const CHECK_EVERY: Duration = Duration::from_secs(600);
 
 /// Starts the renewal task, which ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<PendingRequest>) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, session: CurrentSession) {
     tokio::spawn(async move {
         let mut last_hour = None;
-        loop {
+        while !requests.is_closed() {
             sleep(CHECK_EVERY).await;
             let hour = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 3_600;
-            if last_hour.replace(hour) != Some(hour) && renew(&requests, hour).await.is_none() {
+            if last_hour.replace(hour) != Some(hour) && renew(&requests, &session, hour).await.is_none() {
                 return;
             }
         }
@@ -31,8 +32,8 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>) {
 }
 
 /// Renews the certificates that are due in the given hour, counted from 1970. Returns `None` if the daemon ends.
-async fn renew(requests: &mpsc::Sender<PendingRequest>, hour: u64) -> Option<()> {
-    let mut due = own_nodes(requests, None).await?;
+async fn renew(requests: &mpsc::Sender<PendingRequest>, session: &CurrentSession, hour: u64) -> Option<()> {
+    let mut due = session.read(|managed| managed.nodes).await.unwrap_or_default();
     due.retain(|node| has_turn(node, hour));
     if due.is_empty() {
         return Some(());

@@ -33,6 +33,7 @@ mod join_handshake;
 mod logins;
 pub mod machine;
 mod maintenance;
+mod managed_nodes;
 mod memory;
 mod monitoring;
 mod outages;
@@ -154,12 +155,13 @@ async fn serve(
             .iter()
             .for_each(|trouble| tracing::warn!(trouble, "cannot stop a service from the previous run"));
     });
-    monitoring::start(inner.clone(), Arc::clone(&monitors));
+    let session = &machine.session;
+    monitoring::start(inner.clone(), session.clone(), Arc::clone(&monitors));
     outages::start(inner.clone(), machine.audit(config));
-    console_logging::start(inner.clone(), monitors);
-    bmc_passwords::start(inner.clone());
+    console_logging::start(inner.clone(), session.clone(), monitors);
+    bmc_passwords::start(inner.clone(), session.clone());
     token_owners::start(inner.clone(), config)?;
-    host_certificates::start(inner);
+    host_certificates::start(inner, session.clone());
     let admin = ServerThread::start(sockets, Arc::clone(&handler))?;
     let confluent = confluent.start(handler, counts)?;
     let stop = async {

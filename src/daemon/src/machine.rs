@@ -39,6 +39,7 @@ use super::faults::LocalFaults;
 use super::file_scan::{self, Found};
 use super::invocations::Commands;
 use super::maintenance::Records;
+use super::managed_nodes::CurrentSession;
 use super::monitoring::Monitors;
 use super::systemd::Service;
 use crate::admin::{Counts, ServerCertificate};
@@ -139,6 +140,11 @@ pub trait Machine: fmt::Debug + Send + Sync {
 
     /// Returns the files of the history and the audit log; none if the machine has no such files.
     fn records(&self, _config: &Config) -> Option<Arc<Records>> {
+        None
+    }
+
+    /// Returns where the background tasks find the event loop; none if the machine runs no such tasks.
+    fn current_session(&self) -> Option<&CurrentSession> {
         None
     }
 
@@ -338,6 +344,7 @@ pub(super) struct Host {
     service: Option<Arc<Service>>,
     counts: Arc<Counts>,
     monitors: Arc<Monitors>,
+    pub(super) session: CurrentSession,
     /// When each group of records was handed to the disk.
     saving: Mutex<BTreeMap<Ticket, std::time::Instant>>,
 }
@@ -412,6 +419,10 @@ async fn watch_address(
 }
 
 impl Machine for Host {
+    fn current_session(&self) -> Option<&CurrentSession> {
+        Some(&self.session)
+    }
+
     fn now(&self) -> Now {
         clock::now()
     }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{CONSOLE_ACTION, MachineStatus, Request, Response, SERVICE_STATE, call, internal};
-use collective_nodes::attributes::EVERYTHING;
-use collective_types::name::{MemberName, NodeName};
+use collective_api::{CONSOLE_ACTION, Request, Response, internal};
+use collective_types::name::NodeName;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::handler::{PendingRequest, ask};
+use super::managed_nodes::CurrentSession;
 
 /// How often to find out which monitors watch which nodes.
 const PLAN_EVERY: Duration = Duration::from_secs(10);
@@ -124,9 +124,9 @@ impl Monitors {
 }
 
 /// Starts the monitoring task, which ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, session: CurrentSession, monitors: Arc<Monitors>) {
     tokio::spawn(async move {
-        while let Some(plan) = plan(&requests, &monitors).await {
+        while let Some(plan) = plan(&requests, &session, &monitors).await {
             let (next, is_idle) = (Instant::now() + PLAN_EVERY, plan.is_empty());
             monitors.follow(plan);
             while Instant::now() < next {
@@ -165,78 +165,21 @@ async fn poll_nodes(
 
 /// Determines which monitors poll which of this member's nodes, and clears the states of disabled monitors. Returns
 /// `None` if the daemon ends.
-async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> Option<Plan> {
-    let mut plan = Plan::new();
-    let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else { return Some(plan) };
-    let for_all = found.actions.into_iter().filter_map(|action| Some((action.action, action.monitor_ms?)));
-    let for_all: BTreeMap<_, _> = for_all.collect();
-    let each = Request::Machines(call::Machines { nodes: None, each: true });
-    let Response::Machines(found) = ask(requests, each, ANSWER_WITHIN).await? else { return Some(plan) };
-    if for_all.is_empty() && found.nodes.is_empty() {
-        return Some(plan);
-    }
-    let machines: BTreeMap<_, _> = found.nodes.iter().map(|machine| (&machine.node, machine)).collect();
-    // Default monitors do not apply to nodes that only carry a service.
-    let no_monitors = BTreeMap::new();
-    let has_services = machines.values().flat_map(|it| it.states.keys()).any(|name| name.starts_with(SERVICE_STATE));
-    let not_machines = if has_services && !for_all.is_empty() { not_machines(requests).await? } else { Vec::new() };
-    let mut unwatched: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
-    for node in own_nodes(requests, None).await? {
-        let machine = machines.get(&node).copied();
-        let watching = watching(if not_machines.contains(&node) { &no_monitors } else { &for_all }, machine);
-        let known = machine.into_iter().flat_map(|machine| machine.states.keys());
-        for action in known.filter(|action| !action.starts_with(SERVICE_STATE) && !watching.contains_key(action)) {
-            if !monitors.is_paused_console(action, &node) {
-                unwatched.entry(action).or_default().push(node.clone());
-            }
-        }
-        for (action, every) in watching {
-            plan.entry(action.clone()).or_default().insert(node.clone(), every);
+async fn plan(requests: &mpsc::Sender<PendingRequest>, session: &CurrentSession, monitors: &Monitors) -> Option<Plan> {
+    let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else {
+        return Some(Plan::new());
+    };
+    let defaults = found.actions.into_iter().filter_map(|it| Some((it.action, Duration::from_millis(it.monitor_ms?))));
+    let defaults = defaults.collect();
+    let plan = session.read(move |managed| managed.monitor_plan(&defaults)).await.unwrap_or_default();
+
+    for (action, mut nodes) in plan.unwatched {
+        nodes.retain(|node| !monitors.is_paused_console(&action, node));
+        if !nodes.is_empty() {
+            ask(requests, Request::from(internal::Monitor { action, nodes, is_off: true }), ANSWER_WITHIN).await?;
         }
     }
-    for (action, nodes) in unwatched {
-        ask(
-            requests,
-            Request::from(internal::Monitor { action: action.to_owned(), nodes, is_off: true }),
-            ANSWER_WITHIN,
-        )
-        .await?;
-    }
-    Some(plan)
-}
-
-/// Returns the nodes that only carry a service; `None` if the daemon ends.
-async fn not_machines(requests: &mpsc::Sender<PendingRequest>) -> Option<Vec<NodeName>> {
-    let request = Request::Expand(call::Expand { expression: format!("@{EVERYTHING}"), stale: true });
-    match ask(requests, request, ANSWER_WITHIN).await? {
-        Response::Nodes(found) => Some(found.not_machines),
-        _ => Some(Vec::new()),
-    }
-}
-
-/// Returns the polling intervals of a node. Its attributes override the defaults in the definitions of actions.
-fn watching<'a>(
-    for_all: &'a BTreeMap<String, u64>,
-    machine: Option<&'a MachineStatus>,
-) -> BTreeMap<&'a String, Duration> {
-    let own = machine.map(|machine| &machine.monitors);
-    let actions: BTreeSet<_> = for_all.keys().chain(own.into_iter().flat_map(BTreeMap::keys)).collect();
-    let every = |action: &'a String| {
-        let ms = own.and_then(|own| own.get(action)).or(for_all.get(action)).filter(|ms| **ms > 0)?;
-        Some((action, Duration::from_millis(*ms)))
-    };
-    actions.into_iter().filter_map(every).collect()
-}
-
-/// Returns the nodes that this member manages, of all or of a noderange; returns `None` if the daemon ends.
-pub(super) async fn own_nodes(requests: &mpsc::Sender<PendingRequest>, nodes: Option<&str>) -> Option<Vec<NodeName>> {
-    let Response::Status(status) = ask(requests, Request::Status, ANSWER_WITHIN).await? else {
-        return Some(Vec::new());
-    };
-    let request = Request::Managers(call::Managers { nodes: nodes.map(str::to_owned), why: false });
-    let Response::Managers(found) = ask(requests, request, ANSWER_WITHIN).await? else { return Some(Vec::new()) };
-    let is_own = |manager: Option<&MemberName>| manager.is_some() && manager == status.me.as_ref();
-    Some(found.nodes.into_iter().filter(|node| is_own(node.manager.as_ref())).map(|node| node.node).collect())
+    Some(plan.polls)
 }
 
 #[cfg(test)]

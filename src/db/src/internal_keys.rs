@@ -141,7 +141,7 @@ pub const DATA_KEY_RENEWAL: &str = "!secrets-renewal";
 /// The last `id.index` that was assigned automatically.
 pub const LAST_INDEX: &str = "!last-index";
 /// The prefix of the retention settings.
-pub(crate) const RETENTION_PREFIX: &str = "!retention/";
+pub const RETENTION_PREFIX: &str = "!retention/";
 /// The number of days for which the history is kept.
 pub const HISTORY_DAYS: &str = "!retention/history-days";
 /// The number of days for which the audit log is kept.

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use collective_nodes::attributes::{GROUPS, PRESENT};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, PRESENT, listed};
 use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::decode::{Op, OpId};
+use super::inputs::{Inputs, References};
 use super::internal_keys::NAME;
 use super::key::{Entity, SHARDS, ShardId};
 use super::log::Replaced;
@@ -85,13 +86,25 @@ pub struct Values {
     latest: LogicalTime,
     /// Each attribute name once, because 200,000 cells share a few dozen names.
     attributes: Arc<BTreeSet<Arc<str>>>,
+    references: References,
+    names: NamesVersion,
     actors: Arc<Vec<Actor>>,
     actor_index: Arc<BTreeMap<Actor, u32>>,
 }
 
-/// The versions of the nodes and groups that a derived index has read. It keeps no old values in memory.
+/// Is equal for two snapshots only if no node or group was defined, renamed or removed between them.
+#[derive(Clone, Debug, Default)]
+pub struct NamesVersion(Arc<()>);
+
+impl PartialEq for NamesVersion {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// The versions of the nodes and groups that a cache has read. It keeps no old values in memory.
 #[derive(Debug, Default)]
-pub struct SeenVersions {
+pub(super) struct SeenVersions {
     nodes: Seen<NodeName, Record>,
     groups: Seen<GroupName, Record>,
 }
@@ -179,6 +192,9 @@ impl Values {
             seconds: u32::try_from(time.seconds.max(0)).unwrap_or(u32::MAX),
         });
         self.latest = self.latest.max(time.logical);
+        if let Some(value) = &op.value {
+            self.references.note(&op.entity, &op.attribute, value);
+        }
 
         // Writes the new version to a record, and keeps the size of its document up to date.
         let Self { nodes, groups, settings, actors, bytes, .. } = self;
@@ -228,6 +244,9 @@ impl Values {
             report(Touched { entity, attribute: op.attribute.clone(), is_changed });
         }
 
+        if affects_name {
+            self.names = NamesVersion::default();
+        }
         self.has_ids |= op.attribute == NAME;
         // A renamed group makes cached lists wrong. A changed list only leaves an unused entry, but those would
         // accumulate.
@@ -309,6 +328,7 @@ impl Values {
         if let Some(bytes) = self.bytes.get_mut(shard.index()) {
             *bytes = 0;
         }
+        self.names = NamesVersion::default();
         let ids: Vec<_> = self.records_in(shard).into_iter().map(|(id, _)| id).collect();
         for id in ids {
             match id {
@@ -458,13 +478,59 @@ impl Values {
 
     /// Returns the nodes that were defined, renamed or changed since the last call with `seen`, in a time that grows
     /// with their number.
-    pub fn unseen_nodes(&self, seen: &mut SeenVersions) -> Vec<&NodeName> {
+    pub(super) fn unseen_nodes(&self, seen: &mut SeenVersions) -> Vec<&NodeName> {
         self.nodes.unseen(&mut seen.nodes)
     }
 
     /// Like [`Self::unseen_nodes`], for groups.
-    pub fn unseen_groups(&self, seen: &mut SeenVersions) -> Vec<&GroupName> {
+    pub(super) fn unseen_groups(&self, seen: &mut SeenVersions) -> Vec<&GroupName> {
         self.groups.unseen(&mut seen.groups)
+    }
+
+    /// Returns the version of the set of names.
+    pub fn names_version(&self) -> NamesVersion {
+        self.names.clone()
+    }
+
+    /// Returns the inputs of a result that reads the attributes which `is_read` accepts.
+    pub fn inputs<F: Fn(&str) -> bool>(&self, is_read: F) -> Inputs<F> {
+        self.references.inputs(is_read)
+    }
+
+    /// Returns the nodes that inherit from these groups, or may have done so until the groups were removed.
+    pub fn heirs(&self, groups: &BTreeSet<GroupName>) -> Vec<&NodeName> {
+        if groups.is_empty() {
+            return Vec::new();
+        }
+        // A list shows a removed group under another name, once a second group has taken its own.
+        let is_removed = |group: &GroupName| group.as_str() != EVERYTHING && self.groups.get(group).is_none();
+        self.nodes_in(|group| groups.contains(group) || is_removed(group))
+    }
+
+    /// Returns the nodes that list a wanted group, or all nodes if `everything` is wanted.
+    pub fn nodes_in(&self, is_wanted: impl Fn(&GroupName) -> bool) -> Vec<&NodeName> {
+        if GroupName::new(EVERYTHING).is_ok_and(|group| is_wanted(&group)) {
+            return self.nodes().collect();
+        }
+        let (mut known_lists, mut near) = (BTreeMap::new(), Near::default());
+        let mut nodes = Vec::new();
+        for (node, row) in self.rows() {
+            let list = row.get_near(GROUPS, &mut near).unwrap_or_default();
+            if *known_lists.entry(list).or_insert_with(|| listed(list).iter().any(&is_wanted)) {
+                nodes.push(node);
+            }
+        }
+        nodes
+    }
+
+    /// Returns the record of a node that exists, with the stored copy of its name.
+    pub(super) fn node_record(&self, node: &NodeName) -> Option<(&NodeName, &Record)> {
+        self.nodes.get_key_value(node)
+    }
+
+    /// Returns the record of a group that exists.
+    pub(super) fn group_record(&self, group: &GroupName) -> Option<&Record> {
+        self.groups.get(group)
     }
 
     /// Returns the IDs of removed nodes, and the reserved names under which values are stored.

@@ -33,7 +33,16 @@ impl ReservationRecord {
 
     /// Returns the reservations of a node that have not expired.
     pub fn in_force(values: &Values, node: &NodeName, now: WallTime) -> impl Iterator<Item = Self> + use<> {
-        Self::all_of(values, node).into_iter().filter(move |record| record.until_ms > now.0)
+        Self::all_of(values, node).into_iter().filter(move |record| record.is_in_force(now))
+    }
+
+    /// Returns the reservation in a stored value, unless it has expired.
+    pub fn parse_in_force(text: &str, now: WallTime) -> Option<Self> {
+        serde_json::from_str::<Self>(text).ok().filter(|record| record.is_in_force(now))
+    }
+
+    const fn is_in_force(&self, now: WallTime) -> bool {
+        self.until_ms > now.0
     }
 
     /// Returns whether the reservation has the same owner as `by`, which has the form `user@member`.

@@ -91,8 +91,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     pub(super) fn get(&self, key: &K) -> Option<&V> {
+        self.get_key_value(key).map(|(_, value)| value)
+    }
+
+    pub(super) fn get_key_value(&self, key: &K) -> Option<(&K, &V)> {
         let (chunk, Ok(place)) = self.find(key) else { return None };
-        Some(&self.chunks[chunk].entries[place].1)
+        let (key, value) = &self.chunks[chunk].entries[place];
+        Some((key, value))
     }
 
     /// Returns the mutable value of a key. A missing value is created.

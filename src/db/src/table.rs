@@ -111,6 +111,11 @@ impl<N: Name> Table<N> {
         self.named.get(name)
     }
 
+    /// Like [`Self::get`], with the stored copy of the name.
+    pub(super) fn get_key_value(&self, name: &N) -> Option<(&N, &Record)> {
+        self.named.get_key_value(name)
+    }
+
     /// Returns what is stored under an ID, whether or not the entity exists.
     pub(super) fn by_id(&self, id: &N) -> Option<&Record> {
         self.name_of(id).map_or_else(|| self.unnamed.get(id), |name| self.named.get(name))
@@ -174,6 +179,12 @@ impl<N: Name> Table<N> {
     /// Returns the name by which the history refers to an entity: its present or last name. If that name now stands for
     /// another entity, it gets a suffix.
     pub(super) fn label(&self, id: &N) -> N {
+        // A removal asks this for each of its values, mostly about an entity that was never renamed.
+        let is_plain = |record: &Record| [PRESENT, NAME, LAST_HOLDER].iter().all(|key| record.get(key).is_none());
+        if self.unnamed.get(id).is_some_and(is_plain) && self.named.get(id).is_none() {
+            return id.clone();
+        }
+
         if let Some(name) = self.name_of(id) {
             return name.clone();
         }

@@ -17,6 +17,7 @@ mod convergence;
 mod late_writes;
 mod migration;
 mod names;
+mod node_cache;
 mod oracle;
 mod pending;
 mod reads;

@@ -4,6 +4,7 @@
 //! installer runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows
 //! the OS itself, and arms nothing.
 
+pub(crate) mod boot_nodes;
 pub mod consent;
 pub mod evidence;
 mod failures;

@@ -13,6 +13,7 @@ pub mod action_results;
 pub mod actions;
 pub mod attributes;
 pub mod audit_text;
+pub mod caches;
 pub mod deployment;
 pub mod discovery;
 pub mod jobs;

@@ -11,6 +11,7 @@ pub mod drain;
 pub mod elastic;
 pub mod eligibility;
 pub mod forecast;
+pub mod inputs;
 pub mod manager_records;
 pub mod managers;
 pub mod member_name;

@@ -3,12 +3,17 @@
 //! Clients take NXDOMAIN as final, and ask no other member. So a daemon that merely lacks the nodes must not empty the
 //! zones.
 
+use collective_types::name::MemberName;
+
+use crate::hosts::HostsVersion;
 use crate::{Service, read};
 
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
-    /// The version of the database that was passed on last.
+    /// The version of the database that was accepted last.
     version: String,
+    /// The name of this member and the hosts that were passed on last.
+    hosts: Option<(MemberName, HostsVersion)>,
     history: History,
 }
 
@@ -29,11 +34,18 @@ impl Feed {
             return;
         }
         let Some(catalog) = read(&service.catalog).clone() else { return };
-        let nodes: Vec<_> = read(&service.table).nodes().cloned().collect();
+        let table = read(&service.table);
         let is_registered = catalog.profiles.servers.contains_key(&catalog.member);
-        if self.accepts(!nodes.is_empty(), is_registered, has_quorum) {
-            server.update(nodes, catalog);
-            version.clone_into(&mut self.version);
+        if !self.accepts(table.nodes().next().is_some(), is_registered, has_quorum) {
+            return;
+        }
+        version.clone_into(&mut self.version);
+
+        // Most writes change no name and no address.
+        let hosts = Some((catalog.member.clone(), HostsVersion::of(&table, &catalog.profiles)));
+        if self.hosts != hosts {
+            self.hosts = hosts;
+            server.update(table.nodes().cloned().collect(), catalog);
         }
     }
 

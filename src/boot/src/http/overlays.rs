@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use collective_api::revision::{BOOT_REVISION, OMITTED_NODES, Revision};
-use collective_api::{ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names};
+use collective_api::{
+    ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfile, Profiles, Refusal, call, overlay_names,
+};
 use collective_types::name::NodeName;
 
 use super::nodes::NodeRequest;
-use crate::hosts::hosts;
+use crate::hosts::{Host, HostsVersion, hosts};
 use crate::overlay::{self, Inventory, NAMED_MAX, Overlay, TRUSTED_NODES};
 use crate::table::hwaddr_text;
 use crate::templates::TemplateInput;
@@ -62,7 +64,7 @@ pub(super) fn script(
     let overlay = Overlay::combine(layers);
     let trusted = trusted_nodes(service, attributes.get(TRUSTED_NODES))?;
     let inventory = if overlay.uses_inventory() { Some(inventory(service)?) } else { None };
-    let hosts = hosts(read(&service.table).nodes().map(Arc::as_ref), &catalog);
+    let hosts = current_hosts(service, &catalog);
     let boot_hwaddr = request.client.hwaddr.map(|hwaddr| hwaddr_text(hwaddr, ":"));
     let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr };
     let mut omitted = Vec::new();
@@ -80,6 +82,16 @@ pub(super) fn script(
         );
     }
     Ok(overlay::script::for_boot(&files, target.input.settings.ssh_authority.as_deref()))
+}
+
+/// Returns the hosts of the inventory. In a mass boot, all nodes get the same ones.
+fn current_hosts(service: &Service, profiles: &Profiles) -> Arc<[Host]> {
+    let mut cached = lock(&service.hosts);
+    let table = read(&service.table);
+    let version = HostsVersion::of(&table, profiles);
+    cached.take_if(|(known, _)| *known != version);
+    let compute = || (version, hosts(table.nodes().map(Arc::as_ref), profiles).into());
+    Arc::clone(&cached.get_or_insert_with(compute).1)
 }
 
 fn stored_overlay(service: &Service, profile: &OsProfile) -> Result<Overlay, NoOverlay> {

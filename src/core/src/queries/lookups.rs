@@ -1,12 +1,14 @@
 //! Takes the snapshots from which requests about nodes are answered, and looks up the managers of nodes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::{ManagerStatus, Needs, Request, Response, ServedBy, Standing, Target, call};
 use collective_db::retention::{HistoryExpiry, Retention};
 use collective_db::{ChangeHistory, Entity, ShardId};
 use collective_nodes::attributes::{self, EVERYTHING, Source};
+use collective_planner::attributes::monitors::ManagedNodes;
 use collective_planner::lookups::snapshot::{ReadSnapshot, status_of};
 use collective_planner::undo::history::former_names;
 use collective_planner::undo::newest::is_noderange;
@@ -78,6 +80,7 @@ impl CoreView<'_> {
             keyring: matches!(request, Request::Reveal { .. } | Request::ProfileSettings { .. })
                 .then(|| self.data.keyring(self.cx.me)),
             values: self.data.documents.values().clone(),
+            caches: Arc::clone(&self.data.caches),
             standing: self.leases.standing,
             sites: self.site_access(None),
             stale_for: self.stale_for(now),
@@ -140,6 +143,15 @@ impl CoreView<'_> {
                 Some(shards) => documents.history(shards),
                 None => documents.history(ShardId::all()),
             },
+        })
+    }
+
+    /// Returns the nodes that this member manages; none if it may not manage any.
+    pub fn managed_nodes(&self) -> Option<ManagedNodes> {
+        self.may_manage().then(|| ManagedNodes {
+            values: self.data.documents.values().clone(),
+            caches: Arc::clone(&self.data.caches),
+            nodes: self.acting().cloned().collect(),
         })
     }
 

@@ -58,7 +58,7 @@ impl CoreView<'_> {
             discovered: Arc::clone(&cx.discovered),
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
-            addresses: data.addresses.clone(),
+            addresses: data.caches.addresses.clone(),
             member_addresses: BTreeMap::new(),
             id,
             may_files_differ: false,

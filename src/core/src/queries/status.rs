@@ -3,12 +3,11 @@
 
 mod blocked_work;
 mod clock_skew;
-pub(crate) mod duplicate_addresses;
-mod dynamic_groups;
 mod even_votes;
 mod faults;
 mod health;
 mod imbalance;
+pub(crate) mod inventory;
 mod jobs;
 mod lost_data;
 mod networks;

@@ -239,7 +239,7 @@ fn kill(invocations: impl Iterator<Item = (String, Watched)>) {
         ids.push(id);
     }
     if !ids.is_empty() {
-        orphans::kill_marked(&ids);
+        orphans::kill_marked(&ids, None);
     }
 }
 

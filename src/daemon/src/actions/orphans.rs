@@ -16,27 +16,35 @@ pub(super) const MARK: &str = "COLLECTIVE_JOB";
 /// How many bytes of an environment are searched.
 const ENVIRONMENT_BYTES_MAX: u64 = 1 << 20;
 
-/// The pause between two searches. Each reads the environment of every process, and thousands of hooks may end within
+/// The pause between two searches. Each lists all processes, and thousands of hooks may end within
 /// seconds.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The invocations that the next search covers. Each receives the number of its processes that were killed.
-static WAITING: Mutex<Vec<(String, oneshot::Sender<usize>)>> = Mutex::new(Vec::new());
-/// The marks that the last search found on processes of other invocations, so that it reads those of open consoles only
-/// once. The key is the process ID and the inode number in /proc, which changes when the ID is reused.
-static MARKS: Mutex<BTreeMap<(i32, u64), String>> = Mutex::new(BTreeMap::new());
+/// The invocations that the next search covers, each with a time before its start. Each receives the number of its
+/// processes that were killed.
+static WAITING: Mutex<Vec<(String, Instant, oneshot::Sender<usize>)>> = Mutex::new(Vec::new());
+/// The processes that the last search has left alone. The key is the process ID and the inode number in /proc, which
+/// changes when the ID is reused.
+static KNOWN: Mutex<BTreeMap<(i32, u64), KnownProcess>> = Mutex::new(BTreeMap::new());
 /// Lets one search run at a time. Holds when the last one ended.
 static LAST_SEARCH: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::const_new(None);
 
-/// Kills every process that carries the mark of invocation `id`, and returns how many there were. One search serves all
-/// invocations that wait for it.
+struct KnownProcess {
+    /// A time at which it existed already.
+    seen: Instant,
+    /// Its mark, if it had one. A process without one may still get one when it executes its program.
+    mark: Option<String>,
+}
+
+/// Kills every process that carries the mark of invocation `id`, which started after `began`, and returns how many there
+/// were. One search serves all invocations that wait for it.
 ///
 /// A killed process that still exists has no environment any more, so only processes that may still run are counted. A
 /// process that both clears its environment and leaves its group is not found. Only the service manager's control group
 /// contains such processes.
-pub(super) async fn sweep(id: &str) -> usize {
+pub(super) async fn sweep(id: &str, began: Instant) -> usize {
     let (sender, mut receiver) = oneshot::channel();
-    WAITING.lock().unwrap_or_else(PoisonError::into_inner).push((id.to_owned(), sender));
+    WAITING.lock().unwrap_or_else(PoisonError::into_inner).push((id.to_owned(), began, sender));
     let mut last = LAST_SEARCH.lock().await;
     if let Ok(count) = receiver.try_recv() {
         return count;
@@ -45,8 +53,9 @@ pub(super) async fn sweep(id: &str) -> usize {
         tokio::time::sleep((last + PAUSE).saturating_duration_since(Instant::now())).await;
     }
     let waiting = std::mem::take(&mut *WAITING.lock().unwrap_or_else(PoisonError::into_inner));
-    let (ids, senders): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
-    let counts = spawn_blocking(move || kill_marked(&ids)).await.unwrap_or_default();
+    let earliest = waiting.iter().map(|(_, began, _)| *began).min();
+    let (ids, senders): (Vec<_>, Vec<_>) = waiting.into_iter().map(|(id, _, sender)| (id, sender)).unzip();
+    let counts = spawn_blocking(move || kill_marked(&ids, earliest)).await.unwrap_or_default();
     *last = Some(Instant::now());
     for (sender, count) in senders.into_iter().zip(counts) {
         let _ = sender.send(count);
@@ -54,18 +63,24 @@ pub(super) async fn sweep(id: &str) -> usize {
     receiver.await.unwrap_or(0)
 }
 
-/// Kills every process that carries the mark of one of these invocations. Returns how many each invocation had.
-pub(super) fn kill_marked(ids: &[String]) -> Vec<usize> {
+/// Kills every process that carries the mark of one of these invocations, all of which started after `began`. Returns
+/// how many each invocation had.
+pub(super) fn kill_marked(ids: &[String], began: Option<Instant>) -> Vec<usize> {
     let places: BTreeMap<&str, usize> = ids.iter().enumerate().map(|(place, id)| (id.as_str(), place)).collect();
     let mut counts = vec![0; ids.len()];
-    let mut known = MARKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     let mut earlier = std::mem::take(&mut *known);
     for (pid, inode) in processes() {
         let key = (pid.as_raw_nonzero().get(), inode);
-        let Some(mark) = earlier.remove(&key).or_else(|| mark_of(pid)) else { continue };
-        match places.get(mark.as_str()) {
-            Some(place) => counts[*place] += usize::from(kill_if(pid, |found| found == mark)),
-            None => drop(known.insert(key, mark)),
+        let mut process = earlier.remove(&key).unwrap_or_else(|| KnownProcess { seen: Instant::now(), mark: None });
+        // A process that is older than the invocations is none of theirs, so its environment is not read.
+        if process.mark.is_none() && began.is_none_or(|began| process.seen >= began) {
+            process.mark = mark_of(pid);
+        }
+
+        match process.mark.as_deref().and_then(|mark| places.get_key_value(mark)) {
+            Some((id, place)) => counts[*place] += usize::from(kill_if(pid, |found| found == *id)),
+            None => drop(known.insert(key, process)),
         }
     }
     counts

@@ -62,7 +62,7 @@ pub(super) async fn supervise(
         return too_late(stop);
     }
     let id = invocation_id();
-    let watch = Watch { guard, id: &id };
+    let watch = Watch { guard, id: &id, created: std::time::Instant::now() };
     // The guard receives every invocation before it starts, so that no invocation runs unwatched. It needs the present
     // deadline: the one from before the invocation waited may have passed, and then the guard would kill the
     // invocation.
@@ -115,6 +115,8 @@ fn return_later(permit: Option<OwnedSemaphorePermit>, start_took: Duration) {
 struct Watch<'a> {
     guard: Option<&'a Guard>,
     id: &'a str,
+    /// A time before the invocation started.
+    created: std::time::Instant,
 }
 
 impl Watch<'_> {
@@ -233,7 +235,7 @@ impl Running {
         self.group.signal(Signal::KILL);
         let status = if exited { self.reap().await } else { Status::Unkillable };
         let deadline = control.borrow().deadline;
-        let survived = sweep_up(watch.id, deadline).await || !exited;
+        let survived = sweep_up(watch, deadline).await || !exited;
         let _ = tokio::time::timeout(DRAIN, async {
             while !(stdout.is_closed() && stderr.is_closed()) {
                 tokio::select! {
@@ -278,9 +280,9 @@ fn watch_exit(pid: Pid) -> JoinHandle<()> {
 }
 
 /// Kills the processes that left the group until none is found. Returns whether any was left at the deadline.
-async fn sweep_up(id: &str, deadline: Instant) -> bool {
+async fn sweep_up(watch: &Watch<'_>, deadline: Instant) -> bool {
     loop {
-        if orphans::sweep(id).await == 0 {
+        if orphans::sweep(watch.id, watch.created).await == 0 {
             return false;
         }
         if clock::now() >= deadline {

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use collective_api::{Request, Response, call};
 use collective_nodes::noderange;
-use collective_nodes::schema::bmc_password::{ACTION, PENDING_NODES};
+use collective_nodes::schema::bmc_password::ACTION;
+use collective_planner::attributes::monitors::ManagedNodes;
 use collective_types::name::NodeName;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::handler::{PendingRequest, ask};
 use crate::logins::REJECTED;
-use crate::monitoring::{ANSWER_WITHIN, own_nodes};
+use crate::managed_nodes::CurrentSession;
+use crate::monitoring::ANSWER_WITHIN;
 
 /// How often to check for interrupted changes, and the first delay after a failed attempt.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -26,25 +28,30 @@ const ROUND_WITHIN: Duration = Duration::from_secs(600);
 type Attempts = BTreeMap<NodeName, (Instant, Duration)>;
 
 /// Starts the task; it ends with the daemon.
-pub(crate) fn start(requests: mpsc::Sender<PendingRequest>) {
+pub(crate) fn start(requests: mpsc::Sender<PendingRequest>, session: CurrentSession) {
     tokio::spawn(async move {
         let mut attempts = Attempts::new();
-        while resume(&requests, &mut attempts).await.is_some() {
+        while !requests.is_closed() && resume(&requests, &session, &mut attempts).await.is_some() {
             sleep(INTERVAL).await;
         }
     });
 }
 
 /// Tries to complete the changes that are due. Returns `None` if the daemon ends.
-async fn resume(requests: &mpsc::Sender<PendingRequest>, attempts: &mut Attempts) -> Option<()> {
-    let request = Request::ListNodes(call::ListNodes { nodes: Some(PENDING_NODES.to_owned()), stale: false });
-    let Response::Nodes(pending) = ask(requests, request, ANSWER_WITHIN).await? else { return Some(()) };
-    let pending: BTreeSet<_> = pending.nodes.into_iter().collect();
+async fn resume(
+    requests: &mpsc::Sender<PendingRequest>,
+    session: &CurrentSession,
+    attempts: &mut Attempts,
+) -> Option<()> {
+    let read = |managed: ManagedNodes| (managed.caches.pending_passwords(&managed.values), managed);
+    let Some((pending, managed)) = session.read(read).await else { return Some(()) };
     attempts.retain(|node, _| pending.contains(node));
-    if pending.is_empty() {
+    let mut due: Vec<_> = pending.into_iter().filter(|node| managed.contains(node)).collect();
+    drop(managed);
+    if due.is_empty() {
         return Some(());
     }
-    let mut due = own_nodes(requests, Some(PENDING_NODES)).await?;
+
     let busy = busy_nodes(requests).await?;
     due.retain(|node| {
         !busy.contains(node.as_str()) && attempts.get(node).is_none_or(|(at, delay)| at.elapsed() >= *delay)

@@ -10,6 +10,7 @@ use collective_db::audited::AuditedRequest;
 use collective_db::internal_keys::{AUDIT_RESTORED, SITE_MERGED_PREFIX};
 use collective_db::retention::{Retention, retained_period};
 use collective_db::{ChangeHistory, Entity, ShardId, Vector};
+use collective_planner::attributes::monitors::ManagedNodes;
 use collective_planner::lookups::streaming::Answer;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::{Fingerprint, MemberId};
@@ -72,6 +73,7 @@ pub(crate) enum MaintenanceQuery {
     StoredChanges(Option<u64>, oneshot::Sender<StoredChanges>),
     State(oneshot::Sender<MemberState>),
     Documents(oneshot::Sender<ChangeHistory>),
+    ManagedNodes(oneshot::Sender<Option<ManagedNodes>>),
 }
 
 /// The tasks' access to the event loop. Its methods return `None` once the session has ended.
@@ -89,6 +91,13 @@ impl LoopHandle {
         let (reply, replied) = oneshot::channel();
         self.0.send(LoopEvent::Maintenance(MaintenanceQuery::Documents(reply))).ok()?;
         replied.await.ok()
+    }
+
+    /// Returns the nodes that this member manages; none if it may not manage any.
+    pub(crate) async fn managed_nodes(&self) -> Option<ManagedNodes> {
+        let (reply, replied) = oneshot::channel();
+        self.0.send(LoopEvent::Maintenance(MaintenanceQuery::ManagedNodes(reply))).ok()?;
+        replied.await.ok()?
     }
 
     /// Returns the stored changes, unless no audited one was added since an earlier count.
@@ -156,6 +165,7 @@ impl EventLoop {
                     drop(reply.send(self.stored_changes(since)));
                 }
             }
+            MaintenanceQuery::ManagedNodes(reply) => drop(reply.send(self.core.view().managed_nodes())),
             MaintenanceQuery::Documents(reply) => {
                 drop(reply.send(self.core.view().documents().history(ShardId::all())));
             }

@@ -1,100 +1,139 @@
-//! Finds the nodes that may have an address without reading all nodes.
+//! Finds the nodes that have an address, and the addresses that are duplicates, without reading all nodes.
 //!
-//! The cache reads only the nodes that have changed since its last use. It never forgets an address of a node until it
-//! is rebuilt, so it serves planning jobs with older snapshots too. Its users read the nodes that it names, so their
-//! results do not depend on its state.
+//! The cache stores only hashes of addresses. Its users read the nodes that it names, so a collision changes no result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use collective_db::{SeenVersions, Values};
-use collective_nodes::addresses::{Address, AddressReader};
-use collective_nodes::attributes::Source;
-use collective_nodes::schema;
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_db::{NodeCache, Recomputed, Values};
+use collective_nodes::addresses::{Address, AddressIndex, AddressReader, is_indexed};
+use collective_nodes::attributes::PRESENT;
+use collective_types::name::{MemberName, NodeName};
 
-/// The cache is rebuilt when it has twice as many entries as after its last rebuild, and this many more.
-const SLACK: usize = 10_000;
+use crate::caches::lock;
+use crate::placement::eligibility::RosterPlacement;
 
 /// A handle to the cache of one member.
 #[derive(Clone, Debug, Default)]
 pub struct AddressCache(Arc<Mutex<Entries>>);
 
-#[derive(Debug, Default)]
-struct Entries {
-    tracker: ChangeTracker,
-    /// The hash of each address, with each node that has or had it.
-    holders: BTreeSet<(u64, Option<NodeName>)>,
-    rebuild_at: usize,
+/// An address over which several nodes conflict.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Duplicate {
+    pub address: Address,
+    /// The port of a BMC, unless it is a standard one.
+    pub port: Option<u16>,
+    /// The kind of address and the address: `BMC address 10.0.0.1`.
+    pub description: String,
+    pub nodes: Vec<NodeName>,
 }
 
-/// Finds out whose addresses may have changed between two snapshots.
 #[derive(Debug, Default)]
-pub(crate) struct ChangeTracker {
-    seen: SeenVersions,
-    /// The hash of each group's attributes, from which its nodes may inherit addresses.
-    groups: BTreeMap<GroupName, u64>,
+struct Entries {
+    /// The hashes of the addresses of each node.
+    nodes: NodeCache<Box<[u64]>>,
+    /// Each hash with each node that has it. No entry is `None`, which only marks where a search begins.
+    holders: BTreeSet<(u64, Option<NodeName>)>,
+    /// The hashes that several nodes have. They need not conflict, as behind one BMC or at different sites.
+    shared: BTreeSet<u64>,
+    /// The hashes whose duplicates may be out of date.
+    unchecked: BTreeSet<u64>,
+    duplicates: BTreeMap<u64, Vec<Arc<Duplicate>>>,
+    /// The fingerprint of the members and sites for which the duplicates were determined.
+    placement: u64,
 }
 
 impl AddressCache {
-    /// Returns a superset of the existing nodes that have one of these addresses.
+    /// Returns a superset of the nodes that have one of these addresses.
     pub(crate) fn possible_holders(&self, values: &Values, addresses: &BTreeSet<&Address>) -> BTreeSet<NodeName> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock(&self.0);
         entries.update(values);
-        let mut nodes = BTreeSet::new();
-        for hash in addresses.iter().map(hash_of) {
-            let holders = entries.holders.range((hash, None)..).take_while(|(found, _)| *found == hash);
-            nodes.extend(holders.filter_map(|(_, node)| node.clone()).filter(|node| values.node_exists(node)));
-        }
-        nodes
+        addresses.iter().flat_map(|address| entries.holders_of(hash_of(address))).cloned().collect()
+    }
+
+    /// Returns all duplicates, ordered by address and port.
+    pub fn duplicates(&self, values: &Values, placement: &RosterPlacement) -> Vec<Arc<Duplicate>> {
+        let mut entries = lock(&self.0);
+        entries.update(values);
+        entries.check(values, placement);
+        let mut duplicates: Vec<_> = entries.duplicates.values().flatten().cloned().collect();
+        duplicates.sort();
+        duplicates
     }
 }
 
 impl Entries {
     fn update(&mut self, values: &Values) {
-        let needs_rebuild = self.tracker.have_groups_changed(values) || self.holders.len() > self.rebuild_at;
-        let mut nodes = self.tracker.changed_nodes(values);
-        if needs_rebuild {
-            self.holders.clear();
-            nodes = values.nodes().collect();
-        }
         // Which members manage a node does not matter here.
         let members = BTreeSet::<MemberName>::new();
         let reader = AddressReader::new(values, &members);
-        for usage in nodes.into_iter().flat_map(|node| reader.addresses_of(node)) {
-            self.holders.insert((hash_of(&usage.address), Some(usage.node.clone())));
+        // The name of a node is an address, too.
+        let is_read = |attribute: &str| attribute == PRESENT || is_indexed(attribute);
+        let hashes_of = |node| Some(reader.addresses_of(node).iter().map(|usage| hash_of(&usage.address)).collect());
+
+        // An unchanged address counts too: its role, its system or the site of its node may differ.
+        let mut affected = Vec::new();
+        for Recomputed { node, previous } in self.nodes.update(values, is_read, hashes_of) {
+            let previous = previous.unwrap_or_default();
+            let current = self.nodes.get(&node).map_or(&[][..], |hashes| hashes);
+            for hash in previous.iter().filter(|hash| !current.contains(hash)) {
+                self.holders.remove(&(*hash, Some(node.clone())));
+                affected.push(*hash);
+            }
+            for hash in current {
+                self.holders.insert((*hash, Some(node.clone())));
+                affected.push(*hash);
+            }
         }
-        if needs_rebuild || self.rebuild_at == 0 {
-            self.rebuild_at = self.holders.len() * 2 + SLACK;
+
+        affected.sort_unstable();
+        affected.dedup();
+        for hash in affected {
+            if self.holders_of(hash).nth(1).is_some() {
+                self.shared.insert(hash);
+                self.unchecked.insert(hash);
+            } else if self.shared.remove(&hash) {
+                self.unchecked.remove(&hash);
+                self.duplicates.remove(&hash);
+            }
         }
+    }
+
+    /// Determines which of the shared addresses are duplicates, where that may have changed.
+    fn check(&mut self, values: &Values, placement: &RosterPlacement) {
+        // The members and sites decide which nodes are on one network.
+        if std::mem::replace(&mut self.placement, placement.fingerprint()) != self.placement {
+            self.unchecked.clone_from(&self.shared);
+        }
+        let unchecked = std::mem::take(&mut self.unchecked);
+        if unchecked.is_empty() {
+            return;
+        }
+
+        self.duplicates.retain(|hash, _| !unchecked.contains(hash));
+        let nodes: BTreeSet<_> = unchecked.iter().flat_map(|hash| self.holders_of(*hash)).cloned().collect();
+        let reader = AddressReader::new(values, placement);
+        let index = AddressIndex::of_nodes(&reader, nodes.iter(), |address| unchecked.contains(&hash_of(address)));
+        for (usage, nodes) in index.duplicates() {
+            let duplicate = Duplicate {
+                address: usage.address.clone(),
+                port: usage.port(),
+                description: usage.to_string(),
+                nodes: nodes.into_iter().cloned().collect(),
+            };
+            self.duplicates.entry(hash_of(&usage.address)).or_default().push(Arc::new(duplicate));
+        }
+    }
+
+    fn holders_of(&self, hash: u64) -> impl Iterator<Item = &NodeName> {
+        let holders = self.holders.range((hash, None)..).take_while(move |(found, _)| *found == hash);
+        holders.filter_map(|(_, node)| node.as_ref())
     }
 }
 
-impl ChangeTracker {
-    /// Returns the nodes that were defined, renamed or changed since the last call.
-    pub(crate) fn changed_nodes<'a>(&mut self, values: &'a Values) -> Vec<&'a NodeName> {
-        values.unseen_nodes(&mut self.seen)
-    }
-
-    /// Returns whether any group was removed, or has other attributes than at the last call.
-    pub(crate) fn have_groups_changed(&mut self, values: &Values) -> bool {
-        let mut has_changed = false;
-        for group in values.unseen_groups(&mut self.seen) {
-            let attributes = values.group_attributes(group).filter(|(name, _)| !schema::is_internal(name));
-            let hash = hash_of(&attributes.collect::<Vec<_>>());
-            has_changed |= self.groups.insert(group.clone(), hash) != Some(hash);
-        }
-        if self.groups.len() != values.groups().count() {
-            self.groups.retain(|group, _| values.group_exists(group));
-            has_changed = true;
-        }
-        has_changed
-    }
-}
-
-fn hash_of(value: &impl Hash) -> u64 {
+fn hash_of(address: &Address) -> u64 {
     let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
+    address.hash(&mut hasher);
     hasher.finish()
 }

@@ -1,4 +1,4 @@
-//! Answers queries for the last monitored states and the reservations of nodes, in one pass over the nodes.
+//! Answers queries for the last monitored states and the reservations of nodes.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,13 +30,14 @@ impl ReadSnapshot {
         let selected = nodes.map(|range| self.nodes_or_all(Some(range))).transpose()?;
         let mut machines =
             Machines { stale: self.is_stale_for(selected.as_deref().unwrap_or_default()), ..Machines::default() };
-        let mut summary = Summary::default();
         let mut reader = StateReader::new(self, selected.is_none());
+        let selected = selected.unwrap_or_else(|| reader.nodes_with_states());
+        let mut summary = Summary::default();
         let mut scan = Scan::new(&self.values, StateReader::needs);
-        let mut add = |node, values: &[_]| {
-            let known = reader.read(node, values);
+        for node in &selected {
+            let known = reader.read(node, scan.read(node, self.values.node_attributes(node)));
             if known.is_empty() && (each || !known.is_armed) {
-                return;
+                continue;
             }
             let manager = self.polling_manager(node);
             if each {
@@ -44,10 +45,6 @@ impl ReadSnapshot {
             } else {
                 summary.add(node, known, manager.is_some());
             }
-        };
-        match &selected {
-            Some(nodes) => nodes.iter().for_each(|node| add(node, scan.read(node, self.values.node_attributes(node)))),
-            None => self.values.rows().for_each(|(node, row)| add(node, scan.read(node, row.iter()))),
         }
         let jobs = if nodes.is_none() && !each { self.open_jobs() } else { Vec::new() };
         Ok(Machines { summary: MachineSummary { jobs, ..summary.finish(Named::All) }, ..machines })
@@ -112,12 +109,36 @@ pub(crate) struct StateReader<'a> {
     of_jobs: BTreeMap<NodeName, Vec<(String, StateRecord)>>,
     /// The nodes that had to be omitted from the templates of other nodes, each with the time.
     omitted: BTreeMap<NodeName, u64>,
+    /// The reservation in each record that was read, if it is in force. One command reserves many nodes alike.
+    reservations: BTreeMap<Cow<'a, str>, Option<Reservation>>,
 }
 
 impl<'a> StateReader<'a> {
     pub(crate) fn new(snapshot: &'a ReadSnapshot, reads_all_nodes: bool) -> Self {
-        let omitted = if reads_all_nodes { snapshot.boot_data().omitted_nodes() } else { BTreeMap::new() };
-        Self { snapshot, contested: reads_all_nodes.then(BTreeMap::new), of_jobs: snapshot.job_states(), omitted }
+        let booted = if reads_all_nodes {
+            snapshot.caches.with_states.with_any(&snapshot.values, Self::needs)
+        } else {
+            Vec::new()
+        };
+        Self {
+            snapshot,
+            contested: reads_all_nodes.then(BTreeMap::new),
+            of_jobs: snapshot.job_states(),
+            omitted: snapshot.boot_data().omitted_nodes(&booted),
+            reservations: BTreeMap::new(),
+        }
+    }
+
+    /// Returns a superset of the nodes about which anything is known, in natural order.
+    fn nodes_with_states(&self) -> Vec<NodeName> {
+        let values = &self.snapshot.values;
+        let mut nodes = self.snapshot.caches.with_states.with_any(values, Self::needs);
+        if !self.of_jobs.is_empty() || !self.omitted.is_empty() {
+            nodes.extend(self.of_jobs.keys().chain(self.omitted.keys()).filter(|it| values.node_exists(it)).cloned());
+            nodes.sort();
+            nodes.dedup();
+        }
+        nodes
     }
 
     /// Returns whether the scan must select an attribute.
@@ -153,9 +174,9 @@ impl<'a> StateReader<'a> {
                 None => {}
             }
         }
-        if values.iter().any(|(attribute, _)| attribute.starts_with(RESERVATION_PREFIX)) {
-            let records = ReservationRecord::in_force(&self.snapshot.values, node, self.snapshot.time);
-            known.reserved.extend(records.map(reservation_of));
+        for (_, text) in values.iter().filter(|(attribute, _)| attribute.starts_with(RESERVATION_PREFIX)) {
+            let read = || ReservationRecord::parse_in_force(text, self.snapshot.time).map(reservation_of);
+            known.reserved.extend(self.reservations.entry(text.clone()).or_insert_with(read).clone());
         }
         if values.iter().any(|(attribute, _)| *attribute == LAST_BOOT)
             && let Some(boot) = self.snapshot.boot_data().last_boot(node).filter(|boot| boot.is_untrusted)

@@ -85,11 +85,11 @@ impl BootRecord {
 }
 
 impl BootData<'_> {
-    /// Returns the nodes that are missing from the files of other nodes, each with the time of one such boot.
-    pub(crate) fn omitted_nodes(self) -> BTreeMap<NodeName, u64> {
+    /// Returns the nodes that are missing from the files of these nodes, each with the time of one such boot.
+    pub(crate) fn omitted_nodes(self, booted: &[NodeName]) -> BTreeMap<NodeName, u64> {
         let mut found = BTreeMap::new();
-        for node in self.values.nodes() {
-            // Every status reads all nodes, and hardly any record is worth parsing.
+        for node in booted {
+            // Every status reads them, and hardly any record is worth parsing.
             if self.values.node_attribute(node, LAST_BOOT).is_some_and(|text| text.contains("\"omitted\""))
                 && let Some(boot) = self.stored_boot(node)
             {

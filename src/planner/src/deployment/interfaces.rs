@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::BootInterface;
 use collective_db::{Entity, Values};
+use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{PRESENT, Shown, Source, all_of};
 use collective_nodes::interfaces::names::DOMAIN;
 use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
@@ -12,8 +13,6 @@ use collective_nodes::schema::CONTROLLER;
 use collective_nodes::schema::address::{self, Address, Endpoint};
 use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
-
-use crate::deployment::value_of;
 
 /// Returns the interfaces of a node by its effective attributes. A BMC without an address of its own has that of `bmc`.
 pub fn model_of(source: &impl Source, node: &NodeName) -> Vec<Interface> {
@@ -35,8 +34,21 @@ pub(crate) fn model_from(node: &NodeName, attributes: &BTreeMap<&str, Shown<'_>>
 
 /// Returns the interfaces of a node that have a MAC address or an IPv4 address.
 pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterface> {
-    let attributes = all_of(values, node);
-    let model = model_from(node, &attributes);
+    boot_interfaces(values, node, &Resolver::new(values).values(node, is_of_interfaces))
+}
+
+/// Returns whether the interfaces of a node depend on the value of an attribute.
+pub(crate) fn is_of_interfaces(attribute: &str) -> bool {
+    attribute.starts_with("net.") || attribute == CONTROLLER
+}
+
+/// Like [`interfaces_of`], for attributes that are already evaluated.
+pub(crate) fn boot_interfaces(
+    values: &Values,
+    node: &NodeName,
+    attributes: &BTreeMap<&str, Shown<'_>>,
+) -> Vec<BootInterface> {
+    let model = model_from(node, attributes);
     let mut found = Vec::new();
     for interface in &model {
         // `net.hwaddr` alone also asks for proxy DHCP, in the networks where the node has no address.
@@ -59,7 +71,7 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
             dns: Vec::new(),
             vlan: interface.vlan,
         };
-        if is_without_dhcp(&attributes, &model, interface) {
+        if is_without_dhcp(attributes, &model, interface) {
             // DHCP has nothing to offer to these MAC addresses, and does not treat them as unknown machines. The IP
             // address stays in /etc/hosts, and still identifies the node.
             let hwaddrs = std::mem::take(&mut entry.hwaddrs);
@@ -72,8 +84,13 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
 }
 
 /// Returns the name and the IPv4 address of a node's BMC, unless one of its interfaces has that name or address.
-pub(crate) fn bmc_beside(interfaces: &[BootInterface], values: &Values, node: &NodeName) -> Option<BootInterface> {
-    let Address::Ip(IpAddr::V4(address)) = Endpoint::parse(&value_of(values, node, CONTROLLER))?.host else {
+pub(crate) fn bmc_beside(
+    interfaces: &[BootInterface],
+    values: &Values,
+    node: &NodeName,
+    bmc: &str,
+) -> Option<BootInterface> {
+    let Address::Ip(IpAddr::V4(address)) = Endpoint::parse(bmc)?.host else {
         return None;
     };
     let name = name_with_suffix(node.as_str(), interfaces::BMC);

@@ -1,40 +1,27 @@
-//! Answers queries about OS profiles and deployments, and those with which the boot service follows the nodes.
+//! Answers queries about OS profiles and deployments.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
 
-use collective_api::operation::Artifact;
 use collective_api::revision::Revision;
 use collective_api::{
-    BootBucket, BootNode, BootNodes, BootSettings, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode, NODE_SECRETS,
-    NodeSettings, OsProfile, ProfileSettings, ProfileVersion, Profiles, Refusal, SECURE_BOOT, SSH_AUTHORITY, Standing,
-    VersionRole, is_same_system, stored_name,
+    BootSettings, Deployments, ErrorCode, NODE_SECRETS, NodeSettings, OsProfile, ProfileSettings, ProfileVersion,
+    Profiles, Refusal, SSH_AUTHORITY, Standing, VersionRole, is_same_system, stored_name,
 };
-use collective_db::internal_keys::{
-    BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY,
-};
+use collective_db::internal_keys::{BOOT_SERVER_PREFIX, TRUSTED_HOST_KEY};
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{EVERYTHING, Scan, Shown, Source, groups_of};
 use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_nodes::ssh::public_key;
 use collective_protocols::election::Expressions;
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, NodeName};
 use zeroize::Zeroizing;
 
-use crate::deployment::interfaces::{bmc_beside, interfaces_of};
-use crate::deployment::name_servers::{DNS_SERVERS, NameServers};
+use crate::deployment::name_servers::NameServers;
 use crate::deployment::networks::MemberNetworks;
-use crate::deployment::{BootData, candidates_of, short_hash, value_of};
-use crate::discovery::leases::{inventory_reservations, temporary_leases};
+use crate::deployment::{BootData, candidates_of};
 use crate::lookups::nodes_of;
 use crate::lookups::snapshot::ReadSnapshot;
-
-/// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
-const BUCKETS: usize = 256;
-/// One response has further buckets until it has this many nodes.
-const NODES_PER_RESPONSE: usize = 1_000;
 
 /// A version of a profile, and the revision that it is part of.
 pub type Served = (OsProfile, Revision);
@@ -163,97 +150,5 @@ impl ReadSnapshot {
             found.outdated = !is_same_system(version, &releases.newest) && !is_same_system(version, &releases.default);
         }
         Ok(Deployments { schema: Default::default(), stale, nodes })
-    }
-
-    /// Returns the buckets whose digests differ from the known ones. The digests cover the stored values, which is
-    /// much cheaper than evaluating every node.
-    pub(crate) fn boot_nodes(&self, member: &MemberName, known: &[u64]) -> BootNodes {
-        let profiles = self.boot_data().profiles().into_iter();
-        let diskless: BTreeSet<_> =
-            profiles.filter(|it| it.artifact() == Artifact::Diskless).map(|it| it.name).collect();
-        let name_servers = NameServers::of(&self.values, &self.election.roster);
-        let mut common = DefaultHasher::new();
-        name_servers.fingerprint().hash(&mut common);
-        (member.as_str(), self.election.roster.version.to_string(), &diskless).hash(&mut common);
-        for group in self.values.groups() {
-            hash_values(group.as_str(), self.values.group_attributes(group), &mut common);
-        }
-        let mut buckets = vec![(common, Vec::new()); BUCKETS];
-        for (node, row) in self.values.rows() {
-            let mut name = DefaultHasher::new();
-            node.as_str().hash(&mut name);
-            let (hasher, nodes) = &mut buckets[name.finish() as usize % BUCKETS];
-            hash_values(node.as_str(), row.iter(), hasher);
-            nodes.push(node);
-        }
-        let mut found = BootNodes { leases: temporary_leases(&self.values).collect(), ..BootNodes::default() };
-        let mut expressions = Expressions::default();
-        let mut listed = 0;
-        for (index, (hasher, nodes)) in buckets.into_iter().enumerate() {
-            let digest = hasher.finish();
-            if known.get(index) == Some(&digest) {
-                continue;
-            }
-            if listed >= NODES_PER_RESPONSE {
-                found.more = true;
-                break;
-            }
-            listed += nodes.len();
-            let nodes =
-                nodes.into_iter().map(|node| self.boot_node(node, member, &diskless, &name_servers, &mut expressions));
-            found.buckets.push(BootBucket { index, digest, nodes: nodes.collect() });
-        }
-        let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
-        // This requires evaluating all nodes, so it is included only in the last response.
-        if !found.more
-            && let Some(own) = members.iter().find(|networks| networks.name == *member)
-        {
-            found.leases.extend(inventory_reservations(&self.values, &own.pools));
-        }
-        found
-    }
-
-    fn boot_node(
-        &self,
-        node: &NodeName,
-        member: &MemberName,
-        diskless: &BTreeSet<String>,
-        name_servers: &NameServers,
-        expressions: &mut Expressions,
-    ) -> BootNode {
-        let addresses = |attribute| -> Vec<Ipv4Addr> {
-            value_of(&self.values, node, attribute).split([',', ';', ' ']).filter_map(|it| it.parse().ok()).collect()
-        };
-        let candidates = candidates_of(&self.election, &self.values, node, expressions);
-        let mut interfaces = interfaces_of(&self.values, node);
-        if value_of(&self.values, node, DNS_SERVERS).is_empty() {
-            for interface in &mut interfaces {
-                interface.dns = name_servers.for_interface(interface, &candidates);
-            }
-        }
-
-        BootNode {
-            node: node.clone(),
-            served: candidates.contains(member),
-            bmc: bmc_beside(&interfaces, &self.values, node),
-            interfaces,
-            domain: value_of(&self.values, node, "dns.domain"),
-            dns: addresses(DNS_SERVERS),
-            ntp: addresses("ntp.servers"),
-            profile: self.boot_data().boots(node, |name| diskless.contains(name)),
-            deployment: self.boot_data().record(node).map(|record| record.id),
-            boot_id: short_hash(self.values.node_id(node).as_str().as_bytes())[..DEPLOYMENT_ID_CHARS].to_owned(),
-            deadline_ms: self.boot_data().stored_deployment(node).and_then(|found| found.deadline_ms),
-            secure_boot: schema::boolean(&value_of(&self.values, node, SECURE_BOOT)) == Some(true),
-        }
-    }
-}
-
-/// Hashes the values of a node or group, except the internal ones that change with every failover or poll.
-fn hash_values<'a>(owner: &str, values: impl Iterator<Item = (&'a str, &'a str)>, hasher: &mut DefaultHasher) {
-    owner.hash(hasher);
-    let records = [DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, BOOT_STARTED];
-    for (name, value) in values.filter(|(name, _)| !schema::is_internal(name) || records.contains(name)) {
-        (name, value).hash(hasher);
     }
 }

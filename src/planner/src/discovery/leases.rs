@@ -5,9 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::{ErrorCode, Refusal, TemporaryLease};
 use collective_db::internal_keys::LEASE_PREFIX;
-use collective_db::{Entity, Put, Values};
+use collective_db::{Entity, NodeCache, Put, Values};
 use collective_nodes::addresses::{Address, Endpoint, Role};
 use collective_nodes::attributes::derived::Resolver;
+use collective_types::name::NodeName;
 
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
@@ -23,26 +24,43 @@ pub(crate) fn temporary_leases(values: &Values) -> impl Iterator<Item = Temporar
     stored.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect::<Vec<_>>().into_iter()
 }
 
-/// Returns an endless reservation for each address in these pools that an attribute names: that of an interface, a BMC,
-/// a virtual IP, a gateway or a server. They are derived and never stored, so they end with the attribute.
-pub(crate) fn inventory_reservations(values: &Values, pools: &[[Ipv4Addr; 2]]) -> Vec<TemporaryLease> {
-    if pools.is_empty() {
-        return Vec::new();
+/// The addresses in the pools of a boot service that the attributes of each node name.
+#[derive(Debug, Default)]
+pub(crate) struct PoolAddresses {
+    pools: Vec<[Ipv4Addr; 2]>,
+    named: NodeCache<Vec<Ipv4Addr>>,
+}
+
+impl PoolAddresses {
+    /// Returns an endless reservation for each address in these pools that an attribute names: that of an interface, a
+    /// BMC, a virtual IP, a gateway or a server. They are derived and never stored, so they end with the attribute.
+    pub(crate) fn reservations(&mut self, values: &Values, pools: &[[Ipv4Addr; 2]]) -> Vec<TemporaryLease> {
+        if pools.is_empty() {
+            return Vec::new();
+        }
+        if self.pools != pools {
+            *self = Self { pools: pools.to_vec(), ..Self::default() };
+        }
+
+        let resolver = Resolver::new(values);
+        self.named.update(values, may_name_ipv4_hosts, |node| Some(named_in_pools(&resolver, node, pools)));
+        let known: BTreeSet<_> = self.named.iter().flat_map(|(_, addresses)| addresses).copied().collect();
+        known.into_iter().map(|address| TemporaryLease { address, hwaddr: None, until_ms: u64::MAX }).collect()
     }
-    let resolver = Resolver::new(values);
-    let mut known = BTreeSet::new();
-    for node in values.nodes() {
-        for shown in resolver.values(node, may_name_ipv4_hosts).into_values() {
-            for word in shown.text().split([',', ';', ' ', '=']) {
-                if let Some(Endpoint { host: Address::Ip(IpAddr::V4(address)), .. }) = Endpoint::parse(word)
-                    && pools.iter().any(|[first, last]| (*first..=*last).contains(&address))
-                {
-                    known.insert(address);
-                }
+}
+
+fn named_in_pools<'a>(resolver: &Resolver<'a, Values>, node: &'a NodeName, pools: &[[Ipv4Addr; 2]]) -> Vec<Ipv4Addr> {
+    let mut named = Vec::new();
+    for shown in resolver.values(node, may_name_ipv4_hosts).into_values() {
+        for word in shown.text().split([',', ';', ' ', '=']) {
+            if let Some(Endpoint { host: Address::Ip(IpAddr::V4(address)), .. }) = Endpoint::parse(word)
+                && pools.iter().any(|[first, last]| (*first..=*last).contains(&address))
+            {
+                named.push(address);
             }
         }
     }
-    known.into_iter().map(|address| TemporaryLease { address, hwaddr: None, until_ms: u64::MAX }).collect()
+    named
 }
 
 fn may_name_ipv4_hosts(attribute: &str) -> bool {

@@ -4,6 +4,7 @@
 //! The daemon can compute it on any thread, and later writes do not affect it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::internal::Internal;
@@ -24,6 +25,7 @@ use collective_types::identity::{Actor, MemberId};
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
+use crate::caches::Caches;
 use crate::lookups::streaming::{Answer, AnswerStream};
 use crate::lookups::{fold, nodes_of, owners, place};
 use crate::placement::candidates::ElectionSnapshot;
@@ -48,6 +50,7 @@ pub struct ReadSnapshot {
     /// The time of the snapshot.
     pub time: WallTime,
     pub values: Values,
+    pub caches: Arc<Caches>,
     /// Opens secrets; none unless the request asks for them in clear.
     pub keyring: Option<Keyring>,
     /// The documents from which history queries and backups are answered.

@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Refusal};
-use collective_db::Values;
-use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Role, Usage};
-use collective_nodes::attributes::Source;
+use collective_db::{NodeCache, Recomputed, Values};
+use collective_nodes::addresses::{Address, AddressIndex, AddressReader, BMC_PORT, BMC_SYSTEM, Role, Usage};
+use collective_nodes::schema::CONTROLLER;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 
-use crate::attributes::address_cache::ChangeTracker;
 use crate::placement::eligibility::RosterPlacement;
 use crate::planner::Planner;
 
@@ -21,11 +20,7 @@ const NODES_PER_CALL: usize = 1_000;
 /// The nodes by their BMCs.
 #[derive(Debug, Default)]
 pub struct BmcIndex {
-    tracker: ChangeTracker,
-    /// The nodes that have changed since they were last read.
-    unread: BTreeSet<NodeName>,
-    /// The BMC of each node. Removed nodes stay until the index is rebuilt.
-    bmcs: BTreeMap<NodeName, Bmc>,
+    bmcs: NodeCache<Bmc>,
     nodes: BTreeMap<Bmc, BTreeSet<NodeName>>,
 }
 
@@ -37,26 +32,35 @@ struct Bmc {
     system: Option<String>,
 }
 
+impl Bmc {
+    fn of(usage: &Usage<'_>) -> Self {
+        Self { address: usage.address.clone(), port: usage.port(), system: usage.system().map(str::to_owned) }
+    }
+}
+
 impl BmcIndex {
     /// Reads some of the nodes that have changed. Returns whether the index is current.
     pub fn catch_up(&mut self, values: &Values) -> bool {
-        let changed = self.tracker.changed_nodes(values);
-        if self.tracker.have_groups_changed(values) {
-            self.bmcs.clear();
-            self.nodes.clear();
-            self.unread = values.nodes().cloned().collect();
-        } else {
-            self.unread.extend(changed.into_iter().cloned());
-        }
-
-        let chunk: Vec<_> = std::iter::from_fn(|| self.unread.pop_first()).take(NODES_PER_CALL).collect();
         // Networks depend on the roster, so they are only compared in a lookup.
         let members = BTreeSet::<MemberName>::new();
         let reader = AddressReader::new(values, &members);
-        for node in &chunk {
-            self.set(node, reader.bmc_of(node).as_ref());
+        let is_read = |attribute: &str| matches!(attribute, CONTROLLER | BMC_PORT | BMC_SYSTEM);
+        let bmc_of = |node| reader.bmc_of(node).as_ref().map(Bmc::of);
+
+        for Recomputed { node, previous } in self.bmcs.update_some(values, NODES_PER_CALL, is_read, bmc_of) {
+            if let Some(previous) = previous
+                && let Some(holders) = self.nodes.get_mut(&previous)
+            {
+                holders.remove(&node);
+                if holders.is_empty() {
+                    self.nodes.remove(&previous);
+                }
+            }
+            if let Some(bmc) = self.bmcs.get(&node) {
+                self.nodes.entry(bmc.clone()).or_default().insert(node);
+            }
         }
-        self.unread.is_empty()
+        self.bmcs.is_current()
     }
 
     /// Returns the refusal of a change through the BMC of a node, if another node of its network has that BMC too.
@@ -66,7 +70,7 @@ impl BmcIndex {
         // Many sites may use one address. Each is a network of its own, so their nodes need not be read.
         let mut others = self
             .holders(self.bmcs.get(node)?)
-            .filter(|other| *other != node && values.node_exists(other))
+            .filter(|other| *other != node)
             .filter(|other| own_site.zip(site_of(other)).is_none_or(|(own, other)| own == other))
             .peekable();
         others.peek()?;
@@ -90,22 +94,6 @@ impl BmcIndex {
             sets.extend(self.nodes.range(whole..).take_while(is_behind_it).map(|(_, nodes)| nodes));
         }
         sets.into_iter().flatten()
-    }
-
-    fn set(&mut self, node: &NodeName, usage: Option<&Usage<'_>>) {
-        if let Some(old) = self.bmcs.remove(node)
-            && let Some(holders) = self.nodes.get_mut(&old)
-        {
-            holders.remove(node);
-            if holders.is_empty() {
-                self.nodes.remove(&old);
-            }
-        }
-
-        let Some(usage) = usage else { return };
-        let bmc = Bmc { address: usage.address.clone(), port: usage.port(), system: usage.system().map(str::to_owned) };
-        self.nodes.entry(bmc.clone()).or_default().insert(node.clone());
-        self.bmcs.insert(node.clone(), bmc);
     }
 }
 

@@ -62,7 +62,7 @@ impl Allowed {
     }
 }
 
-/// The members that may manage the nodes that were elected since the members or the groups last changed.
+/// The members that may manage the nodes that were elected since the members or their groups last changed.
 #[derive(Debug, Default)]
 pub struct Coverage {
     by_node: BTreeMap<NodeName, Arc<Allowed>>,
@@ -75,8 +75,18 @@ pub struct Coverage {
 impl Coverage {
     /// Forgets the nodes, because all are to be elected again.
     pub fn begin_anew(&mut self) {
-        let earlier = self.earlier.take().unwrap_or_else(|| self.counts.keys().cloned().collect());
-        *self = Self { earlier: Some(earlier), ..Self::default() };
+        self.keep_earlier();
+        *self = Self { earlier: self.earlier.take(), ..Self::default() };
+    }
+
+    /// Forgets some nodes, because they are to be elected again.
+    pub fn forget(&mut self, nodes: &[&NodeName]) {
+        self.keep_earlier();
+        nodes.iter().for_each(|node| self.set(node, None));
+    }
+
+    fn keep_earlier(&mut self) {
+        self.earlier.get_or_insert_with(|| self.counts.keys().cloned().collect());
     }
 
     /// Records that no node waits for its election.

@@ -4,9 +4,11 @@
 //! election that two nodes without a common candidate are on separate networks.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use collective_api::LostSite;
 use collective_db::Values;
+use collective_db::internal_keys::LOST_SITE_MEMBER_PREFIX;
 use collective_nodes::addresses::{self, Placement};
 use collective_nodes::noderange;
 use collective_protocols::election::eligibility::{may_be_pinned, members_of, narrow};
@@ -46,6 +48,14 @@ impl RosterPlacement {
             names.extend(MemberName::new(site.as_str()));
         }
         addresses::Managers::of(&names)
+    }
+
+    /// Returns a number that changes whenever the managers of a node may change, although its attributes do not.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (self.roster.hash().to_string(), &self.reserved).hash(&mut hasher);
+        lost::settings(&self.values, LOST_SITE_MEMBER_PREFIX).for_each(|member| member.hash(&mut hasher));
+        hasher.finish()
     }
 
     pub(crate) const fn members(&self) -> &BTreeSet<MemberName> {

@@ -23,7 +23,7 @@ pub(crate) fn shared_bmc(
     node: &NodeName,
 ) -> Option<(NodeName, Grouping)> {
     // Most nodes have neither a URL nor a system ID, and need no expression evaluated.
-    if !lineage.get(CONTROLLER)?.value.contains('/') && lineage.get(BMC_SYSTEM).is_none() {
+    if !may_name_system(lineage.get(CONTROLLER)?.value) && lineage.get(BMC_SYSTEM).is_none() {
         return None;
     }
     let [address, port, system] =
@@ -37,6 +37,12 @@ pub(crate) fn shared_bmc(
     let placed = values.author(&Entity::Node(node.clone()), ManagerRecord::ATTRIBUTE);
     let is_placed_since = placed.is_some_and(|(_, time)| time > configured);
     Some((name, if is_placed_since { Grouping::Together } else { Grouping::Joining }))
+}
+
+/// Returns whether the address of a BMC, as it was typed, may be a URL with `Systems/` in its path.
+fn may_name_system(typed: &str) -> bool {
+    // In a computed IP address, a slash is a division or a prefix length. Its only letters are those of `{n1:02d}`.
+    typed.contains('/') && typed.contains(|letter: char| letter.is_ascii_alphabetic() && !"nd".contains(letter))
 }
 
 /// Returns when a node got the value of an attribute: when that was written, or when the node joined the group with it.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Put, Values};
-use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, Owner, PRESENT, Source, listed};
+use collective_nodes::attributes::{Changed, Owner, PRESENT, Source};
 use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 
@@ -138,17 +138,7 @@ impl<'a> Effect<'a> {
         if groups.is_empty() {
             return Vec::new();
         }
-        let is_everything = groups.iter().any(|group| group.as_str() == EVERYTHING);
-        let mut known_lists = BTreeMap::new();
-        let mut heirs = Vec::new();
-        for (node, row) in self.before.rows() {
-            let list = row.get(GROUPS).unwrap_or_default();
-            let lists_one = || listed(list).iter().any(|group| groups.contains(group));
-            if is_everything || *known_lists.entry(list).or_insert_with(lists_one) {
-                heirs.push(node);
-            }
-        }
-        heirs
+        self.before.nodes_in(|group| groups.contains(group))
     }
 }
 

@@ -152,7 +152,7 @@ fn part_key(site: &SiteName, number: usize) -> String {
 }
 
 /// Returns the settings with a prefix, each with the rest of its key.
-fn settings<'a>(values: &'a Values, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+pub(crate) fn settings<'a>(values: &'a Values, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     let all = values.stored_attributes(&Entity::Settings);
     all.filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
 }

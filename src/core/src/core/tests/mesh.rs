@@ -13,6 +13,7 @@ mod lock_queue;
 mod old_disks;
 mod promotions;
 mod read_barrier;
+mod recomputation;
 mod restore_proofs;
 mod roles;
 mod routing;

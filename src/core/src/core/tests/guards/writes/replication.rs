@@ -126,8 +126,16 @@ fn placement_is_reviewed_only_for_the_attributes_that_it_depends_on() {
         assert_eq!(changed.has_new_names, attribute == PRESENT);
         assert!(changed.vacated.is_empty() && changed.records.is_empty());
         let changed = reviewed_after(&mut core, Put { entity: group.clone(), ..put_on_n1(attribute) });
-        assert_eq!(changed.all, on_group, "{attribute}");
+        assert_eq!((changed.all, changed.groups.len()), (false, usize::from(on_group)), "{attribute}");
     }
+
+    // An attribute counts once the address of a BMC is computed from it.
+    reviewed_after(&mut core, Put { value: Some("{custom.b}".into()), ..put_on_n1(CONTROLLER) });
+    assert!(reviewed_after(&mut core, put_on_n1("custom.b")).nodes.contains(&node("n1")));
+
+    let changed = reviewed_after(&mut core, Put::setting("!token/a", Some("1".into())));
+    assert!(changed.has_settings && !changed.all);
+    assert!(reviewed_after(&mut core, Put::setting("!drain/a", Some("1".into()))).all);
     assert!(reviewed_after(&mut core, Put::setting("custom.a", Some("1".into()))).all);
     let record = Put { value: Some("m1 auto 0.9.4".into()), ..put_on_n1(ManagerRecord::ATTRIBUTE) };
     assert_eq!(reviewed_after(&mut core, record).records, [node("n1")].into());
