@@ -7,6 +7,8 @@ use unicode_width::UnicodeWidthChar;
 
 /// The content of the second cell of a wide character.
 pub(super) const WIDE_TAIL: char = '\0';
+/// How many cells are searched for the end of a prompt.
+const PROMPT_CELLS_MAX: usize = 72;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Row {
@@ -45,6 +47,12 @@ impl Row {
 
     pub(super) fn is_blank(&self) -> bool {
         self.cells.bytes().all(|byte| byte == b' ')
+    }
+
+    /// Returns whether it begins like the prompt of a shell. A bar of several `#` does not.
+    pub(super) fn has_prompt(&self) -> bool {
+        let start = &self.cells[..self.offset(PROMPT_CELLS_MAX)];
+        start.contains("$ ") || (start.contains("# ") && !start.contains("## "))
     }
 
     pub(super) fn has_changed(&self) -> bool {

@@ -79,15 +79,15 @@ fn frames_in_older_character_sets_are_decoded() {
 
 #[test]
 fn a_long_line_wraps_only_where_a_line_editor_shows_the_edge() {
-    for (mode, width) in [("^?2004h", 80), ("", 80), ("^?2004h", 132)] {
+    for (mode, width) in [("^?2004h", 80), ("", 80), ("^?2004h", 132), ("", 132), ("^?2004h", 60), ("", 72)] {
         let row = format!("# {}", "x".repeat(width - 2));
         let output = format!("{mode}{row} \rtail^A\r^2Cy\r\n\r\ndone");
         assert_eq!(lines(output.as_bytes(), 1), [row.replacen('x', "y", 1) + "tail", "done".to_owned()]);
     }
 
     // Without UTF-8, the character after the edge is printed twice. Here, the command is then deleted.
-    for mode in ["^?2004h", ""] {
-        let output = format!("kept\r\n{mode}# {}t\rtail^A\r# ^K\r\n\r^K^A^2Cok\r\n", "x".repeat(78));
+    for (mode, width) in [("^?2004h", 80), ("", 80), ("", 132), ("^?2004h", 60)] {
+        let output = format!("kept\r\n{mode}# {}t\rtail^A\r# ^K\r\n\r^K^A^2Cok\r\n", "x".repeat(width - 2));
         assert_eq!(lines(output.as_bytes(), 1), ["kept", "# ok"]);
     }
 
@@ -121,6 +121,17 @@ fn an_edit_at_an_unknown_position_is_a_line_of_its_own() {
             assert_eq!(logged[logged.len() - expected.len()..], expected, "{width} {editing:?}");
         }
     }
+
+    // The editor never moves up into an earlier command, on a narrow terminal or without an announcement.
+    for (mode, width) in [("^?2004h", 60), ("", 60), ("", 132)] {
+        let command = format!("# {}tail", "x".repeat(width - 2));
+        let output = format!("# rm a\r\n{mode}{command}^A\r^2Cy\r\n\r\n");
+        assert_eq!(lines(output.as_bytes(), 1), ["# rm a", &command, "[edited] y"], "{width}");
+    }
+
+    // A search of the history replaces the prompt.
+    let output = format!("^?2004h# {} \r(reverse-i-search)^K\r# ls^K\r\n", "x".repeat(50));
+    assert_eq!(lines(output.as_bytes(), 1), ["# ls"]);
 
     // Backspaces and a redrawn prompt need no width.
     let command = format!("# {}", "x".repeat(100));

@@ -9,10 +9,14 @@
 //! A command that is pasted or recalled shows no edge. If the cursor then returns or moves up, its position in the line
 //! is lost. An edit there is logged as a line of its own, because at a guessed position it would form another command.
 
+use super::super::row::Row;
 use super::{COLUMNS_MAX, Grid, LINE_CHARS_MAX, ROWS_MAX};
 
 /// The width that programs assume for a serial terminal, unless a user has set another.
 const USUAL_WIDTH: usize = 80;
+
+/// No terminal is taken to be narrower, because the end of a prompt would pass for its edge.
+const WIDTH_MIN: usize = 40;
 
 /// Begins the line with the echo of an edit whose position is unknown.
 const EDIT_MARK: &str = "[edited] ";
@@ -49,11 +53,6 @@ impl Wrapping {
         self.last_width.unwrap_or(USUAL_WIDTH)
     }
 
-    /// Returns whether there is a reason to believe that lines wrap at the likely width.
-    const fn expects_wraps(&self) -> bool {
-        self.is_editing || self.last_width.is_some()
-    }
-
     pub(super) const fn on_printed(&mut self) {
         self.follows_printing = true;
     }
@@ -86,20 +85,30 @@ impl Grid {
         }
     }
 
+    /// Returns whether the cursor is in a command. Older shells do not announce that, so a prompt counts too.
+    fn is_in_command(&self) -> bool {
+        self.wrapping.is_editing || self.rows.get(self.cursor.row).is_some_and(Row::has_prompt)
+    }
+
+    /// Returns whether there is a reason to believe that this line wraps at the likely width.
+    fn expects_wraps(&self) -> bool {
+        self.wrapping.last_width.is_some() || self.is_in_command()
+    }
+
     pub(crate) fn carriage_return(&mut self) {
         let edge = self.cursor.column.saturating_sub(1);
         let may_force_wrap = self.wrapping.follows_printing
             && self.wrapping.width.is_none()
             && self.cursor.column == self.row_width()
-            && edge >= USUAL_WIDTH;
+            && edge >= WIDTH_MIN;
         let likely_width = self.wrapping.likely_width();
         let is_space_at_likely_edge = edge.is_multiple_of(likely_width) && self.cell_at(edge) == Some(' ');
         self.lose_cursor_beyond(likely_width);
         self.move_to_column(0);
 
-        if may_force_wrap && self.wrapping.expects_wraps() && is_space_at_likely_edge {
+        if may_force_wrap && self.expects_wraps() && is_space_at_likely_edge {
             self.wrap_row(likely_width, edge);
-        } else if may_force_wrap && (self.wrapping.is_editing || edge == likely_width) && edge < COLUMNS_MAX {
+        } else if may_force_wrap && (self.is_in_command() || edge == likely_width) && edge < COLUMNS_MAX {
             self.wrapping.possible_edge = Some(edge);
         }
     }
@@ -111,10 +120,11 @@ impl Grid {
     }
 
     pub(super) fn detect_wrap_before_printing(&mut self, letter: char) {
-        // A prompt or a progress bar that is redrawn begins as it did before.
+        // A prompt or a progress bar that is redrawn begins as it did before, and a search of the history with `(`.
         if let Some(edge) = self.wrapping.possible_edge.take()
             && self.cell_at(edge).is_some_and(|cell| cell == ' ' || cell == letter)
             && self.cell_at(0) != Some(letter)
+            && (letter != '(' || edge >= self.wrapping.likely_width())
         {
             self.wrap_row(edge, edge);
         }
@@ -131,10 +141,14 @@ impl Grid {
 
     /// Gives up the position of the cursor if it is about to leave a column that may be beyond the edge.
     fn lose_cursor_beyond(&mut self, width: usize) {
-        let is_undecided = self.wrapping.expects_wraps() && !self.is_addressed && self.wrapping.width.is_none();
-        if is_undecided && self.cursor.column >= width && self.row_width() > width {
+        if self.cursor.column >= width && self.may_have_wrapped_at(width) && self.expects_wraps() {
             self.wrapping.lost.get_or_insert_default();
         }
+    }
+
+    /// Returns whether the row of the cursor would be several rows on a terminal of this width, which is not known.
+    fn may_have_wrapped_at(&self, width: usize) -> bool {
+        !self.is_addressed && self.wrapping.width.is_none() && self.row_width() > width
     }
 
     /// Draws the conclusions from a move up, and returns whether the cursor is lost.
@@ -142,6 +156,10 @@ impl Grid {
         self.detect_wrap_after_return();
         // The line has several rows, however wide an earlier one was.
         self.lose_cursor_beyond(USUAL_WIDTH);
+        // An editor stays within its command, so the terminal is narrower than that.
+        if self.may_have_wrapped_at(WIDTH_MIN) && self.is_in_command() {
+            self.wrapping.lost.get_or_insert_default();
+        }
         self.wrapping.lost.is_some()
     }
 
@@ -166,7 +184,7 @@ impl Grid {
         let has_only_returned = self.wrapping.lost.is_some_and(|lost| lost.rows_up == 0 && !lost.is_edited);
         // A progress bar may begin with anything, and a prompt begins as it did before.
         let is_prompt = self.cursor.column == 0 && letter.is_some() && self.cell_at(0) == letter;
-        if has_only_returned && (!self.wrapping.is_editing || is_prompt) {
+        if has_only_returned && (is_prompt || !self.is_in_command()) {
             self.wrapping.lost = None;
         }
     }
