@@ -88,8 +88,8 @@ pub(super) fn review(
     if !outdated.is_empty() {
         let nodes = fold_for_people(outdated);
         warnings.push(format!(
-            "{WARNING_PREFIX}the addresses of {nodes} change at the next boot, and commands cannot reach a running node until \
-             then; to reboot: collective power {} reset",
+            "{WARNING_PREFIX}the addresses of {nodes} change at the next boot; a node that still runs with the former ones cannot be \
+             reached at the new ones; to reboot it: collective power {} reset",
             shell_word(&nodes)
         ));
     }
