@@ -226,7 +226,6 @@ impl Planner {
             return Ok(());
         };
         let Ok(old) = NodeName::new(old) else { return Ok(()) };
-        self.check_rename_at_lost_site(&old, new)?;
         let (message, site) = match (self.site_of(&old), self.roster.sites().of_name(new)) {
             (from, to) if from.map(|site| &site.name) == to.map(|site| &site.name) => return Ok(()),
             (Some(from), _) => (format!("{old} belongs to site {}, but the name {new} does not", from.name), from),

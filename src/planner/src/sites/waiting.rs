@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, LostSite, Refusal};
-use collective_db::internal_keys::PLACEMENT_BEFORE_WAITING;
+use collective_db::internal_keys::{PLACEMENT_BEFORE_WAITING, RENAMED_FROM};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::{Changed, Owner, PRESENT, Source, effective};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
@@ -135,8 +135,9 @@ impl Planner {
     /// Adjusts a write, so that only new candidates end the wait of a node, and new nodes of a lost site wait too.
     ///
     /// # Errors
-    /// A refusal if the user assigns a manager to a node that still waits.
+    /// A refusal if the user assigns a manager to a node that still waits, or renames one out of its site.
     pub(crate) fn keep_nodes_waiting(&self, plan: &mut PlannedWrite, source: ValueSource) -> Result<(), Refusal> {
+        plan.puts.iter().try_for_each(|put| self.check_rename_at_lost_site(put))?;
         // A rename moves all values as they are.
         if plan.stored_as.is_some() || !plan.puts.iter().any(is_about_placement) {
             return Ok(());
@@ -179,7 +180,12 @@ impl Planner {
 
     /// Refuses a rename into or out of the names of a lost site. The site returns for those names, so it would leave a
     /// waiting node behind, or take a node of another network.
-    pub(crate) fn check_rename_at_lost_site(&self, old: &NodeName, new: &NodeName) -> Result<(), Refusal> {
+    fn check_rename_at_lost_site(&self, put: &Put) -> Result<(), Refusal> {
+        let (Entity::Node(new), RENAMED_FROM, Some(old)) = (&put.entity, &*put.attribute, &put.value) else {
+            return Ok(());
+        };
+        let Ok(old) = &NodeName::new(old) else { return Ok(()) };
+
         let lost_names = self.names_of_lost_sites();
         let is_lost = |site: &&SiteName| self.roster.sites().get(site).is_none();
         let (from, to) = (lost_names.get(old).filter(is_lost), lost_names.get(new).filter(is_lost));
