@@ -102,7 +102,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         return Ok(0);
     }
     wait_for_final_addresses(cx, &machines)?;
-    let Identities { verified, mismatches } = read_inventory(cx, fold(&bmcs))?;
+    let Identities { verified, mismatches, .. } = read_inventory(cx, fold(&bmcs))?;
     if args.new_password { change_passwords(cx, &bmcs, &verified) } else { Ok(u8::from(!mismatches.is_empty())) }
 }
 
@@ -202,5 +202,9 @@ fn read_inventory(cx: &mut Context<'_, '_>, nodes: String) -> Result<Identities,
     let run =
         call::Run { nodes, action: "inventory".to_owned(), arguments, number: None, anyway: false, part_of: None };
     let ran = cx.call(run, INVENTORY_TIMEOUT)?;
-    store_identities(cx, ran)
+    let identities = store_identities(cx, ran)?;
+    if let Some(change) = &identities.change {
+        cx.note(&format!("to undo that: collective attrib undo --change {change}"))?;
+    }
+    Ok(identities)
 }

@@ -87,6 +87,8 @@ pub(crate) struct Identities {
     pub(crate) verified: BTreeSet<String>,
     /// The nodes that have another serial number than their BMC reports. Nothing is stored for them.
     pub(crate) mismatches: BTreeSet<String>,
+    /// The ID of the change that has stored the values.
+    pub(crate) change: Option<String>,
 }
 
 /// Stores the inventory of newly adopted nodes, and prints only notes.
@@ -104,9 +106,9 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
     }
     ran.results.retain(|result| !mismatches.contains(result.node.as_str()));
     let stored = compare(&ran, &all_nodes);
-    if let Some(change) = write(cx, &stored.values)? {
-        let values = count(stored.values.len(), "value");
-        cx.note(&format!("stored {values} from the BMCs; to undo that: collective attrib undo --change {change}"))?;
+    let change = write(cx, &stored.values)?;
+    if change.is_some() {
+        cx.note(&format!("stored {} from the BMCs", count(stored.values.len(), "value")))?;
     }
     if let Some(Remark { node, message }) = stored.unanswered.first() {
         let nodes = fold_for_people(stored.unanswered.iter().map(|remark| remark.node));
@@ -114,7 +116,7 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
         cx.note(&format!("to try again: collective inventory {} --store", shell_word(&nodes)))?;
     }
     let succeeded = ran.results.iter().filter(|result| result.status == Some(0));
-    Ok(Identities { verified: succeeded.map(|result| result.node.to_string()).collect(), mismatches })
+    Ok(Identities { verified: succeeded.map(|result| result.node.to_string()).collect(), mismatches, change })
 }
 
 /// Reads the identities of all nodes, because another node may have a machine's address.

@@ -1,7 +1,7 @@
 //! `collective node replace`: forgets the hardware of a node, and learns that of its new board or machine.
 
 use clap::Args;
-use collective_api::{EntityAttributes, ErrorCode, Ran, Request, Target, Wait, call};
+use collective_api::{Done, EntityAttributes, ErrorCode, Ran, Request, Target, Wait, call};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema::address::hardware_address;
@@ -81,8 +81,12 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         }
     }
 
+    let mut changes = Vec::new();
     if !clear.is_empty() || !args.assignments.is_empty() {
-        cx.change(&write(&name, args.assignments.clone(), clear.clone(), args.dry_run), MANY_TIMEOUT)?;
+        let response =
+            cx.request(&write(&name, args.assignments.clone(), clear.clone(), args.dry_run), MANY_TIMEOUT)?;
+        cx.print_change(&response)?;
+        changes.extend(Done::try_from(response)?.change);
     }
     if !clear.is_empty() && !args.dry_run {
         cx.note(&format!("cleared: {}", clear.join(", ")))?;
@@ -93,21 +97,28 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         return Ok(0);
     }
     if value(&now, BMC_CERTIFICATE).is_none() {
-        trust_certificate(cx, &name)?;
+        changes.extend(trust_certificate(cx, &name)?);
     }
     let inventory = run_action(cx, &name, "inventory", &["model,serial,uuid,mac"])?;
     let staying = staying_hwaddrs(&old_hwaddrs, &inventory.results.iter().flat_map(read_macs).collect::<Vec<_>>());
     if !staying.is_empty() {
-        cx.request(&write(&name, staying.clone(), Vec::new(), false), MANY_TIMEOUT)?;
+        changes.extend(store(cx, &name, staying.clone(), Vec::new())?);
         cx.note(&format!("kept, because the new BMC reports them: {}", staying.join(" ")))?;
     }
-    if !store_identities(cx, inventory)?.verified.contains(&name) {
+    let identities = store_identities(cx, inventory)?;
+    changes.extend(identities.change);
+    if !identities.verified.contains(&name) {
         let message = format!("the old hardware of {name} is forgotten, but its new BMC was not read");
-        let hint = format!("once it is connected: collective node replace {name} bmcpass=PASSWORD");
+        let hint = format!("once it is connected: {}", retry_command(&name, &args.assignments, &args.keep));
         return Err(refuse(ErrorCode::Failure, message, hint));
     }
     if let Some(boot) = boot_attribute(&old_interfaces, &old_hwaddrs) {
-        keep_boot_interface(cx, &now, &staying, &boot)?;
+        changes.extend(keep_boot_interface(cx, &now, &staying, &boot)?);
+    }
+    // Undoing only one of the changes would mix the old hardware with the new.
+    if !changes.is_empty() {
+        let commands: Vec<_> = changes.iter().rev().map(|id| format!("collective attrib undo --change {id}")).collect();
+        cx.note(&format!("to undo it: {}", commands.join(" && ")))?;
     }
 
     if value(&node, bmc_password::CHANGED).is_some() {
@@ -124,6 +135,20 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         cx.note(&format!("to check its interfaces before you deploy it: collective node show {name}"))?;
     }
     Ok(0)
+}
+
+/// Returns the command that repeats a replacement. Without the same arguments, it would clear what they have spared.
+fn retry_command(node: &str, assignments: &[String], keep: &[String]) -> String {
+    let mut words = vec![format!("collective node replace {node}")];
+    if !keep.is_empty() {
+        words.push(format!("--keep {}", keep.join(",")));
+    }
+    for assignment in assignments.iter().filter(|text| !schema::is_sealed(schema::resolve(assigned_name(text)))) {
+        let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
+        words.push(format!("{name}={}", shlex::try_quote(value).unwrap_or_default()));
+    }
+    words.push("bmcpass=PASSWORD".to_owned());
+    words.join(" ")
 }
 
 /// Returns the node's own attributes that belong to its old hardware, except those that the user assigns or keeps.
@@ -172,13 +197,13 @@ fn boot_attribute(interfaces: &[Interface], cleared: &[(String, &str)]) -> Optio
 }
 
 /// Moves the MAC addresses that the new BMC has reported to the boot interface. It gets all of them, because no BMC
-/// tells which port boots.
+/// tells which port boots. Returns the ID of that change.
 fn keep_boot_interface(
     cx: &mut Context<'_, '_>,
     old: &EntityAttributes,
     staying: &[String],
     boot: &str,
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     let node = attributes_of(cx, &old.node)?;
     let is_new = |name: &&str| {
         is_hwaddr(name) && value(old, name).is_none() && staying.iter().all(|kept| assigned_name(kept) != *name)
@@ -186,13 +211,14 @@ fn keep_boot_interface(
     let added: Vec<_> = node.attributes.keys().map(AttributeName::as_str).filter(is_new).collect();
     let addresses: Vec<_> = added.iter().filter_map(|name| value(&node, name)).collect();
     if addresses.is_empty() || value(&node, boot).is_some() {
-        return Ok(());
+        return Ok(None);
     }
 
     let assignment = format!("{boot}={}", addresses.join(","));
     let clear = added.into_iter().map(str::to_owned).collect();
-    cx.request(&write(&old.node, vec![assignment.clone()], clear, false), MANY_TIMEOUT)?;
-    cx.note(&format!("the boot interface keeps its name: {assignment}"))
+    let change = store(cx, &old.node, vec![assignment.clone()], clear)?;
+    cx.note(&format!("the boot interface keeps its name: {assignment}"))?;
+    Ok(change)
 }
 
 fn is_hwaddr(attribute: &str) -> bool {
@@ -216,6 +242,16 @@ fn write(node: &str, assignments: Vec<String>, clear: Vec<String>, dry_run: bool
     Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run, yes: true })
 }
 
+/// Writes attributes without printing anything, and returns the ID of the change.
+fn store(
+    cx: &mut Context<'_, '_>,
+    node: &str,
+    assignments: Vec<String>,
+    clear: Vec<String>,
+) -> Result<Option<String>, Failure> {
+    Ok(Done::try_from(cx.request(&write(node, assignments, clear, false), MANY_TIMEOUT)?)?.change)
+}
+
 fn run_action(cx: &mut Context<'_, '_>, node: &str, action: &str, arguments: &[&str]) -> Result<Ran, Failure> {
     let arguments = arguments.iter().map(|&word| word.to_owned()).collect();
     // Whoever repairs a node has usually reserved it, and these actions only read.
@@ -223,16 +259,17 @@ fn run_action(cx: &mut Context<'_, '_>, node: &str, action: &str, arguments: &[&
     cx.call(call::Run { nodes, action, arguments, number: None, anyway: true, part_of: None }, MANY_TIMEOUT)
 }
 
-/// Stores the fingerprint of the BMC's certificate. A BMC that speaks only IPMI has none.
-fn trust_certificate(cx: &mut Context<'_, '_>, node: &str) -> Result<(), Failure> {
+/// Stores the fingerprint of the BMC's certificate, and returns the ID of that change. A BMC that speaks only IPMI has none.
+fn trust_certificate(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<String>, Failure> {
     let ran = run_action(cx, node, "certificate", &[])?;
     let mut lines =
         ran.results.iter().filter(|result| trouble(result).is_none()).flat_map(|result| result.lines(false));
     let Some(fingerprint) = lines.find_map(|line| line.strip_prefix(BMC_CERTIFICATE)?.strip_prefix(": ")) else {
-        return Ok(());
+        return Ok(None);
     };
-    cx.request(&write(node, vec![format!("{BMC_CERTIFICATE}={fingerprint}")], Vec::new(), false), MANY_TIMEOUT)?;
-    cx.note(&format!("trusted the BMC's certificate {fingerprint}"))
+    let change = store(cx, node, vec![format!("{BMC_CERTIFICATE}={fingerprint}")], Vec::new())?;
+    cx.note(&format!("trusted the BMC's certificate {fingerprint}"))?;
+    Ok(change)
 }
 
 #[cfg(test)]
@@ -254,6 +291,15 @@ mod tests {
         assert_eq!(cleared(&[], &[]).as_deref(), Some("id.serial net.eth0.hwaddr net.hwaddr net.ib0.hwaddr"));
         assert_eq!(cleared(&["net.eth0.hwaddr=new"], &["ib0"]).as_deref(), Some("id.serial net.hwaddr"));
         assert_eq!(cleared(&[], &["ib1"]), None);
+    }
+
+    #[test]
+    fn a_retry_keeps_the_same_values_and_shows_no_password() {
+        let assignments = ["net.hwaddr=02:00:00:00:00:01", "bmcpass=hush", "id.model=R 650"].map(str::to_owned);
+        assert_eq!(
+            retry_command("n1", &assignments, &["ib0".to_owned()]),
+            "collective node replace n1 --keep ib0 net.hwaddr=02:00:00:00:00:01 id.model='R 650' bmcpass=PASSWORD"
+        );
     }
 
     #[test]
