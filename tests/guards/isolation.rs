@@ -1,7 +1,7 @@
 //! The rule for tenants: whatever a token for rack1 requests, rack2 observes no change, and rack1 gets none of its
 //! secrets.
 //!
-//! The requests are drawn from the schema of [`Request`], so a new kind of request is covered without a change here.
+//! The requests are drawn from the OpenAPI description, so a new kind of request is covered without a change here.
 
 use std::collections::BTreeSet;
 
@@ -95,6 +95,23 @@ impl Generator {
     }
 }
 
+/// Returns the schemas of the API, in which `Request` is the union of all requests.
+fn schemas() -> Value {
+    let description = collective_api::openapi();
+    let mut schemas = description["components"]["schemas"].clone();
+    let mut requests = Vec::new();
+    for name in schemas["Request"]["properties"]["request"]["enum"].as_array().expect("the names") {
+        let operation = &description["paths"][format!("/v1/requests/{}", name.as_str().expect("a name"))]["post"];
+        let reference = operation["requestBody"]["content"]["application/json"]["schema"]["$ref"].as_str();
+        let mut body = description.pointer(&reference.expect("a reference")[1..]).expect("a schema").clone();
+        body["properties"]["request"] = json!({ "const": name });
+        body["required"].as_array_mut().expect("a list").push("request".into());
+        requests.push(body);
+    }
+    schemas["Request"] = json!({ "oneOf": requests });
+    schemas
+}
+
 /// Returns a collective in which rack2 has a domain, a secret, an image and an overlay, and the token for rack1.
 fn two_tenants() -> (Bench, String) {
     let mut bench = Bench::with_racks();
@@ -158,18 +175,19 @@ fn observe(bench: &Bench) -> Vec<String> {
 
 #[test]
 fn nothing_that_a_token_for_one_rack_requests_reaches_another_rack() {
-    let schema = json!(schemars::schema_for!(Request));
+    let schemas = schemas();
     let mut accepted = BTreeSet::new();
     for seed in 1..=SEEDS {
         let (mut bench, token) = two_tenants();
         let job = job_of_rack2(&mut bench);
         let id = job[0].as_str().expect("an ID").to_owned();
         let state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut generator = Generator { state, definitions: schema["$defs"].clone(), job: id };
+        let mut generator = Generator { state, definitions: schemas.clone(), job: id };
         let before = observe(&bench);
         let mut sent = 0;
         while sent < REQUESTS_PER_SEED {
-            let Ok(request) = serde_json::from_value::<Request>(generator.value(&schema, "")) else { continue };
+            let body = generator.value(&schemas["Request"], "");
+            let Ok(request) = serde_json::from_value::<Request>(body) else { continue };
             // Few of the kinds assign attributes, and those have the most ways to go wrong.
             let is_rare = request.assignments().is_empty() && generator.below(8) > 0;
             if is_rare || !request.is_write() || !matches!(request.served_by(), ServedBy::Command(_)) {
