@@ -102,7 +102,10 @@ impl Bench {
 
     pub(super) fn revision(&mut self, name: &str, key: &str) -> String {
         let found = self.ask(ADMIN, &format!(r#"revisions {{"nodes":"{name}"}}"#));
-        found["nodes"][0]["attributes"][key]["value"].as_str().unwrap_or_default().to_owned()
+        match &found["nodes"][0][key] {
+            Value::Array(items) if !items.is_empty() => json!(items).to_string(),
+            value => value.as_str().unwrap_or_default().to_owned(),
+        }
     }
 
     pub(super) fn sync(&mut self, name: &str) {

@@ -4,13 +4,15 @@
 usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/system/upgrade.py
 
 OLD contains the programs of the last release. Every acknowledged change must survive, also a downgrade, its backup
-must restore, and joining must work in both directions. UNSUPPORTED contains the programs of release 0.9. Its members must be
-refused with upgrade advice, and their data must survive when they are upgraded.
+must restore, and joining, the repair of audit logs and complete backups must work in both directions. UNSUPPORTED
+contains the programs of release 0.9. Its members must be refused with upgrade advice, and their data must survive when they are upgraded.
 """
 
+import gzip
 import itertools
 import json
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -245,6 +247,47 @@ def check_joining(founder: Member, joiner: Member, programs: tuple[Path, Path]) 
         assert "hush" in member.expect("attrib web bmcpass --reveal")
 
 
+def check_audit_logs(peer: Member, member: Member, spare: Member, programs: tuple[Path, Path]) -> None:
+    """Lets one release back up the audit log of the other, and repair its own from it."""
+    peer.start(programs[0])
+    peer.expect("node define n1 location.u=17")
+    member.start(programs[1])
+    joined = join(member, peer)
+    assert joined.returncode == 0, joined
+    peer.expect("wait --voters 2 --quorum")
+    peer.expect("attrib n1 location.u=18")
+    member.expect("attrib n1 location.u=19")
+
+    backup = member.home / "backup"
+    written = member.run(f"backup --complete {backup}")
+    assert written.returncode == 0 and "the backup lacks" not in written.stderr, written
+    listed = json.loads((backup / "manifest.json").read_text())["backup"]["audit_files"]
+    of_peer = [backup / f"audit/{file['file']['sha256']}.jsonl.gz" for file in listed if file["member"] == peer.name]
+    assert any(b"location.u=18" in gzip.decompress(path.read_bytes()) for path in of_peer), listed
+    spare.start(programs[0])
+    spare.expect(f"restore {backup} --yes")
+    assert "19" in spare.expect("attrib n1 location.u") and "location.u=18" in spare.expect("log")
+
+    # Without its peer, the member cannot repair the loss before it is seen.
+    member.stop()
+    peer.stop()
+    shutil.rmtree(member.home / "state/receipts-values")
+    member.start(programs[1], ready="show")
+    wait_until("the loss is reported", lambda: "audit-log-damaged" in member.run("-o json status").stdout)
+    peer.start(programs[0])
+    wait_until("the loss is repaired", lambda: "audit-log-damaged" not in member.expect("-o json status"))
+    peer.stop()
+    assert "location.u=19" in member.run("log").stdout
+
+
+def check_client_of_other_release(member: Member, programs: tuple[Path, Path]) -> None:
+    """An answer that the client cannot read is an error, and never an empty result."""
+    member.start(programs[0])
+    member.programs = programs[1]
+    for line in "member retention", "deploy --revisions", f"backup --complete {member.home}/backup":
+        member.expect(line, code=76)
+
+
 def check_refused_joining(founder: Member, joiner: Member, programs: tuple[Path, Path]) -> None:
     founder.start(programs[0])
     joiner.start(programs[1])
@@ -294,6 +337,10 @@ def main() -> None:
     for programs in (OLD, NEW), (NEW, OLD):
         with laboratory(2) as (founder, joiner):
             check_joining(founder, joiner, programs)
+        with laboratory(3) as (peer, member, spare):
+            check_audit_logs(peer, member, spare, programs)
+        with laboratory(1) as (member,):
+            check_client_of_other_release(member, programs)
     if UNSUPPORTED:
         for programs in (UNSUPPORTED, NEW), (NEW, UNSUPPORTED):
             with laboratory(2) as (founder, joiner):

@@ -32,8 +32,6 @@ mod sites;
 mod status;
 mod wrappers;
 
-use schemars::{Schema, SchemaGenerator};
-
 pub use self::actions::*;
 pub use self::attributes::*;
 pub use self::audit_log::*;
@@ -52,7 +50,6 @@ pub use self::rights::*;
 pub use self::sites::*;
 pub use self::status::*;
 pub use self::wrappers::*;
-use crate::answers::{self, NamedKeys, WithNamedKeys};
 pub use crate::scope::Scope;
 use crate::{Refusal, Request, Response};
 
@@ -148,62 +145,12 @@ outputs! {
     Tokens(crate::Tokens),
     CreatedToken(crate::CreatedToken),
     Endpoint(crate::Endpoint),
+    Retention(crate::answers::Retention),
+    VoterSettings(crate::answers::VoterSettings),
+    Revisions(crate::answers::Revisions),
+    ProfileVersions(crate::answers::ProfileVersions),
     Done(crate::Done),
     Overview(crate::Overview),
-}
-
-/// A call whose output is its type in [`answers`], instead of the response that carries that.
-///
-/// ```
-/// use collective_api::Response;
-/// use collective_api::call::{self, Call, Decoded};
-///
-/// let response = Response::done("history: 400d; audit log: 730d, up to 256 MiB per series");
-/// let retention = Decoded::<call::Retention>::parse(response);
-/// assert_eq!(retention.map(|retention| retention.audit_log_days), Ok(730));
-/// ```
-#[derive(Clone, Debug)]
-pub struct Decoded<C>(pub C);
-
-impl<C: Call> From<Decoded<C>> for Request {
-    fn from(decoded: Decoded<C>) -> Self {
-        decoded.0.into()
-    }
-}
-
-/// Declares the requests that have a type of the same name in [`answers`].
-macro_rules! answers {
-    (with_named_keys: [$($named:ident),+ $(,)?], others: [$($other:ident),+ $(,)?] $(,)?) => {
-        $(impl Call for Decoded<$named> {
-            type Output = answers::$named;
-        })+
-        $(impl Call for Decoded<$other> {
-            type Output = answers::$other;
-        })+
-
-        pub(crate) fn named_keys(request: &Request) -> Option<NamedKeys> {
-            match request {
-                $(Request::$named { .. } => Some(answers::fields_of::<answers::$named>),)+
-                _ => None,
-            }
-        }
-
-        /// Returns the schema of a response with named keys, given the name of the request's variant.
-        pub(crate) fn named_keys_schema(request: &str, generator: &mut SchemaGenerator) -> Option<Schema> {
-            match request {
-                $(stringify!($named) => {
-                    Some(generator.subschema_for::<WithNamedKeys<<$named as Call>::Output, answers::$named>>())
-                })+
-                _ => None,
-            }
-        }
-    };
-}
-
-answers! {
-    // The HTTP API adds the fields of these to their responses.
-    with_named_keys: [AuditFiles, Retention, VoterSettings],
-    others: [AuditFile, AuditRanges, Capabilities, Configuration, ProfileVersions, Revisions],
 }
 
 #[cfg(test)]

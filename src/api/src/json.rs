@@ -44,6 +44,7 @@ impl Response {
             Some(b"collective.boot-nodes/1") => serde_json::from_slice(text).map(Self::BootNodes),
             Some(b"collective.declared-inventory/1") => serde_json::from_slice(text).map(Self::DeclaredInventory),
             Some(b"collective.log/1") => serde_json::from_slice(text).map(Self::Log),
+            Some(b"collective.node-revisions/1") => serde_json::from_slice(text).map(Self::Revisions),
             _ => serde_json::from_slice(text),
         }
     }

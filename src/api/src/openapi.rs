@@ -8,7 +8,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
-use crate::call::{Call, named_keys_schema};
+use crate::call::Call;
 use crate::table::PUBLIC;
 use crate::{Refused, Request, overrides};
 
@@ -71,8 +71,7 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
         let name = request.name;
         let variant = camel_case(name);
         let mut body = body_of(request, &mut generator);
-        let response =
-            named_keys_schema(&variant, &mut generator).unwrap_or_else(|| (request.response)(&mut generator));
+        let response = (request.response)(&mut generator);
         let operation = json!({
             "operationId": name.replace('-', "_"),
             "tags": ["requests"],

@@ -86,12 +86,6 @@ impl Refusal {
     pub fn new(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }
     }
-
-    /// Returns whether the daemon runs a release that does not know the request.
-    pub fn is_unknown_request(&self) -> bool {
-        // Release 0.10 has no code for it, so its message is part of the protocol.
-        self.code == ErrorCode::Usage && self.message.starts_with("invalid request: there is none named ")
-    }
 }
 
 /// The kinds of refusal; each has one exit code.

@@ -8,7 +8,7 @@ use super::Request;
 use super::{
     Actions, Attributes, Balance, Conflicts, ConsoleLog, ConsoleText, Done, Events, Forecast, Groups, History, Invited,
     Invites, Log, Machines, Managers, Members, Nodes, Overview, PastChanges, Ping, QuorumReport, Ran, Refusal, Refused,
-    Rights, RunSoFar, SavedDocuments, SecretKeys, Show, Status, UndoPlan, View,
+    Rights, RunSoFar, SavedDocuments, SecretKeys, Show, Status, UndoPlan, View, answers,
 };
 
 /// The response of a member.
@@ -110,6 +110,14 @@ pub enum Response {
     CreatedToken(crate::CreatedToken),
     /// The response to [`Request::Endpoint`].
     Endpoint(crate::Endpoint),
+    /// The response to [`Request::Retention`].
+    Retention(answers::Retention),
+    /// The response to [`Request::VoterSettings`].
+    VoterSettings(answers::VoterSettings),
+    /// The response to [`Request::Revisions`].
+    Revisions(answers::Revisions),
+    /// The response to [`Request::ProfileVersions`].
+    ProfileVersions(answers::ProfileVersions),
     /// The response to all requests that change something.
     Done(Done),
 }

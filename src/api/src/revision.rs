@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{OVERLAY_FILE, OsProfile};
@@ -63,7 +64,8 @@ impl Channel {
 }
 
 /// Where a version is in its life cycle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
 pub enum VersionState {
     /// Nodes get it by default.
     Released,
@@ -76,8 +78,6 @@ pub enum VersionState {
 }
 
 impl VersionState {
-    pub(crate) const ALL: [Self; 4] = [Self::Released, Self::Staged, Self::Failed, Self::Retired];
-
     /// Returns its name.
     pub const fn word(self) -> &'static str {
         match self {
@@ -90,7 +90,7 @@ impl VersionState {
 }
 
 /// A version of a profile or overlay, with its state and its numbers of nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VersionStatus {
     /// The name of the profile or overlay.
     pub name: String,

@@ -11,11 +11,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
-use collective_api::answers::WithNamedKeys;
 use collective_api::call::{self, Call};
-use collective_api::{
-    Done, ErrorCode, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX,
-};
+use collective_api::{ErrorCode, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError, NodeSink};
@@ -366,11 +363,6 @@ impl<'a, 'io> Context<'a, 'io> {
             None => runtime.block_on(client.request(request, limit)),
         };
         match answer {
-            Ok(Response::Error(Refused { error })) if error.is_unknown_request() => Err(refuse(
-                ErrorCode::VersionMismatch,
-                "this member runs an older release, which does not know the request",
-                "use an upgraded member: collective member list -o wide",
-            )),
             Ok(Response::Error(Refused { error })) => Err(Failure::Refused(error)),
             Ok(response) => Ok(response),
             Err(error) => {
@@ -388,16 +380,50 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Sends a typed call as [`Self::request`] does, and returns its output.
     pub(super) fn call<C: Call>(&mut self, call: C, usual: Duration) -> Result<C::Output, Failure> {
-        Ok(C::parse(self.request(&call.into(), usual)?)?)
+        let response = self.request(&call.into(), usual)?;
+        let session = self.session.as_ref().expect("a request that succeeds keeps its session");
+        Ok(session.client.parse::<C>(response)?)
     }
 
     /// Sends a call for optional information, with a timeout that `--timeout` does not override. Returns `None` if it
-    /// fails.
+    /// fails, which must never be shown as an empty result.
     pub(super) fn call_optional<C: Call>(&mut self, call: C, limit: Duration) -> Option<C::Output> {
+        self.call_within(call, limit).ok()
+    }
+
+    /// Sends a call for details that the user may lack the right to read. Returns `None` only in that case.
+    pub(super) fn call_if_permitted<C: Call>(
+        &mut self,
+        call: C,
+        usual: Duration,
+    ) -> Result<Option<C::Output>, Failure> {
+        match self.call(call, usual) {
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Like [`Self::call_optional`], for information whose absence the user would take for good news. A failure prints a
+    /// warning that names `what` was read, unless the user lacks the right to see it.
+    pub(super) fn call_or_warn<C: Call>(
+        &mut self,
+        call: C,
+        limit: Duration,
+        what: &str,
+    ) -> Result<Option<C::Output>, Failure> {
+        match self.call_within(call, limit) {
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Ok(None),
+            Err(Failure::Refused(refusal)) => self.warn(&format!("! cannot read {what}: {refusal}")).map(|()| None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Sends a call with a timeout that `--timeout` does not override.
+    fn call_within<C: Call>(&mut self, call: C, limit: Duration) -> Result<C::Output, Failure> {
         let usual = self.timeout.replace(limit);
         let answer = self.call(call, limit);
         self.timeout = usual;
-        answer.ok()
+        answer
     }
 
     /// Sends a call that prepares a request. Returns `None` if it is refused, because the request will then report the
@@ -481,13 +507,12 @@ impl<'a, 'io> Context<'a, 'io> {
         matches!(self.format, Format::Json | Format::Jsonl)
     }
 
-    /// Prints a response as JSON, followed by the fields of an answer, as the HTTP API does.
-    pub(super) fn print_with_named_keys(&mut self, response: Done, answer: impl Serialize) -> Result<(), Failure> {
-        let keys = WithNamedKeys { response, answer };
+    /// Prints a document that the command line created itself as JSON, indented like a response.
+    pub(super) fn print_json(&mut self, content: &impl Serialize) -> Result<(), Failure> {
         if self.format != Format::Json {
-            return self.print_document(&keys, "");
+            return self.print_document(content, "");
         }
-        self.io.stdout.write_all(document(&keys)?.as_bytes())?;
+        self.io.stdout.write_all(document(content)?.as_bytes())?;
         Ok(())
     }
 

@@ -113,6 +113,9 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         | Response::BootSettings(_)
         | Response::Resources(_)
         | Response::DeclaredInventory(_)
+        | Response::VoterSettings(_)
+        | Response::Revisions(_)
+        | Response::ProfileVersions(_)
         | Response::Renames(_) => String::new(),
         Response::SecretKeys(found) => Text::of_lines(found.keys.iter().map(|key| &key.0)),
         Response::UndoPlan(found) => format!("{}\n", found.message),
@@ -122,6 +125,7 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         Response::Tokens(found) => rights::tokens(found, style),
         Response::CreatedToken(found) => format!("{}\n", found.token.0),
         Response::Endpoint(found) => Text::of_lines([&found.address]),
+        Response::Retention(found) => Text::of_lines([found]),
         Response::Done(done) => done_text(done),
     }
 }
@@ -193,7 +197,11 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         | Response::BootSettings(_)
         | Response::Resources(_)
         | Response::DeclaredInventory(_)
+        | Response::Retention(_)
+        | Response::VoterSettings(_)
         | Response::Renames(_) => Vec::new(),
+        Response::Revisions(found) => all(&found.nodes, |node| node.node.to_string()),
+        Response::ProfileVersions(found) => all(&found.versions, |version| version.name.clone()),
         Response::Discovered(found) => {
             let nodes = found.machines.iter().filter_map(|machine| machine.node.as_ref());
             nodes.collect::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect()

@@ -15,7 +15,10 @@ use crate::render::shortened;
 /// Notes which nodes nobody can take over from a member, before it leaves.
 pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
     // The note is only advice, so the command goes on without it.
-    let Ok(mut forecast) = cx.call(call::WhatIf { lose: vec![name.clone()] }, ANSWER_TIMEOUT) else { return Ok(()) };
+    let request = call::WhatIf { lose: vec![name.clone()] };
+    let Some(mut forecast) = cx.call_or_warn(request, ANSWER_TIMEOUT, "which nodes would lose their manager")? else {
+        return Ok(());
+    };
     // No site loses its quorum: a member that leaves ends its site first.
     forecast.stranded.retain(|group| group.site.is_none());
     describe_stranded(cx, &forecast).iter().try_for_each(|line| cx.note(line))

@@ -13,13 +13,8 @@ use crate::timeouts::MANY_TIMEOUT;
 pub(crate) struct Versions(Vec<VersionStatus>);
 
 impl Versions {
-    pub(crate) fn load(cx: &mut Context<'_, '_>) -> Self {
-        Self::query(cx, None)
-    }
-
-    fn query(cx: &mut Context<'_, '_>, job: Option<String>) -> Self {
-        let found = cx.call_optional(call::Decoded(call::ProfileVersions { job }), MANY_TIMEOUT);
-        Self(found.map(|found| found.versions).unwrap_or_default())
+    pub(crate) fn load(cx: &mut Context<'_, '_>) -> Result<Self, Failure> {
+        Ok(Self(cx.call(call::ProfileVersions { job: None }, MANY_TIMEOUT)?.versions))
     }
 
     pub(crate) fn newest(&self, name: &str) -> Option<&VersionStatus> {
@@ -60,7 +55,12 @@ pub(crate) fn suggest_releases(cx: &mut Context<'_, '_>, job: &JobReport) -> Res
     if !(assigns && job.spec.is_rollout() && matches!(job.state, JobState::Done | JobState::Failed)) {
         return Ok(());
     }
-    for VersionStatus { name, version, .. } in Versions::query(cx, Some(job.id.clone())).0 {
+
+    let request = call::ProfileVersions { job: Some(job.id.clone()) };
+    let Some(found) = cx.call_or_warn(request, MANY_TIMEOUT, "which versions are not released yet")? else {
+        return Ok(());
+    };
+    for VersionStatus { name, version, .. } in found.versions {
         cx.note(&format!(
             "other or new nodes do not get {name}@{version} yet; to release it: collective os release {name}"
         ))?;

@@ -231,6 +231,8 @@ pub struct Client {
     undoes: Option<HeaderValue>,
     overrides: Option<HeaderValue>,
     packs_output: bool,
+    /// The version of the daemon that has sent the last response.
+    daemon_version: Option<String>,
     /// The connection between two requests; `None` after a request that failed or was cancelled.
     connection: Option<Connection>,
 }
@@ -311,6 +313,7 @@ impl Client {
             undoes: None,
             overrides: None,
             packs_output: false,
+            daemon_version: None,
             connection,
         }
     }
@@ -457,6 +460,7 @@ impl Client {
                 continue;
             }
             let probe = if is_probed { connection.probe.as_ref() } else { None };
+            self.daemon_version = version_in(answer.headers());
             let response = unless_silent(probe, self.read_answer(answer, nodes)).await??;
             self.connection = Some(Connection { idle_since: Instant::now(), ..connection });
             return Ok(response);
@@ -491,13 +495,17 @@ impl Client {
         Ok((connection, answer.map_err(|error| foreign(&self.path, &error))?))
     }
 
+    /// Returns the error that explains an unreadable response, if the daemon has another version than this client.
+    fn version_error(&self) -> Option<ClientError> {
+        let daemon = self.daemon_version.clone()?;
+        (daemon != env!("CARGO_PKG_VERSION")).then_some(ClientError::Version { daemon })
+    }
+
     async fn read_answer(
         &self,
         answer: hyper::Response<Incoming>,
         nodes: &mut dyn NodeSink,
     ) -> Result<Response, ClientError> {
-        let server = answer.headers().get(header::SERVER).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let version = server.strip_prefix(SERVER_PREFIX).map(str::to_owned);
         let status = answer.status();
         let mut body = Limited::new(answer.into_body(), usize::try_from(DATABASE_BYTES_MAX).unwrap_or(usize::MAX));
         let mut received = body::Body::new(self.packs_output, nodes);
@@ -507,9 +515,9 @@ impl Client {
                 received.push(data);
             }
         }
-        received.finish().map_err(|error| match version {
-            Some(daemon) if daemon != env!("CARGO_PKG_VERSION") => ClientError::Version { daemon },
-            Some(_) => ClientError::Broken(format!("cannot parse its response: {error}")),
+        received.finish().map_err(|error| match self.version_error() {
+            Some(error) => error,
+            None if self.daemon_version.is_some() => ClientError::Broken(format!("cannot parse its response: {error}")),
             // The proxy may have passed the request on before it gave up.
             None if self.remote.is_some() && status.is_server_error() => {
                 ClientError::Broken(format!("a proxy responded with HTTP {status}"))
@@ -517,6 +525,11 @@ impl Client {
             None => ClientError::Foreign { path: self.path.clone(), what: format!("it responded with HTTP {status}") },
         })
     }
+}
+
+/// Returns the version of the daemon that has sent a response; none if another server has.
+fn version_in(headers: &HeaderMap) -> Option<String> {
+    Some(headers.get(header::SERVER)?.to_str().ok()?.strip_prefix(SERVER_PREFIX)?.to_owned())
 }
 
 /// Returns whether a response says that its request was not processed. The error page of a proxy does not, even if it
@@ -648,6 +661,7 @@ mod tests {
             undoes: None,
             overrides: None,
             packs_output: false,
+            daemon_version: None,
             connection: None,
             remote: None,
         };

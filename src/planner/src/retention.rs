@@ -19,7 +19,8 @@ pub fn report(values: &Values) -> Response {
 }
 
 const fn answer_for(retention: Retention) -> answers::Retention {
-    answers::Retention::new(retention.history_days, retention.audit_log_days, retention.audit_log_mib)
+    let Retention { history_days, audit_log_days, audit_log_mib, .. } = retention;
+    answers::Retention { schema: answers::RetentionSchema::V1, history_days, audit_log_days, audit_log_mib }
 }
 
 /// Refuses a value that a retention setting cannot have. Other settings pass.

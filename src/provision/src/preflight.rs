@@ -158,7 +158,7 @@ fn check_deployment(
 }
 
 fn stored_versions(session: &mut dyn Session) -> Result<Vec<VersionStatus>, Refusal> {
-    Ok(session.call(call::Decoded(call::ProfileVersions { job: None }))?.versions)
+    Ok(session.call(call::ProfileVersions { job: None })?.versions)
 }
 
 /// Gives a preview the released version of its profile, and returns the released overlays of its nodes.

@@ -9,7 +9,7 @@ use super::*;
 #[test]
 fn a_node_is_listed_if_it_is_assigned_or_runs_a_diskless_profile() {
     play(&[
-        "revisions n1 !~ reason; set n4 deployment.profile=os; revisions n4 !~ n4",
+        "revisions n1 ~ n1; reason n1 => none; set n4 deployment.profile=os; revisions n4 !~ n4",
         "deploy n4 compute; reason n4 => it has not booted yet",
         "clear n1 deployment.profile; reason n1 => deployment.profile names no image",
     ]);

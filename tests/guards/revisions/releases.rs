@@ -92,7 +92,7 @@ fn an_overlay_for_all_versions_reaches_held_and_prepared_nodes() {
 fn a_sync_names_each_overlay_that_it_withholds() {
     play_each(&[
         "stage system2; unsent n1 => none; stage system2+overlay2; unsent n1 ~ os overlay compute DIR --all",
-        "stage slurm 2; unsent n1 ~ slurm: it is staged; deploy n1 compute; unsent n1 ~ pending deployment",
+        r#"stage slurm 2; unsent n1 ~ "slurm","reason":"it is staged; deploy n1 compute; unsent n1 ~ pending deployment"#,
         "import slurm 2; unsent n2 => none; roll-out; unsent n2 ~ has not reached the node",
     ]);
 }

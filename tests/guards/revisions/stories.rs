@@ -86,7 +86,7 @@ impl Story {
             }
             ["expect", "a", "hint", "to", "release", name] => {
                 let listed = self.bench.ask(ADMIN, &format!("profile-versions {}", json!({"job": self.job})));
-                assert!(listed["nodes"].to_string().contains(&format!("{name}@")), "{listed}");
+                assert!(listed["versions"].as_array().into_iter().flatten().any(|it| it["name"] == name), "{listed}");
             }
             ["expect", key, name, version, "on", nodes] => {
                 for node in nodes.split(',') {
@@ -101,7 +101,8 @@ impl Story {
 
     fn store(&mut self, request: &str, name: &str, version: &str) -> Result<(), Refusal> {
         let listed = self.bench.ask(ADMIN, "profile-versions {}");
-        let inherited = digits_of(listed["nodes"][0]["node"].as_str().expect("the newest version of compute"));
+        let newest = listed["versions"][0]["version"].as_str().expect("the newest version of compute");
+        let inherited = digits_of(&format!("compute@{newest}"));
         let mut digits = String::new();
         for place in places_of(name) {
             let kind = if place == 0 { "system" } else { "overlay" };

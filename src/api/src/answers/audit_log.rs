@@ -6,15 +6,15 @@ use std::ops::Range;
 use collective_types::count::count;
 use data_encoding::BASE64;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::relayed_output;
 use crate::call::unexpected_response;
-use crate::{Done, Refusal, Response, WARNING_PREFIX};
+use crate::{Done, Refusal, WARNING_PREFIX};
 
 /// How much of the audit log a member has, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum AuditCoverage {
     /// It has lost records.
     Damaged,
@@ -46,8 +46,8 @@ impl AuditCoverage {
 }
 
 /// The files of a member's audit log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "AuditFilesResponse", try_from = "Done")]
 pub struct AuditFiles {
     /// The files that have records.
     pub files: Vec<ListedAuditFile>,
@@ -62,26 +62,44 @@ impl AuditFiles {
     }
 }
 
-impl From<AuditFiles> for Response {
+relayed_output!(AuditFiles, AuditFilesResponse);
+
+impl From<AuditFiles> for Done {
     fn from(AuditFiles { files, coverage }: AuditFiles) -> Self {
         let changes = files.iter().map(ToString::to_string).collect();
-        Self::Done(Done { message: count(files.len(), "file"), changes, notes: coverage.notes(), ..Done::default() })
+        Self { message: count(files.len(), "file"), changes, notes: coverage.notes(), ..Self::default() }
     }
 }
 
-impl TryFrom<Response> for AuditFiles {
+impl TryFrom<Done> for AuditFiles {
     type Error = Refusal;
 
-    fn try_from(response: Response) -> Result<Self, Refusal> {
-        let done = Done::try_from(response)?;
+    fn try_from(done: Done) -> Result<Self, Refusal> {
         let files: Option<_> = done.changes.iter().map(|line| ListedAuditFile::parse(line)).collect();
         Ok(Self::new(files.ok_or_else(unexpected_response)?, AuditCoverage::of(&done)))
     }
 }
 
+/// The answer has named keys. The other keys have the same data as text.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct AuditFilesResponse {
+    /// What members send to each other.
+    #[serde(flatten)]
+    pub done: Done,
+    /// The files that have records.
+    pub files: Vec<ListedAuditFile>,
+    /// Whether records are missing.
+    pub coverage: AuditCoverage,
+}
+
+impl From<AuditFiles> for AuditFilesResponse {
+    fn from(listing: AuditFiles) -> Self {
+        Self { done: listing.clone().into(), files: listing.files, coverage: listing.coverage }
+    }
+}
+
 /// A file of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ListedAuditFile {
     /// The name by which `audit-file` returns it.
     pub name: String,
@@ -114,8 +132,8 @@ impl fmt::Display for ListedAuditFile {
 }
 
 /// The intact records of one file of the audit log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "Done", try_from = "Done")]
 pub struct AuditFile {
     /// JSON lines with gzip and Base64, as `restore-audit-file` takes them.
     pub content: String,
@@ -136,23 +154,25 @@ impl AuditFile {
     }
 }
 
-impl From<AuditFile> for Response {
+relayed_output!(AuditFile, Done);
+
+impl From<AuditFile> for Done {
     fn from(file: AuditFile) -> Self {
-        Self::done(file.content)
+        Self { message: file.content, ..Self::default() }
     }
 }
 
-impl TryFrom<Response> for AuditFile {
+impl TryFrom<Done> for AuditFile {
     type Error = Refusal;
 
-    fn try_from(response: Response) -> Result<Self, Refusal> {
-        Ok(Self::new(Done::try_from(response)?.message))
+    fn try_from(done: Done) -> Result<Self, Refusal> {
+        Ok(Self::new(done.message))
     }
 }
 
 /// One step of the comparison of two audit logs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "Done", try_from = "Done")]
 pub struct AuditRanges {
     /// The parts of the ranges to split, or ranges that cover the whole log if the request had none.
     pub ranges: Vec<RangeDigest>,
@@ -169,18 +189,19 @@ impl AuditRanges {
     }
 }
 
-impl From<AuditRanges> for Response {
+relayed_output!(AuditRanges, Done);
+
+impl From<AuditRanges> for Done {
     fn from(AuditRanges { ranges, content, coverage }: AuditRanges) -> Self {
         let changes = ranges.iter().map(ToString::to_string).collect();
-        Self::Done(Done { message: content, changes, notes: coverage.notes(), ..Done::default() })
+        Self { message: content, changes, notes: coverage.notes(), ..Self::default() }
     }
 }
 
-impl TryFrom<Response> for AuditRanges {
+impl TryFrom<Done> for AuditRanges {
     type Error = Refusal;
 
-    fn try_from(response: Response) -> Result<Self, Refusal> {
-        let done = Done::try_from(response)?;
+    fn try_from(done: Done) -> Result<Self, Refusal> {
         let ranges: Option<_> = done.changes.iter().map(|line| RangeDigest::parse(line)).collect();
         let coverage = AuditCoverage::of(&done);
         Ok(Self::new(ranges.ok_or_else(unexpected_response)?, done.message, coverage))
@@ -191,7 +212,6 @@ impl TryFrom<Response> for AuditRanges {
 ///
 /// Its text, `FROM UNTIL BYTES CHECKSUM STREAM`, names the range in a further request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RangeDigest {
     /// The name of the stream.
     pub stream: String,

@@ -1,20 +1,24 @@
-//! Pins the encoded form of each answer, as release 0.9.0 sends and expects it. These texts must never change.
+//! Pins the JSON of each answer. That of the relayed ones is what members of 0.10 send and expect.
 
 use std::fmt::Debug;
 
-use serde_json::json;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::*;
-use crate::{ErrorCode, MemberName, NodeName, call};
+use crate::call::unexpected_response;
+use crate::{Attributes, ErrorCode, Refusal, Response};
 
 /// Asserts that an answer is encoded as this text, and decoded from it. A refusal must stay a refusal.
 #[track_caller]
 fn assert_pinned<A>(answer: &A, text: &str)
 where
-    A: Clone + Debug + PartialEq + Into<Response> + TryFrom<Response, Error = Refusal>,
+    A: Clone + Debug + PartialEq + DeserializeOwned + Into<Response> + TryFrom<Response, Error = Refusal>,
 {
     assert_eq!(answer.clone().into().to_json().expect("plain data"), text);
     assert_eq!(A::try_from(parsed(text)).as_ref(), Ok(answer));
+    assert_eq!(&serde_json::from_str::<A>(text).expect("its serde form"), answer);
 
     let refusal = Refusal::new(ErrorCode::NoQuorum, "no quorum", "");
     assert_eq!(A::try_from(refusal.clone().into()), Err(refusal));
@@ -30,19 +34,30 @@ fn done(message: &str, notes: &str, changes: &str) -> String {
     )
 }
 
-fn attributes(stale: bool, entries: &[&str]) -> String {
-    let entries = entries.concat();
-    format!(r#"{{"schema":"collective.attributes/1","stale":{stale},"stale_for_ms":null,"nodes":[{entries}]}}"#)
-}
+/// Asserts that a document is an answer of this type with nothing else, and that it needs each of these keys.
+#[track_caller]
+fn assert_typed<A>(document: &Value, required: &[&str])
+where
+    A: Debug + PartialEq + Serialize + TryFrom<Response, Error = Refusal>,
+{
+    assert_eq!(json!(A::try_from(parsed(&document.to_string())).expect("its type")), *document);
+    for key in required {
+        let mut partial = document.clone();
+        partial.as_object_mut().expect("an object").remove(*key).expect("it has the key");
+        assert!(Response::from_json(partial.to_string().as_bytes()).is_err(), "{key}");
+    }
 
-fn member(name: &str) -> MemberName {
-    MemberName::new(name).expect("a name")
+    // What release 0.10 sends must not pass for an empty answer.
+    for other in [Response::done("history: 400d"), Response::Attributes(Attributes::default())] {
+        assert_eq!(A::try_from(other), Err(unexpected_response()));
+    }
 }
 
 #[test]
-fn retention_is_a_sentence() {
-    let text = done("history: 400d; audit log: 730d, up to 256 MiB per series", "", "");
-    assert_pinned(&Retention::new(400, 730, 256), &text);
+fn retention_has_three_numbers() {
+    let document =
+        json!({"schema": "collective.retention/1", "history_days": 400, "audit_log_days": 730, "audit_log_mib": 256});
+    assert_typed::<Retention>(&document, &["history_days", "audit_log_days", "audit_log_mib"]);
 }
 
 #[test]
@@ -59,27 +74,13 @@ fn capabilities_are_a_list_of_names() {
 }
 
 #[test]
-fn voter_settings_are_the_attributes_of_one_entry() {
-    let settings = VoterSettings {
-        ideal: Some(3),
-        replace_after_ms: Some(600_000),
-        standbys: vec![member("m4"), member("m5")],
-        unreached: vec![BrokenLink::new(member("m4"), member("m1")), BrokenLink::new(member("m4"), member("m2"))],
-        full_disks: vec![member("m1")],
-        hung_disks: vec![member("m2")],
-        slow_disks: vec![member("m3")],
-        no_programs: vec![member("m4")],
-        no_bmcs: vec![member("m5")],
-        some_bmcs: vec![member("m6")],
-    };
-    let entry = [
-        r#"{"node":"voters","attributes":{"full_disks":{"value":"m1"},"hung_disks":{"value":"m2"},"#,
-        r#""ideal":{"value":"3"},"no_bmcs":{"value":"m5"},"no_programs":{"value":"m4"},"#,
-        r#""replace_after":{"value":"600"},"slow_disks":{"value":"m3"},"some_bmcs":{"value":"m6"},"#,
-        r#""standbys":{"value":"m4,m5"},"unreached":{"value":"m4:m1,m4:m2"}}}"#,
-    ];
-    assert_pinned(&settings, &attributes(false, &entry));
-    assert_pinned(&VoterSettings::default(), &attributes(false, &[r#"{"node":"voters","attributes":{}}"#]));
+fn voter_settings_have_numbers_and_lists() {
+    let document = json!({
+        "schema": "collective.voter-settings/1", "ideal": 3, "replace_after_ms": 600_500, "standbys": ["m4", "m5"],
+        "unreached": [{"member": "m4", "voter": "m1"}], "full_disks": ["m1"], "hung_disks": [], "slow_disks": [],
+        "no_programs": [], "no_bmcs": [], "some_bmcs": ["m6"],
+    });
+    assert_typed::<VoterSettings>(&document, &["standbys", "unreached", "hung_disks", "some_bmcs"]);
 }
 
 #[test]
@@ -96,6 +97,9 @@ fn audit_files_are_lines_and_their_coverage_is_a_note() {
     ] {
         assert_pinned(&AuditFiles::new(files.clone(), coverage), &done("2 files", note, lines));
     }
+
+    let keys = json!(AuditFiles::new(files, AuditCoverage::Whole));
+    assert_eq!((&keys["files"][1]["bytes"], &keys["coverage"]), (&json!(90), &json!("whole")));
 }
 
 #[test]
@@ -114,75 +118,28 @@ fn audit_ranges_are_lines_beside_the_fetched_records() {
 }
 
 #[test]
-fn revisions_are_the_attributes_of_their_nodes() {
-    let node = |name| NodeRevisions::new(NodeName::new(name).expect("a name"));
-    let unsent = |name: &str| UnsentOverlay::new(name.to_owned(), "it is staged; to roll it out: sync".to_owned());
-    let first = NodeRevisions {
-        assigned: Revision::parse("os@a.1+slurm@b.2"),
-        running: Revision::parse("os@a.2"),
-        last_good: Revision::parse("os@a.3"),
-        to_sync: Revision::parse("os@a.4"),
-        failed: Revision::parse("os@a.5"),
-        reason: Some("it needs a sync".to_owned()),
-        unsent: vec![unsent("os"), unsent("slurm")],
-        withheld: vec!["os".to_owned(), "slurm".to_owned()],
-        ..node("n1")
-    };
-    let entries = [
-        r#"{"node":"n1","attributes":{"assigned":{"value":"os@a.1+slurm@b.2"},"failed":{"value":"os@a.5"},"#,
-        r#""good":{"value":"os@a.3"},"reason":{"value":"it needs a sync"},"running":{"value":"os@a.2"},"#,
-        r#""sync":{"value":"os@a.4"},"unsent":{"value":"os: it is staged; to roll it out: sync\n"#,
-        r#"slurm: it is staged; to roll it out: sync"},"withheld":{"value":"os,slurm"}}},"#,
-        r#"{"node":"n2","attributes":{}}"#,
-    ];
-    assert_pinned(&Revisions::new(vec![first, node("n2")], true), &attributes(true, &entries));
+fn revisions_are_listed_by_node() {
+    let mut document = json!({"schema": "collective.node-revisions/1", "stale": true, "nodes": [{
+        "node": "n1", "assigned": "os@a.1+slurm@b.2", "running": "os@a.2", "good": "os@a.3", "sync": "os@a.4",
+        "failed": null, "reason": "it needs a sync", "unsent": [{"name": "os", "reason": "it is staged: sync"}],
+        "withheld": ["os", "slurm"],
+    }]});
+    assert_typed::<Revisions>(&document, &["nodes", "stale"]);
+
+    document["nodes"][0]["assigned"] = json!("os");
+    assert!(Response::from_json(document.to_string().as_bytes()).is_err());
 }
 
 #[test]
-fn each_version_of_a_profile_is_an_entry() {
-    let staged = VersionStatus {
-        name: "os".to_owned(),
-        version: "a.2".to_owned(),
-        state: VersionState::Staged,
-        assigned: 3,
-        running: 2,
-        failed: 0,
-        stored_ms: Some(7),
-    };
-    let released =
-        VersionStatus { version: "a.1".to_owned(), state: VersionState::Released, stored_ms: None, ..staged.clone() };
-    let entries = [
-        r#"{"node":"os@a.2","attributes":{"assigned":{"value":"3"},"failed":{"value":"0"},"running":{"value":"2"},"#,
-        r#""state":{"value":"staged"},"stored_ms":{"value":"7"}}},"#,
-        r#"{"node":"os@a.1","attributes":{"assigned":{"value":"3"},"failed":{"value":"0"},"running":{"value":"2"},"#,
-        r#""state":{"value":"released"}}}"#,
-    ];
-    assert_pinned(&ProfileVersions::new(vec![staged, released], false), &attributes(false, &entries));
+fn each_version_of_a_profile_has_its_state_and_counts() {
+    let document = json!({"schema": "collective.profile-versions/1", "stale": false, "versions": [
+        {"name": "os", "version": "a.2", "state": "staged", "assigned": 3, "running": 2, "failed": 0, "stored_ms": 7},
+    ]});
+    assert_typed::<ProfileVersions>(&document, &["versions", "stale"]);
 }
 
 #[test]
-fn a_malformed_answer_is_an_error() {
-    let entry = |name: &str, key: &str| {
-        parsed(&attributes(false, &[&json!({ "node": name, "attributes": { key: { "value": "?" } } }).to_string()]))
-    };
-    assert_eq!(Retention::try_from(Response::done("history: 400d")), Err(unexpected_response()));
+fn a_malformed_listing_of_the_audit_log_is_an_error() {
     assert_eq!(AuditFiles::try_from(parsed(&done("", "", r#""a 1 ff","b""#))), Err(unexpected_response()));
     assert_eq!(AuditRanges::try_from(parsed(&done("", "", r#""0 1 2""#))), Err(unexpected_response()));
-    assert_eq!(Revisions::try_from(entry("n1", "assigned")), Err(unexpected_response()));
-    assert_eq!(VoterSettings::try_from(entry("voters", "unreached")), Err(unexpected_response()));
-    // A later release may add attributes.
-    assert_eq!(VoterSettings::try_from(entry("voters", "later")), Ok(VoterSettings::default()));
-}
-
-#[test]
-fn named_keys_are_added_to_an_answer_even_if_it_is_relayed_but_not_to_a_refusal() {
-    let response = Response::from(Retention::new(400, 730, 256));
-    let relayed = Request::At(call::At { member: member("m2"), call: Box::new(Request::Retention) });
-    for request in [Request::Retention, relayed] {
-        let named_keys = request.named_keys().expect("it has some");
-        let expected = json!({ "history_days": 400, "audit_log_days": 730, "audit_log_mib": 256 });
-        assert_eq!(Value::Object(named_keys(&response)), expected);
-        assert!(named_keys(&unexpected_response().into()).is_empty());
-    }
-    assert!(Request::May(call::May { question: Box::new(Request::Retention) }).named_keys().is_none());
 }

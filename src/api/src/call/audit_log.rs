@@ -37,7 +37,7 @@ impl Call for Log {
 pub struct AuditFiles;
 
 impl Call for AuditFiles {
-    type Output = Done;
+    type Output = crate::answers::AuditFiles;
 }
 
 /// Returns the intact records of one of these files in `message`, as JSON lines with gzip and Base64.
@@ -48,7 +48,7 @@ pub struct AuditFile {
 }
 
 impl Call for AuditFile {
-    type Output = Done;
+    type Output = crate::answers::AuditFile;
 }
 
 /// Compares this member's audit log with that of another one. Without ranges, `changes` lists ranges that cover the
@@ -64,7 +64,7 @@ pub struct AuditRanges {
 }
 
 impl Call for AuditRanges {
-    type Output = Done;
+    type Output = crate::answers::AuditRanges;
 }
 
 /// Adds the records of a file to this member's audit log, except for those that it has.
@@ -94,7 +94,7 @@ impl Call for FinishAuditRestore {
 pub struct Retention;
 
 impl Call for Retention {
-    type Output = Done;
+    type Output = crate::answers::Retention;
 }
 
 /// Changes how long the history and the audit log are kept. An omitted limit stays as it is. Needs quorum.

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, Scope};
-use crate::{Attributes, Done, Named};
+use crate::{Done, Named};
 
 /// Arms the deployment of a profile for the next network boot of nodes. It reboots nothing. Needs quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -76,8 +76,7 @@ impl Call for Deployments {
     }
 }
 
-/// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without
-/// quorum.
+/// Lists the assigned, running and last good revisions of nodes. Answered without quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Revisions {
     /// The nodes; all if omitted.
@@ -86,7 +85,7 @@ pub struct Revisions {
 }
 
 impl Call for Revisions {
-    type Output = Attributes;
+    type Output = crate::answers::Revisions;
 
     fn scope(&self) -> Scope<'_> {
         Scope::selects(self.nodes.as_deref())

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::call::Call;
-use crate::{Attributes, Done, Invited, TokenText};
+use crate::{Done, Invited, TokenText};
 
 /// Creates an invitation. Needs quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -206,5 +206,5 @@ impl Call for Voters {
 pub struct VoterSettings;
 
 impl Call for VoterSettings {
-    type Output = Attributes;
+    type Output = crate::answers::VoterSettings;
 }

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::call::Call;
-use crate::{Attributes, Done, OsProfile};
+use crate::{Done, OsProfile};
 
 /// Lists the OS profiles and the members that serve them. Answered without quorum, marked as stale.
 #[derive(Clone, Debug, JsonSchema)]
@@ -123,8 +123,8 @@ impl Call for AddOverlayToAllVersions {
     type Output = Done;
 }
 
-/// Lists the versions of each OS profile and named overlay, the newest first. Each entry is named `NAME@VERSION`,
-/// and has the attribute `state` and the node counts `assigned`, `running` and `failed`. Answered without quorum.
+/// Lists the versions of each OS profile and named overlay, the newest first. Each has its state and its
+/// numbers of nodes. Answered without quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProfileVersions {
     /// The ID of a job, to list only the versions that it has rolled out and that other nodes would miss.
@@ -133,7 +133,7 @@ pub struct ProfileVersions {
 }
 
 impl Call for ProfileVersions {
-    type Output = Attributes;
+    type Output = crate::answers::ProfileVersions;
 }
 
 /// Records the groups that the templates of an overlay read, so that no tenant joins those of others. `os overlay`

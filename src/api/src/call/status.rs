@@ -98,7 +98,7 @@ impl Call for Events {
 pub struct Configuration;
 
 impl Call for Configuration {
-    type Output = Done;
+    type Output = crate::answers::Configuration;
 }
 
 /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an
@@ -107,5 +107,5 @@ impl Call for Configuration {
 pub struct Capabilities;
 
 impl Call for Capabilities {
-    type Output = Done;
+    type Output = crate::answers::Capabilities;
 }

@@ -62,16 +62,6 @@ fn a_node_of_a_job_without_output_has_either_an_exit_status_or_an_error() {
 }
 
 #[test]
-fn an_unknown_request_is_distinguished_from_an_unknown_value() {
-    for (message, expected) in [
-        ("invalid request: there is none named jobs", true),
-        ("unknown variant `chief`, expected one of `voter`, `witness`", false),
-    ] {
-        assert_eq!(Refusal::new(ErrorCode::Usage, message, "").is_unknown_request(), expected, "{message}");
-    }
-}
-
-#[test]
 fn only_a_critical_check_of_the_life_cycle_means_out_of_service() {
     for code in ["removed", "superseded", "not-joined", "joining", "member-down"] {
         for severity in ["warning", "critical"] {

@@ -29,9 +29,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
         let timeout = if site.is_some() { SITE_TIMEOUT } else { EPOCH_TIMEOUT };
         let code = cx.change(&Request::Delete(call::Delete { member, force, dry_run }), timeout)?;
         if !dry_run {
-            if let Some(SiteStatus { name: site, .. }) = site {
-                let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites);
-                cx.note(&if sites.unwrap_or_default().iter().any(|left| left.name == site) {
+            if let Some(SiteStatus { name: site, .. }) = site
+                && let Some(status) = cx.call_or_warn(call::Status, ANSWER_TIMEOUT, "whether the site continues")?
+            {
+                cx.note(&if status.sites.iter().any(|left| left.name == site) {
                     format!(
                         "site {site} continues without {name}; to add a member: collective site change {site} --members"
                     )

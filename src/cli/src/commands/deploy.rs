@@ -309,10 +309,16 @@ fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> 
 /// Names the nodes that did not reboot although their deployment was armed.
 fn note_armed_failures(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failure> {
     let failed = ran.results.iter().filter(|result| trouble(result).is_some());
-    let nodes = Some(noderange::fold(failed.map(|result| result.node.as_str())));
-    let found =
-        cx.call_optional(call::Deployments { nodes }, ANSWER_TIMEOUT).map(|found| found.nodes).unwrap_or_default();
-    let armed = fold_for_people(found.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
+    let failed = noderange::fold(failed.map(|result| result.node.as_str()));
+    if failed.is_empty() {
+        return Ok(());
+    }
+
+    let nodes = Some(failed);
+    let Some(found) = cx.call_or_warn(call::Deployments { nodes }, ANSWER_TIMEOUT, "which nodes stay armed")? else {
+        return Ok(());
+    };
+    let armed = fold_for_people(found.nodes.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
     if armed.is_empty() {
         return Ok(());
     }

@@ -252,7 +252,8 @@ fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<
 /// Prints the unfinished jobs, and the running actions of each member.
 fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     // The user may see the running actions without the right to read jobs.
-    let all = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT).unwrap_or_default();
+    let all =
+        cx.call_if_permitted(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT)?.unwrap_or_default();
     let (stored, finished): (Vec<_>, Vec<_>) =
         all.jobs.into_iter().partition(|job| !job.is_at_rest() || job.state == JobState::Paused);
     let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
@@ -272,7 +273,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && !stored.is_empty() => break,
             // A permission error applies to all members.
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
-                cx.note(&format!("{}: {}", member.name, refusal.message))?;
+                cx.warn(&format!("! incomplete: {}: {}", member.name, refusal.message))?;
             }
             Err(failure) => return Err(failure),
         }

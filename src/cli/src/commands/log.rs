@@ -107,7 +107,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         && !args.failed
     {
         let unread_ms = log.cut.unread_until.as_deref().and_then(ms_of).map_or(0, |at_ms| at_ms + 1_000);
-        history::complete(cx, lines, nodes, since_ms.max(unread_ms), &filter);
+        history::complete(cx, lines, nodes, since_ms.max(unread_ms), &filter)?;
     }
     // A summary leaves out no failure and no outage.
     let is_essential = |line: &mut LogLine| args.summary && (line.outcome != Outcome::Done || line.is_outage());

@@ -140,7 +140,7 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         cx.note("there are no profiles; add one with: collective os import NAME SOURCE")?;
     }
     let servers = poll_servers(cx, &found);
-    let states = Versions::load(cx);
+    let states = Versions::load(cx)?;
     let mut rows = Vec::new();
     let mut documents = Vec::new();
     for profile in &found.profiles {

@@ -1,12 +1,12 @@
 //! `collective member retention`: shows or changes how long the history and the audit log are kept.
 
 use clap::Args;
-use collective_api::answers::Retention;
 use collective_api::{ErrorCode, Request, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::options::duration;
 use crate::prompts::is_interactive;
+use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
 
 const DAY_SECONDS: u64 = 86_400;
@@ -40,7 +40,8 @@ fn days(text: &str) -> Result<u64, String> {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &RetentionArgs) -> Result<u8, Failure> {
     let RetentionArgs { history: history_days, audit_log: audit_log_days, audit_log_mib, yes } = *args;
     if history_days.or(audit_log_days).or(audit_log_mib).is_none() {
-        return show(cx);
+        let retention = cx.call(call::Retention, ANSWER_TIMEOUT)?;
+        return cx.print(&retention.into(), Form::Plain).map(|()| 0);
     }
     let request = Request::SetRetention(call::SetRetention { history_days, audit_log_days, audit_log_mib });
     if is_interactive(cx) && !yes {
@@ -49,21 +50,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &RetentionArgs) -> Result<u8, 
     cx.change(&request, WRITE_TIMEOUT)
 }
 
-fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    let response = cx.request(&Request::Retention, ANSWER_TIMEOUT)?;
-    if !cx.prints_json() {
-        return cx.print_change(&response);
-    }
-    let retention = Retention::try_from(response.clone())?;
-    cx.print_with_named_keys(response.try_into()?, retention)?;
-    Ok(0)
-}
-
 /// Asks for confirmation if the preview warns that records would be deleted.
 fn confirm_if_lower(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
     let preview = cx.call(call::Preview { question: Box::new(request.clone()) }, WRITE_TIMEOUT)?;
     let Some(warning) = preview.warnings().next() else { return Ok(()) };
-    let present = cx.call(call::Decoded(call::Retention), ANSWER_TIMEOUT)?;
+    let present = cx.call(call::Retention, ANSWER_TIMEOUT)?;
     if cx.confirm(&format!("now: {present}\nnew: {}\n{warning}\nLower the retention?", preview.message))? {
         return Ok(());
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use collective_api::{Request, call};
+use serde_json::{Map, json};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::membership::note_even_votes;
@@ -47,11 +48,17 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
     Ok(code)
 }
 
-/// Prints the report on the voters with the named keys of `voter-settings`.
+/// Prints the report on the voters with the keys of `voter-settings`.
 fn show_as_json(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let report = cx.call(call::Voters { ideal: None, replace_after_ms: None }, EPOCH_TIMEOUT)?;
-    let settings = cx.call(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT)?;
+    let settings = cx.call(call::VoterSettings, ANSWER_TIMEOUT)?;
     report.notes.iter().try_for_each(|note| cx.note(note))?;
-    cx.print_with_named_keys(report, settings)?;
+
+    // The report comes last, so that its `schema` counts.
+    let mut keys = Map::new();
+    for part in [json!(settings), json!(report)] {
+        keys.extend(part.as_object().cloned().unwrap_or_default());
+    }
+    cx.print_json(&keys)?;
     Ok(0)
 }

@@ -70,7 +70,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
     let forecast = cx.call(call::WhatIf { lose: lost }, ANSWER_TIMEOUT)?;
     let is_good = forecast.quorum.is_none_or(|then| then.quorate) && forecast.stranded.is_empty();
     if matches!(cx.format, Format::Table | Format::Wide) {
-        let report = cx.call_optional(call::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT);
+        let report =
+            cx.call_or_warn(call::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT, "the state of the links")?;
         let stranded = describe_stranded(cx, &forecast);
         cx.print_text(&text(&forecast, &report.unwrap_or_default(), &stranded))?;
     } else {

@@ -62,7 +62,7 @@ pub(crate) struct KnownFaults(Vec<(MemberName, Fault)>);
 impl KnownFaults {
     /// Asks the member for the faults that the others have published.
     pub(crate) fn read(cx: &mut Context<'_, '_>) -> Self {
-        let settings = cx.call_optional(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT);
+        let settings = cx.call_optional(call::VoterSettings, ANSWER_TIMEOUT);
         Self::of(&settings.unwrap_or_default(), &[])
     }
 

@@ -91,24 +91,26 @@ impl CoreView<'_> {
         let is_standby =
             |member: &&Member| !member.is_voter() && settings.is_standby(member.id) && settings.volunteers(member.id);
 
-        let mut answer = answers::VoterSettings::default();
-        answer.ideal = (policy.ideal > 0).then_some(policy.ideal);
-        answer.replace_after_ms = policy.replace_after.map(millis);
-        answer.standbys = self.cx.roster.members().filter(is_standby).map(|member| member.name.clone()).collect();
-
+        let mut unreached = Vec::new();
         for (member, voters) in self.leases.reach(self.cx, self.peers).unreached {
             for voter in voters {
-                answer.unreached.push(BrokenLink::new(self.cx.name_of(member), self.cx.name_of(voter)));
+                unreached.push(BrokenLink { member: self.cx.name_of(member), voter: self.cx.name_of(voter) });
             }
         }
 
-        answer.full_disks = self.live_members_with(has_full_disk);
-        answer.hung_disks = self.live_members_with(has_hung_disk);
-        answer.slow_disks = self.live_members_with(|it| it.has(Fault::DiskSlow) && !has_hung_disk(it));
-        answer.no_programs = self.live_members_with(|it| it.has(Fault::CannotStartPrograms));
-        answer.no_bmcs = self.live_members_with(|it| it.fitness == Fitness::LacksBmcs);
-        answer.some_bmcs = self.live_members_with(lacks_some_bmcs);
-        answer
+        answers::VoterSettings {
+            schema: Default::default(),
+            ideal: (policy.ideal > 0).then_some(policy.ideal),
+            replace_after_ms: policy.replace_after.map(millis),
+            standbys: self.cx.roster.members().filter(is_standby).map(|member| member.name.clone()).collect(),
+            unreached,
+            full_disks: self.live_members_with(has_full_disk),
+            hung_disks: self.live_members_with(has_hung_disk),
+            slow_disks: self.live_members_with(|it| it.has(Fault::DiskSlow) && !has_hung_disk(it)),
+            no_programs: self.live_members_with(|it| it.has(Fault::CannotStartPrograms)),
+            no_bmcs: self.live_members_with(|it| it.fitness == Fitness::LacksBmcs),
+            some_bmcs: self.live_members_with(lacks_some_bmcs),
+        }
     }
 
     /// Returns the live members that have published a fault.

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use bytes::Bytes;
-use collective_api::answers::NamedKeys;
+use collective_api::answers::{AuditFiles, AuditFilesResponse};
 use collective_api::{
     ErrorCode, EventKind, LoggedEvent, Overrides, Refusal, Refused, Request, Response, Right, Standing, WARNING_PREFIX,
     call,
@@ -25,7 +25,6 @@ use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
 
 use super::api::{Access, Api, Handler};
@@ -159,7 +158,7 @@ fn api_routes() -> Router<Api> {
             match read_filter(filter).and_then(build) {
                 Ok(request) => {
                     warnings.extend(exclusions::check(&api, &caller, &request).await.unwrap_or_default());
-                    answer_with_warnings(api.ask(request, &caller).await, None, warnings)
+                    answer_with_warnings(api.ask(request, &caller).await, false, warnings)
                 }
                 Err(refusal) => answer(refusal),
             }
@@ -290,15 +289,15 @@ async fn requests(
     if request.is_write() || !request.is_repeatable() {
         caller.notice_disconnect().await;
     }
-    let named_keys = request.named_keys();
+    let lists_audit_files = is_for_audit_files(&request);
     // The lookup runs beside the request, so that it never delays a power command.
     let armed = armed_nodes::warning(&api, &caller, armed_nodes::booted_by(&request));
     let (armed, outcome) = tokio::join!(armed, api.ask(request, &caller));
     let warnings = warnings.into_iter().chain(armed).collect();
     if is_quick_to_encode(&outcome) {
-        return answer_with_warnings(outcome, named_keys, warnings);
+        return answer_with_warnings(outcome, lists_audit_files, warnings);
     }
-    offload::respond(move || answer_with_warnings(outcome, named_keys, warnings)).await
+    offload::respond(move || answer_with_warnings(outcome, lists_audit_files, warnings)).await
 }
 
 /// Returns whether an answer is small, whatever the size of the database, or is streamed.
@@ -307,6 +306,9 @@ fn is_quick_to_encode(answer: &Answer) -> bool {
     match response {
         Response::Done(done) => done.changes.len() <= SMALL_LIST && done.message.len() <= SMALL_REQUEST_BYTES,
         Response::Attributes(found) => found.nodes.len() <= 1,
+        Response::Revisions(found) => found.nodes.len() <= 1,
+        Response::ProfileVersions(found) => found.versions.len() <= 1,
+        Response::Retention(_) | Response::VoterSettings(_) => true,
         Response::Error(_) | Response::Show(_) | Response::Status(_) | Response::BootVersion(_) => true,
         _ => false,
     }
@@ -477,41 +479,45 @@ fn too_large(limit: u64) -> Refusal {
     Refusal::new(ErrorCode::BadData, message, "send it in smaller parts")
 }
 
+const JSON_HEADERS: [(header::HeaderName, &str); 2] =
+    [(header::CONTENT_TYPE, "application/json"), (header::SERVER, SERVER)];
+
 /// Returns an answer as HTTP. An answer in parts is computed as fast as its client reads it.
 pub(super) fn answer(answer: impl Into<Answer>) -> HttpResponse {
-    answer_with_keys(answer.into(), &Map::new())
-}
-
-/// Like [`answer`], with further keys at the end of a whole response. Clients expect `schema` to be the first one.
-fn answer_with_keys(answer: Answer, keys: &Map<String, Value>) -> HttpResponse {
-    let headers = [(header::CONTENT_TYPE, "application/json"), (header::SERVER, SERVER)];
-    let response = match answer {
-        Answer::Whole(response) => response,
-        Answer::Parts(parts) => return (headers, offload::body(Pieces::new(&parts.frame(), parts))).into_response(),
-    };
-
-    let mut body = json(&response);
-    for (key, value) in keys {
-        let closing_brace = body.len().saturating_sub(1);
-        body.splice(closing_brace..closing_brace, format!(",\"{key}\":{value}").into_bytes());
+    match answer.into() {
+        Answer::Whole(response) => json_response(status_of(&response), json(&response)),
+        Answer::Parts(parts) => (JSON_HEADERS, offload::body(Pieces::new(&parts.frame(), parts))).into_response(),
     }
-    body.push(b'\n');
-    (status_of(&response), headers, body).into_response()
 }
 
-/// Like [`answer`], with the named keys of the response, and with warnings: among the notes of a response that has
-/// them, or else under the key `warnings`.
-fn answer_with_warnings(mut outcome: Answer, named_keys: Option<NamedKeys>, mut warnings: Vec<String>) -> HttpResponse {
-    // The keys are decoded first, because a warning among the notes would be taken for a part of the answer.
-    let keys = match (&outcome, named_keys) {
-        (Answer::Whole(response), Some(named_keys)) => named_keys(response),
-        _ => Map::new(),
-    };
+fn json_response(status: StatusCode, mut body: Vec<u8>) -> HttpResponse {
+    body.push(b'\n');
+    (status, JSON_HEADERS, body).into_response()
+}
+
+fn is_for_audit_files(request: &Request) -> bool {
+    match request {
+        Request::At(at) => is_for_audit_files(&at.call),
+        request => matches!(request, Request::AuditFiles),
+    }
+}
+
+/// Like [`answer`], with warnings: among the notes of a response that has them, or else under the key `warnings`.
+fn answer_with_warnings(mut outcome: Answer, lists_audit_files: bool, mut warnings: Vec<String>) -> HttpResponse {
+    // Members send each other no named keys. These are decoded first, because a warning would pass for lost records.
+    if lists_audit_files
+        && let Answer::Whole(response) = &outcome
+        && let Ok(listing) = AuditFiles::try_from(response.clone())
+    {
+        let mut listing = AuditFilesResponse::from(listing);
+        listing.done.notes.append(&mut warnings);
+        return json_response(StatusCode::OK, serde_json::to_vec(&listing).expect("a listing is plain data"));
+    }
 
     if let Answer::Whole(Response::Done(done)) = &mut outcome {
         done.notes.append(&mut warnings);
     }
-    with_warnings(answer_with_keys(outcome, &keys), warnings)
+    with_warnings(answer(outcome), warnings)
 }
 
 /// Adds the key `warnings` to the JSON object in a response, unless there are none.

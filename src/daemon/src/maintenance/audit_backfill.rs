@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use collective_api::answers::{AuditCoverage, AuditRanges};
-use collective_api::call::{self, Call, Decoded};
+use collective_api::call::{self, Call};
 use collective_db::retention::retained_period;
 use collective_protocols::fitness::Fault;
 use collective_store::{AuditAnswer, AuditComparison, AuditQuestion};
@@ -199,6 +199,6 @@ fn expired_before(state: &MemberState) -> u64 {
     }
 }
 
-fn request_for(AuditQuestion { split, fetch }: AuditQuestion) -> Decoded<call::AuditRanges> {
-    Decoded(call::AuditRanges { split, fetch })
+fn request_for(AuditQuestion { split, fetch }: AuditQuestion) -> call::AuditRanges {
+    call::AuditRanges { split, fetch }
 }

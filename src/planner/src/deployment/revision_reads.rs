@@ -23,7 +23,7 @@ impl ReadSnapshot {
             None => self.boot_data().nodes_with_os().collect(),
         };
         let nodes = candidates.into_iter().filter_map(|node| describe(&revisions, node)).collect();
-        Ok(answers::Revisions::new(nodes, self.is_stale_for(&selected)))
+        Ok(answers::Revisions { nodes, stale: self.is_stale_for(&selected), ..Default::default() })
     }
 
     /// Answers [`Request::ProfileVersions`](collective_api::Request::ProfileVersions).
@@ -42,7 +42,7 @@ impl ReadSnapshot {
                 None => listed.extend(versions),
             }
         }
-        Ok(ProfileVersions::new(listed, self.is_stale_for(&[])))
+        Ok(ProfileVersions { versions: listed, stale: self.is_stale_for(&[]), ..Default::default() })
     }
 }
 
@@ -78,16 +78,18 @@ fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<NodeRevisions>
         reasons.push(format!("its files leave out {omitted}, whose attributes break a template"));
     }
 
-    let mut found = NodeRevisions::new(node.clone());
-    found.assigned = assigned;
-    found.running = boot.as_ref().map(BootRecord::running_revision);
-    found.last_good = data.good_revision(node).map(|good| good.revision);
-    found.to_sync = revisions.to_sync(node);
-    found.failed = boot.as_ref().filter(|boot| data.is_bad(node, boot)).map(BootRecord::booted_revision);
-    found.reason = (!reasons.is_empty()).then(|| reasons.join("; "));
-    found.unsent = found.to_sync.as_ref().map(|sent| revisions.explain_unsent(node, sent)).unwrap_or_default();
-    found.withheld = Vec::from_iter(withheld_from(data.values, node));
-    Some(found)
+    let to_sync = revisions.to_sync(node);
+    Some(NodeRevisions {
+        node: node.clone(),
+        assigned,
+        running: boot.as_ref().map(BootRecord::running_revision),
+        last_good: data.good_revision(node).map(|good| good.revision),
+        failed: boot.as_ref().filter(|boot| data.is_bad(node, boot)).map(BootRecord::booted_revision),
+        reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
+        unsent: to_sync.as_ref().map(|sent| revisions.explain_unsent(node, sent)).unwrap_or_default(),
+        withheld: Vec::from_iter(withheld_from(data.values, node)),
+        to_sync,
+    })
 }
 
 /// Returns the last boot of a node, unless an installer has started on it since.

@@ -100,7 +100,7 @@ impl Revisions<'_> {
         let mut unsent = Vec::new();
         for (name, version) in sent.parts() {
             if let Some(releases) = self.releases(name).filter(|it| !is_same_overlay(&it.newest, version)) {
-                unsent.push(UnsentOverlay::new(name.clone(), self.why_unsent(node, &releases, version)));
+                unsent.push(UnsentOverlay { name: name.clone(), reason: self.why_unsent(node, &releases, version) });
             }
         }
         unsent

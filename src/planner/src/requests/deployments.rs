@@ -102,9 +102,9 @@ impl Query for call::Deployments {
     }
 }
 
-impl crate::requests::QueryInParts for call::Revisions {
-    fn answer_in_parts(&self, snapshot: ReadSnapshot) -> Result<crate::lookups::Answer, Refusal> {
-        Ok(collective_api::Response::from(snapshot.revisions(self.nodes.as_deref())?).into())
+impl Query for call::Revisions {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        snapshot.revisions(self.nodes.as_deref())
     }
 }
 

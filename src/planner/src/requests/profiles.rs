@@ -166,9 +166,9 @@ impl Write for call::AddOverlayToAllVersions {
     }
 }
 
-impl crate::requests::QueryInParts for call::ProfileVersions {
-    fn answer_in_parts(&self, snapshot: ReadSnapshot) -> Result<crate::lookups::Answer, Refusal> {
-        Ok(collective_api::Response::from(snapshot.profile_versions(self.job.as_deref())?).into())
+impl Query for call::ProfileVersions {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        snapshot.profile_versions(self.job.as_deref())
     }
 }
 

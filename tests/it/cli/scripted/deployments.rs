@@ -15,6 +15,41 @@ fn deployment(state: &str, phase: &str, diskless: bool) -> Response {
     })
 }
 
+/// Returns the revisions of n1, given as `KEY=REVISION` words.
+fn revisions_of_n1(assignments: &str) -> Response {
+    let mut node = json!({ "node": "n1", "good": null, "sync": null, "failed": null, "unsent": [], "withheld": [] });
+    for (key, revision) in assignments.split(' ').filter_map(|word| word.split_once('=')) {
+        node[key] = json!(revision);
+    }
+    from_value(json!({ "schema": "collective.node-revisions/1", "stale": false, "nodes": [node] })).expect("revisions")
+}
+
+#[test]
+fn a_query_that_fails_is_not_shown_as_an_empty_result() {
+    let member = ScriptedMember::start(|request| match request {
+        Request::Profiles => Some(Response::Profiles(Default::default())),
+        Request::ProfileVersions { .. } | Request::Jobs { .. } => Some(refusal(ErrorCode::Internal)),
+        _ => describe(&healthy(1), request),
+    });
+    for line in ["jobs", "os rollback compute"] {
+        let output = member.run(line);
+        assert_eq!((output.code, output.stdout.as_str()), (70, ""), "{line}: {output:?}");
+    }
+    assert_eq!(member.received("roll-back-profile"), []);
+}
+
+#[test]
+fn a_rollback_succeeds_and_warns_if_its_advice_cannot_be_read() {
+    let member = ScriptedMember::start(|request| match request {
+        Request::ProfileVersions { .. } => Some(Response::ProfileVersions(Default::default())),
+        Request::Revisions { .. } => Some(refusal(ErrorCode::Internal)),
+        _ => Some(Response::done("rolled back")),
+    });
+    let output = member.run("os rollback compute");
+    assert_eq!(output.code, 0, "{output:?}");
+    assert_shows(&output.stderr, &["! cannot tell which nodes need a sync or a reboot"], &[]);
+}
+
 #[test]
 fn a_rollback_suggests_the_mildest_command_that_repairs_each_node() {
     for (revisions, phase, diskless, advice) in [
@@ -26,7 +61,9 @@ fn a_rollback_suggests_the_mildest_command_that_repairs_each_node() {
         ("assigned=compute@a.1 running=compute@a.1", "failed", false, Some("deploy n1 compute --disk")),
     ] {
         let member = ScriptedMember::start(move |request| match request {
-            Request::Revisions { .. } => Some(attributes("n1", revisions)),
+            Request::Revisions { .. } => Some(revisions_of_n1(revisions)),
+            Request::ProfileVersions { .. } => Some(Response::ProfileVersions(Default::default())),
+            Request::Jobs { .. } => Some(Response::Jobs(Default::default())),
             Request::Deployments { .. } => Some(deployment("done", phase, diskless)),
             _ => Some(Response::done("rolled back")),
         });

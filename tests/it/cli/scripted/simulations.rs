@@ -32,10 +32,19 @@ fn start(status: Status, voter_settings: &'static str) -> ScriptedMember {
         Request::Attributes { .. } => {
             Some(attributes("n1", "collective.managerpolicy=ordered collective.failback=prefer"))
         }
-        Request::VoterSettings => Some(attributes("voters", voter_settings)),
+        Request::VoterSettings => Some(voter_settings_of(voter_settings)),
         Request::ListGroups { .. } => Some(Response::Groups(groups.clone())),
         _ => describe(&status, request),
     })
+}
+
+/// Returns the voter settings, given as `KEY=VALUE` words.
+fn voter_settings_of(assignments: &str) -> Response {
+    let mut settings = json!(Response::VoterSettings(Default::default()));
+    for (key, value) in assignments.split(' ').filter_map(|word| word.split_once('=')) {
+        settings[key] = value.parse::<u64>().map_or_else(|_| value.split(',').collect(), |number| json!(number));
+    }
+    from_value(settings).expect("voter settings")
 }
 
 fn without_mgt3() -> Status {
@@ -166,7 +175,7 @@ fn a_forecast_blames_the_fault_of_a_standby_and_not_the_list_of_candidates() {
     let forecast = Forecast { lost, stranded: from_value(stranded).expect("nodes"), ..Forecast::default() };
     let member = ScriptedMember::start(move |request| match request {
         Request::WhatIf { .. } => Some(Response::Forecast(forecast.clone())),
-        Request::VoterSettings => Some(attributes("voters", "no_bmcs=mgt2 full_disks=mgt1")),
+        Request::VoterSettings => Some(voter_settings_of("no_bmcs=mgt2 full_disks=mgt1")),
         _ => describe(&healthy(3), request),
     });
     let shown = ["because mgt2 cannot reach its BMCs: n1", "limited to mgt1: n2"];

@@ -148,18 +148,14 @@ fn no_request_ends_in_an_internal_error() {
 }
 
 #[test]
-fn answers_have_named_keys_beside_their_earlier_ones() {
+fn answers_have_their_data_under_named_keys() {
     let member = Plan::new("mgt1").wan().start();
     for line in ["member retention --audit-log 730d", "member voters --ideal 3 --replace-after 10m"] {
         member.ok(&words(line));
     }
 
     let retention = json!({
-        "schema": "collective.done/1",
-        "message": "history: 400d; audit log: 730d, up to 256 MiB per series",
-        "notes": [],
-        "changes": [],
-        "dry_run": false,
+        "schema": "collective.retention/1",
         "history_days": 400,
         "audit_log_days": 730,
         "audit_log_mib": 256,
@@ -169,7 +165,7 @@ fn answers_have_named_keys_beside_their_earlier_ones() {
 
     let voters = post_text(&member, "/voter-settings", "").body;
     assert_eq!((&voters["ideal"], &voters["replace_after_ms"]), (&json!(3), &json!(600_000)));
-    assert_eq!(voters["nodes"][0]["attributes"]["replace_after"]["value"], "600");
+    assert_eq!(voters["schema"], "collective.voter-settings/1");
     assert_eq!(member.json(&words("member voters"))["replace_after_ms"], 600_000);
 
     // The warning about an unknown key must not pass for one about missing records.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use collective_api::answers::{AuditCoverage, Revision};
-use collective_api::call::{self, Call, Decoded};
+use collective_api::call::{self, Call};
 use collective_api::{ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, SavedDocuments, VersionRole};
 use collective_backup::set_aside::Previous;
 use collective_backup::{
@@ -137,7 +137,7 @@ fn stored_versions(cx: &mut Context<'_, '_>) -> Result<Vec<ProfileVersion>, Fail
 /// Returns the nodes to which each revision is assigned.
 pub(super) fn assigned_revisions(cx: &mut Context<'_, '_>) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
     let mut revisions: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for node in cx.call(Decoded(call::Revisions { nodes: None }), MANY_TIMEOUT)?.nodes {
+    for node in cx.call(call::Revisions { nodes: None }, MANY_TIMEOUT)?.nodes {
         if let Some(revision) = node.assigned {
             revisions.entry(revision.to_string()).or_default().insert(node.node.to_string());
         }
@@ -210,7 +210,7 @@ impl Writer {
 
     /// Adds the audit log of one member. None has all records, because a member that was down has missed some.
     fn add_audit_log(&mut self, cx: &mut Context<'_, '_>, member: &MemberStatus, is_own: bool) -> Result<(), Failure> {
-        let listing = match query_member(cx, member, Decoded(call::AuditFiles)) {
+        let listing = match query_member(cx, member, call::AuditFiles) {
             Err(Failure::Refused(refusal)) if !is_own => {
                 self.keep_previous_audit_log(member, &refusal.message);
                 return Ok(());
@@ -227,7 +227,7 @@ impl Writer {
             let file = match previous.map(|previous| previous.file.clone()) {
                 Some(file) if self.has_intact(Kind::Audit, &file) => file,
                 _ => {
-                    let exported = query_member(cx, member, Decoded(call::AuditFile { file: listed.name }))?;
+                    let exported = query_member(cx, member, call::AuditFile { file: listed.name })?;
                     self.directory.add(Kind::Audit, &exported.to_gzip()?)?
                 }
             };

@@ -59,7 +59,7 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
     let version = profile.version();
     let current = stored.versions.iter().find(|it| it.role == VersionRole::Current && it.profile.name == name);
     let current = current.map(|it| it.version.clone());
-    let state = Versions::load(cx).find(name, &version).map(|it| it.state);
+    let state = Versions::load(cx)?.find(name, &version).map(|it| it.state);
     // A former version counts as restored, unless the user has asked for its overlay in place of the present one.
     let is_stored = state.is_some_and(|state| state == VersionState::Released || !has_other_overlay || keeps_overlay);
     match &current {
@@ -99,7 +99,7 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
 fn warn_about_other_overlay(cx: &mut Context<'_, '_>, restored: &OsProfile, newest: &str) -> Result<(), Failure> {
     let name = &restored.name;
     let version = restored.version();
-    let versions = Versions::load(cx);
+    let versions = Versions::load(cx)?;
     let differs_in_use = versions.current(name).iter().any(|it| !is_same_overlay(&it.version, &version));
     if !is_same_overlay(newest, &version) || differs_in_use {
         cx.warn(&older_overlay_warning(restored))?;

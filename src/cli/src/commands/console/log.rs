@@ -66,8 +66,8 @@ pub(super) fn print_log(
         }
     }
     if matches!(cx.format, Format::Table | Format::Wide) {
-        let mode = logging_mode(cx, &node);
-        let sessions = sessions(cx, &node);
+        let mode = logging_mode(cx, &node)?;
+        let sessions = sessions(cx, &node)?;
         let obstacle = obstacle(&node, &mode, &sessions);
         if log.lines.is_empty() && log.silent.is_empty() && last > 0 {
             let period = if since.is_empty() { String::new() } else { format!(" since {since}") };
@@ -82,19 +82,19 @@ pub(super) fn print_log(
 }
 
 /// Returns the value of `console.logging`, or an empty string if it is not set or cannot be read.
-fn logging_mode(cx: &mut Context<'_, '_>, node: &NodeName) -> String {
+fn logging_mode(cx: &mut Context<'_, '_>, node: &NodeName) -> Result<String, Failure> {
     let target = Target::Nodes(node.to_string());
     let request = call::Attributes { target, names: vec![LOGGING.to_owned()], blame: false, stale: true };
-    let Some(found) = cx.call_optional(request, ANSWER_TIMEOUT) else { return String::new() };
-    found.nodes.first().and_then(|node| node.attributes.values().next()?.value.clone()).unwrap_or_default()
+    let Some(found) = cx.call_or_warn(request, ANSWER_TIMEOUT, LOGGING)? else { return Ok(String::new()) };
+    Ok(found.nodes.first().and_then(|node| node.attributes.values().next()?.value.clone()).unwrap_or_default())
 }
 
 /// Returns the latest console sessions of a node from the audit log, the oldest first.
-fn sessions(cx: &mut Context<'_, '_>, node: &NodeName) -> Vec<LogEntry> {
+fn sessions(cx: &mut Context<'_, '_>, node: &NodeName) -> Result<Vec<LogEntry>, Failure> {
     let filter = LogFilter { words: vec![CONSOLE_ACTION.to_owned()], ..LogFilter::default() };
     let request = call::Log { nodes: Some(node.to_string()), since_ms: 0, last: Some(AUDIT_RECORDS), filter };
-    let Some(log) = cx.call_optional(request, ANSWER_TIMEOUT) else { return Vec::new() };
-    log.entries.into_iter().filter(|entry| entry.action == CONSOLE_ACTION).collect()
+    let Some(log) = cx.call_or_warn(request, ANSWER_TIMEOUT, "the console sessions")? else { return Ok(Vec::new()) };
+    Ok(log.entries.into_iter().filter(|entry| entry.action == CONSOLE_ACTION).collect())
 }
 
 /// Returns why the console is not being recorded, if recording is disabled or the latest session failed.

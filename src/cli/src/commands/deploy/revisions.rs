@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::answers::{NodeRevisions, Revision, Revisions};
-use collective_api::call::{self, Decoded};
+use collective_api::call;
 use serde_json::json;
 
 use crate::context::{Context, Failure, OWN_COPY};
@@ -30,7 +30,7 @@ fn grouped(found: &Revisions) -> BTreeMap<[Option<String>; 4], String> {
 }
 
 pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> {
-    let found = cx.call(Decoded(call::Revisions { nodes }), MANY_TIMEOUT)?;
+    let found = cx.call(call::Revisions { nodes }, MANY_TIMEOUT)?;
     if found.stale {
         cx.note_stale(None, OWN_COPY)?;
     }
@@ -50,7 +50,7 @@ pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8
 
 /// Prints a note for the nodes that have booted, and whose revisions differ from each other or from the newest one.
 pub(super) fn note_differences(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<(), Failure> {
-    let Some(found) = cx.call_optional(Decoded(call::Revisions { nodes }), MANY_TIMEOUT) else { return Ok(()) };
+    let Some(found) = cx.call_or_warn(call::Revisions { nodes }, MANY_TIMEOUT, "the revisions")? else { return Ok(()) };
     let mut nodes_by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for node in found.nodes.iter().filter(|node| node.assigned.is_some() && node.running.is_some()) {
         if let Some(reason) = &node.reason {

@@ -6,7 +6,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use super::LOG_TIMEOUT;
 use crate::context::clock::ms_of;
-use crate::context::{ANSWER_TIMEOUT, Context};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::render::{lifecycle_event, without_halves_of_renames};
 
 /// The maximum number of nodes whose history is read. Each needs a separate request.
@@ -23,17 +23,17 @@ pub(super) fn complete(
     nodes: &str,
     since_ms: u64,
     filter: &LogFilter,
-) {
+) -> Result<(), Failure> {
     let expand = call::Expand { expression: nodes.to_owned(), stale: true };
-    let Some(found) = cx.call_optional(expand, ANSWER_TIMEOUT) else { return };
+    let Some(found) = cx.call_optional(expand, ANSWER_TIMEOUT) else { return Ok(()) };
     if found.nodes.len() > NODES_MAX {
         lines.sort_by_key(|line| line.at_ms);
-        return;
+        return Ok(());
     }
     let mut more: Vec<(LogLine, Vec<&str>)> = Vec::new();
     for node in &found.nodes {
         let request = call::History { target: Target::Nodes(node.to_string()), names: Vec::new(), stale: true };
-        let Some(history) = cx.call_optional(request, LOG_TIMEOUT) else { continue };
+        let Some(history) = cx.call_or_warn(request, LOG_TIMEOUT, "the history of attributes")? else { continue };
         let mut matched = vec![0; lines.len()];
         for line in history.written.chunk_by(|a, b| a.change == b.change).filter_map(|values| line_of(node, values)) {
             let is_wanted = line.at_ms >= since_ms
@@ -66,6 +66,7 @@ pub(super) fn complete(
     };
     lines.extend(more.into_iter().map(whole));
     lines.sort_by_key(|line| line.at_ms);
+    Ok(())
 }
 
 /// Returns whether the log has a change of a node. `matched` counts, for each line, the node's changes that it covers.

@@ -225,7 +225,7 @@ struct Image {
 /// Loads the revision that the daemon names for a node; none if the node runs no image.
 fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result<Option<Image>, Failure> {
     let name = node.node.as_str();
-    let query = call::Decoded(call::Revisions { nodes: Some(name.to_owned()) });
+    let query = call::Revisions { nodes: Some(name.to_owned()) };
     let Some(found) = cx.call(query, ANSWER_TIMEOUT)?.nodes.pop() else { return Ok(None) };
     let withheld: Vec<_> = found.withheld.iter().map(String::as_str).collect();
     let mode =

@@ -92,11 +92,11 @@ impl Switch<'_> {
 
 /// Prints the commands for the nodes that have the profile or overlay `name`. `before` is from before the change.
 pub(super) fn suggest_repairs(cx: &mut Context<'_, '_>, name: &str, before: &Versions) -> Result<(), Failure> {
-    let switch = Switch { name: stored_name(name), before, after: Versions::load(cx) };
-    let revisions = cx.call_optional(call::Decoded(call::Revisions { nodes: None }), MANY_TIMEOUT);
-    let revisions: BTreeMap<_, _> =
-        revisions.iter().flat_map(|found| &found.nodes).map(|node| (&node.node, node)).collect();
-    let drained = drained_nodes(cx);
+    let switch = Switch { name: stored_name(name), before, after: Versions::load(cx)? };
+    let revisions = cx.call(call::Revisions { nodes: None }, MANY_TIMEOUT)?;
+    let revisions: BTreeMap<_, _> = revisions.nodes.iter().map(|node| (&node.node, node)).collect();
+    let drained = drained_nodes(cx)?;
+
     let mut repairs: BTreeMap<_, Vec<NodeName>> = BTreeMap::new();
     for found in cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes {
         let Some(repair) = revisions.get(&found.node).and_then(|it| switch.repair_for(&found, it)) else {
@@ -115,22 +115,22 @@ pub(super) fn suggest_repairs(cx: &mut Context<'_, '_>, name: &str, before: &Ver
 }
 
 /// Returns the nodes that have failed in an open deployment, each with the `--after` action that it has missed.
-fn drained_nodes(cx: &mut Context<'_, '_>) -> BTreeMap<NodeName, String> {
+fn drained_nodes(cx: &mut Context<'_, '_>) -> Result<BTreeMap<NodeName, String>, Failure> {
     let mut drained = BTreeMap::new();
-    let listed = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT);
+    let listed = cx.call_if_permitted(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT)?;
     for job in listed.into_iter().flat_map(|found| found.jobs) {
         let Some(after) = &job.spec.after else { continue };
         if job.spec.deploy.is_none() || job.counts.failed == 0 || job.state == JobState::Cancelled {
             continue;
         }
-        let shown = cx.call_optional(call::Jobs { job: Some(job.id), nodes: true, stale: true }, ANSWER_TIMEOUT);
+        let shown = cx.call_if_permitted(call::Jobs { job: Some(job.id), nodes: true, stale: true }, ANSWER_TIMEOUT)?;
         for node in shown.into_iter().flat_map(|found| found.jobs).flat_map(|job| job.nodes) {
             if node.state == JobNodeState::Failed {
                 drained.insert(node.node, option_value(after));
             }
         }
     }
-    drained
+    Ok(drained)
 }
 
 /// Returns an action as `--after` takes it.

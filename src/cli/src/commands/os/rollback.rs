@@ -54,9 +54,16 @@ pub(super) fn release(cx: &mut Context<'_, '_>, args: &ReleaseArgs) -> Result<u8
 }
 
 fn switch(cx: &mut Context<'_, '_>, request: &Request, name: &str) -> Result<u8, Failure> {
-    let before = Versions::load(cx);
+    let before = Versions::load(cx)?;
     cx.change(request, MANY_TIMEOUT)?;
-    suggest_repairs(cx, name, &before)?;
+
+    // The change is made, so a failure of the advice must not look like one of the command.
+    match suggest_repairs(cx, name, &before) {
+        Err(Failure::Refused(refusal)) => {
+            cx.warn(&format!("! cannot tell which nodes need a sync or a reboot: {refusal}"))?;
+        }
+        suggested => suggested?,
+    }
     Ok(0)
 }
 

@@ -53,7 +53,7 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
     let servers = poll_servers(cx, &found);
     let deployments = cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes;
     let name = args.profile.split('/').next().unwrap_or_default();
-    let states = Versions::load(cx);
+    let states = Versions::load(cx)?;
     let (mut rows, mut versions) = (Vec::new(), Vec::new());
     for stored in found.versions.iter().filter(|stored| stored.profile.name == name) {
         let has_it = |it: &&collective_api::Deployment| {

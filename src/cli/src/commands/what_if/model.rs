@@ -54,10 +54,11 @@ impl Model {
         let target = Target::Nodes(EVERYTHING.to_owned());
         let names = vec![POLICY.to_owned(), FAILBACK.to_owned(), MANAGER.to_owned()];
         // A user who may not read attributes gets the default policies, which only changes where nodes fail over to.
-        let found = cx.call_optional(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT);
+        let found =
+            cx.call_if_permitted(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT)?;
         let policies: BTreeMap<_, _> =
             found.iter().flat_map(|found| &found.nodes).map(|entry| (entry.node.as_str(), entry)).collect();
-        let voter_settings = cx.call(call::Decoded(call::VoterSettings), ANSWER_TIMEOUT)?;
+        let voter_settings = cx.call(call::VoterSettings, ANSWER_TIMEOUT)?;
         let faults = KnownFaults::of(&voter_settings, &status.members);
         let mut model = Self {
             status,
@@ -84,7 +85,9 @@ impl Model {
     pub(super) fn add_groups(&mut self, cx: &mut Context<'_, '_>, scenario: &str) -> Result<(), Failure> {
         let words: BTreeSet<_> =
             scenario.split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter)).collect();
-        let Some(found) = cx.call_optional(call::ListGroups { stale: true }, ANSWER_TIMEOUT) else { return Ok(()) };
+        let Some(found) = cx.call_if_permitted(call::ListGroups { stale: true }, ANSWER_TIMEOUT)? else {
+            return Ok(());
+        };
         for summary in found.groups {
             let group = summary.group.as_str();
             if summary.nodes == 0 || group == EVERYTHING || !words.contains(group) {

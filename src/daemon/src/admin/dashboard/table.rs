@@ -91,7 +91,12 @@ pub(super) async fn draw(
 
     let cells = if is_signed_in { columns::of_nodes(viewer, table.nodes()).await } else { None };
     let reasons = reasons::read(viewer, table.nodes(), &nodes.overview.deployments).await;
-    Some(table.render(&cells.unwrap_or_default(), &reasons))
+    // Empty cells would say that the attributes are not set.
+    let lacks_cells = is_signed_in && cells.is_none() && table.nodes().next().is_some();
+    Some(html! {
+        (table.render(&cells.unwrap_or_default(), &reasons))
+        @if lacks_cells { p .note { "The groups and addresses of these nodes could not be read." } }
+    })
 }
 
 impl Table {

@@ -115,8 +115,8 @@ async function readAttributes(node, signal) {
 async function readRevision(node, signal) {
   const found = await send({ request: "revisions", nodes: node }, { signal });
   const labels = { assigned: "Assigned", running: "Running", good: "Last good", reason: "Reason" };
-  const revisions = found.nodes[0]?.attributes;
-  const rows = Object.entries(labels).map(([name, label]) => [label, revisions?.[name]?.value || "–"]);
+  const revisions = found.nodes[0];
+  const rows = Object.entries(labels).map(([name, label]) => [label, revisions?.[name] ?? "–"]);
   return [found.stale && warning(STALE), revisions ? table(["Revision", ""], rows) : note("No OS revision is assigned.")];
 }
 

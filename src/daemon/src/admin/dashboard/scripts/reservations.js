@@ -25,10 +25,12 @@ export function describeReservation(found) {
 async function readRunningActions(nodes) {
   const { members } = await send({ request: "members" });
   const question = { request: "changing", nodes };
-  const requests = members
-    .filter((member) => member.state === "alive")
-    .map((member) => send({ request: "at", member: member.name, question }, { deadlineMs: MEMBER_DEADLINE_MS }));
-  return (await Promise.allSettled(requests)).flatMap((answer) => answer.value?.summary.reserved ?? []);
+  const alive = members.filter((member) => member.state === "alive").map((member) => member.name);
+  const answers = await Promise.allSettled(alive.map((member) => send({ request: "at", member, question }, { deadlineMs: MEMBER_DEADLINE_MS })));
+  return {
+    busy: answers.flatMap((answer) => answer.value?.summary.reserved ?? []),
+    silent: alive.filter((_, index) => answers[index].status === "rejected" && answers[index].reason.code !== "permission"),
+  };
 }
 
 function effectOf(reservation, anyway) {
@@ -38,7 +40,7 @@ function effectOf(reservation, anyway) {
 
 // Returns the names of the nodes that will refuse the command, and the `warnings` to show.
 export async function previewReservations(nodes, anyway) {
-  const [reserved, busy] = await Promise.all([readReservations(nodes), readRunningActions(nodes)]);
+  const [reserved, { busy, silent }] = await Promise.all([readReservations(nodes), readRunningActions(nodes)]);
   const blocking = anyway ? [] : reserved.filter(({ reservation }) => !isOwn(reservation));
   const expression = blocking.map(({ folded }) => folded).join(",");
   const refusing = expression ? (await send({ request: "expand", expression })).nodes : [];
@@ -48,5 +50,6 @@ export async function previewReservations(nodes, anyway) {
     ...reserved.map((found) => warning(`${describeReservation(found)}\n${effectOf(found.reservation, anyway)}`)),
     ...busy.map((found) => warning(`${withDashes(found.folded)}: ${found.reservation.reason} is running, started by ${found.reservation.by}\n${ifBusy}`)),
   ];
+  if (silent.length > 0) warnings.push(warning(`Running actions may be missing: no response from ${silent.join(", ")}.`));
   return { refusing, warnings };
 }
