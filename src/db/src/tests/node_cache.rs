@@ -126,8 +126,8 @@ fn a_cache_equals_a_full_recomputation_after_any_history() {
                         unsent[from].drain(..).for_each(|change| take(&mut members[to], &change));
                     }
                 }
-                // A restart, or a restored disk.
-                2 => members[0] = reloaded(&members[0]),
+                // The documents are loaded again.
+                2 => drop(update(&mut cache, reloaded(&members[0]).values(), &context)),
                 3 => earlier = members[random.below(2)].values().clone(),
                 // A thread with an older snapshot gets its turn.
                 4 => drop(update(&mut cache, &earlier, &context)),
