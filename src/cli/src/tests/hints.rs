@@ -35,7 +35,7 @@ fn small() -> Daemon {
             };
             Response::Ran(Ran { results: vec![result], ..Ran::default() })
         }
-        Request::Attributes { .. } => {
+        Request::Attributes { .. } | Request::FindNodes(_) => {
             let of = |node: &str, attribute: &str, value: &str, group: Option<&str>| {
                 let value = AttributeValue {
                     value: Some(value.to_owned()),

@@ -520,15 +520,18 @@ fn a_node_with_much_text_is_not_read_in_the_event_loop() {
 #[test]
 fn a_streamed_response_equals_the_whole_one() {
     let mut lone = Lone::start();
-    lone.define("n[1-250]");
-    lone.finish_saves();
+    lone.define("n[1-750]");
+    for _ in 0..20 {
+        lone.wake_after(Duration::from_millis(1));
+        lone.finish_saves();
+    }
     let everything = || Target::Nodes("everything".into());
     let now = Now { boot: lone.now.boot, wall: WallTime(1_000_000) };
     let json = |response: &Response| serde_json::to_string(response).expect("plain data");
     for (request, count) in [
-        (Request::Attributes { target: everything(), names: Vec::new(), blame: true, stale: false }, 3),
-        (Request::Managers(call::Managers { nodes: None, why: true }), 3),
-        (Request::Conflicts(call::Conflicts { nodes: None, groups: false, stale: false }), 3),
+        (Request::Attributes { target: everything(), names: Vec::new(), blame: true, stale: false }, 2),
+        (Request::Managers(call::Managers { nodes: None, why: true }), 8),
+        (Request::Conflicts(call::Conflicts { nodes: None, groups: false, stale: false }), 8),
         (Request::Documents(call::Documents { stale: false }), SHARDS),
     ] {
         let snapshot = lone.core.view().snapshot_for(&request, now).expect("a question about nodes");
