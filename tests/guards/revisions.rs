@@ -305,7 +305,10 @@ fn an_overlay_that_a_tenant_has_taken_or_named_early_brings_no_later_private_fil
     bench.expect("ann", &[("set n1 deployment.overlays=slurm,future", OK)]);
     bench.prepare(&[ADD_KEY, &slurm(ADD, 9)]);
     bench.expect("ann", &[("set n2 deployment.overlays=other", DENIED), ("set n2 deployment.overlays=slurm", OK)]);
-    assert_eq!(["n1", "n2", "n3"].map(|name| bench.revision(name, "withheld")), ["future,slurm", "slurm", ""]);
+    assert_eq!(
+        ["n1", "n2", "n3"].map(|name| bench.revision(name, "withheld")),
+        [r#"["future","slurm"]"#, r#"["slurm"]"#, ""]
+    );
     let allow = r#"allow-private-files {"profile":"slurm","nodes":"n2"}"#;
     bench.expect("ann", &[(allow, DENIED)]);
     bench.prepare(&[allow]);
@@ -319,7 +322,7 @@ fn a_tenant_can_reassign_its_former_overlays_and_profile_unless_an_admin_removed
     let take = "clear rack1 deployment.overlays";
     bench.prepare(&[ADD_KEY, &slurm(ADD, 9), give]);
     bench.expect("ann", &[(take, OK), ("deploy rack1 live", OK), ("deploy rack1 compute", OK), (give, OK)]);
-    assert_eq!(bench.revision("n1", "withheld"), "live");
+    assert_eq!(bench.revision("n1", "withheld"), r#"["live"]"#);
     bench.prepare(&[take, "deploy rack1 live"]);
     bench.expect("ann", &[(give, DENIED), ("deploy rack1 compute", DENIED)]);
 }
