@@ -198,6 +198,7 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
     if is_impossible() {
         return;
     }
+    let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let planted = scratch.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
     let sound = scratch.start(&scratch.file("forgetful.toml", FORGETFUL), "json");
@@ -219,6 +220,7 @@ fn an_interrupted_run_cleans_up() {
     if is_impossible() {
         return;
     }
+    let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let mut child = scratch.start("healthy-three", "text");
     let run = child.id();
