@@ -129,6 +129,11 @@ fn an_edit_at_an_unknown_position_is_a_line_of_its_own() {
         assert_eq!(lines(output.as_bytes(), 1), ["# rm a", &command, "[edited] y"], "{width}");
     }
 
+    // An editor that goes down by printing leaves the number of rows unknown.
+    let command = format!("# {}", "x".repeat(200));
+    let output = format!("{command}^3A\r^2Cyx\r\n# echo a\r\na\r\n");
+    assert_eq!(lines(output.as_bytes(), 1), [&command, "[edited] yx", "[edited] # echo a", "[edited] a"]);
+
     // A search of the history replaces the prompt.
     let output = format!("^?2004h# {} \r(reverse-i-search)^K\r# ls^K\r\n", "x".repeat(50));
     assert_eq!(lines(output.as_bytes(), 1), ["# ls"]);

@@ -176,6 +176,8 @@ impl Grid {
         let Some(lost) = &mut self.wrapping.lost else { return false };
         let Some(rows_up) = lost.rows_up.checked_sub(count) else { return false };
         lost.rows_up = rows_up;
+        // Unless the shell announces the end of the command, this may be it, and the next one must not be joined to it.
+        lost.is_edited &= self.wrapping.is_editing;
         true
     }
 
