@@ -55,8 +55,8 @@ pub(super) fn refuse_misspelled_mark(tree: &Tree<'_>) -> Result<(), InventoryErr
     }
     for (key, value) in &tree.entries() {
         let is_similar = strsim::damerau_levenshtein(&key.to_lowercase(), MARK) <= 2;
-        if is_similar && value.text().is_some_and(|text| is_version(&text)) {
-            let cause = format!("unknown key {:?}; a Collective inventory is marked by `collective: 1`", cut(key));
+        if is_similar && value.text().is_some() {
+            let cause = format!("unknown mark {:?}; a Collective inventory is marked by `collective: 1`", cut(key));
             return Err(refuse(Place::TOP.line_of(key, value).to_string(), cause));
         }
     }

@@ -104,8 +104,8 @@ fn only_a_known_version_and_a_valid_noderange_are_read() {
     assert!(refusal("nodes: {n1: {}}\ncollective: 2\n").starts_with("line 2: unknown version"));
     assert!(refusal("collective: 1\nnoderange: n[1\nnodes: {n1: {}}\n").starts_with("line 2: invalid noderange"));
     assert!(refusal("collective: 1\nnodes: {n1: {}}\n---\nnodes: {n2: {}}\n").contains("one YAML document"));
-    for mark in ["colective", "Collective"] {
-        assert!(refusal(&format!("{mark}: 1\nnodes:\n  n1: {{}}\n")).starts_with("line 1: unknown key"), "{mark}");
+    for mark in ["colective: 1", "Collective: 1", "collective: l"] {
+        assert!(refusal(&format!("{mark}\nnodes:\n  n1: {{}}\n")).starts_with("line 1: unknown mark"), "{mark}");
     }
     assert_eq!(read(r#"{"collective": 1, "nodes": {"n1": {"location.u": 3}}}"#), ["node n1: location.u=3"]);
     assert_eq!(read("collective: n[1-2]\n")[0], "group collective:");
