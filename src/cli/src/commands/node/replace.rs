@@ -94,6 +94,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
 
     let now = attributes_of(cx, &name)?;
     if args.dry_run || args.no_inventory || value(&now, CONTROLLER).is_none() {
+        note_undo(cx, &changes)?;
         return Ok(0);
     }
     if value(&now, BMC_CERTIFICATE).is_none() {
@@ -108,6 +109,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     let identities = store_identities(cx, inventory)?;
     changes.extend(identities.change);
     if !identities.verified.contains(&name) {
+        note_undo(cx, &changes)?;
         let message = format!("the old hardware of {name} is forgotten, but its new BMC was not read");
         let hint = format!("once it is connected: {}", retry_command(&name, &args.assignments, &args.keep));
         return Err(refuse(ErrorCode::Failure, message, hint));
@@ -115,11 +117,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     if let Some(boot) = boot_attribute(&old_interfaces, &old_hwaddrs) {
         changes.extend(keep_boot_interface(cx, &now, &staying, &boot)?);
     }
-    // Undoing only one of the changes would mix the old hardware with the new.
-    if !changes.is_empty() {
-        let commands: Vec<_> = changes.iter().rev().map(|id| format!("collective attrib undo --change {id}")).collect();
-        cx.note(&format!("to undo it: {}", commands.join(" && ")))?;
-    }
+    note_undo(cx, &changes)?;
 
     if value(&node, bmc_password::CHANGED).is_some() {
         let code = bmcpassword(cx, BmcpasswordArgs::confirmed(name.clone()))?;
@@ -135,6 +133,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         cx.note(&format!("to check its interfaces before you deploy it: collective node show {name}"))?;
     }
     Ok(0)
+}
+
+/// Names the commands that undo all changes. Undoing only one would mix the old hardware with the new.
+fn note_undo(cx: &mut Context<'_, '_>, changes: &[String]) -> Result<(), Failure> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let commands: Vec<_> = changes.iter().rev().map(|id| format!("collective attrib undo --change {id}")).collect();
+    cx.note(&format!("to undo it: {}", commands.join(" && ")))
 }
 
 /// Returns the command that repeats a replacement. Without the same arguments, it would clear what they have spared.
