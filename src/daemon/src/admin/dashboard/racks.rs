@@ -16,6 +16,8 @@ const DRAWN_RACKS_MAX: usize = 48;
 const TILES_MAX: usize = 400;
 /// Up to this many tiles are drawn large.
 const LARGE_TILES_MAX: usize = 80;
+/// The longest ending after the number of a name that always fits into its cell.
+const ENDING_SHOWN_MAX: usize = 2;
 /// The highest position and the largest height that are drawn, in rack units.
 const UNIT_MAX: u8 = 60;
 const HEIGHT_MAX: u8 = 10;
@@ -161,6 +163,11 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
             _ => unplaced.push(node),
         }
     }
+    let mut endings: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in slots.values().flatten().chain(&unplaced) {
+        *endings.entry(split_after_number(node.name.as_str()).1).or_default() += 1;
+    }
+
     let mut rows = Vec::new();
     let mut unit = 1;
     while unit <= top && !slots.is_empty() {
@@ -176,23 +183,49 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
             a .name.(tally.overall().class()) href=(link(rack)) title=(label(rack)) { (label(rack)) }
             ol {
                 @for (height, nodes) in rows.iter().rev() {
-                    li class={ "u" (height) } { @for node in *nodes { (cell(node)) } }
+                    li class={ "u" (height) } { @for node in *nodes { (cell(node, &endings)) } }
                 }
             }
-            @if !unplaced.is_empty() { div .unplaced { @for node in unplaced { (cell(node)) } } }
+            @if !unplaced.is_empty() { div .unplaced { @for node in unplaced { (cell(node, &endings)) } } }
             @if omitted > 0 { p .note { (number(omitted)) " more nodes are not shown. Nodes with problems are shown \
                 first." } }
         }
     }
 }
 
-fn cell(node: &RackedNode) -> Markup {
+/// Splits a name after its last digit. A name without a digit has no ending.
+fn split_after_number(name: &str) -> (&str, &str) {
+    name.split_at(name.rfind(|letter: char| letter.is_ascii_digit()).map_or(name.len(), |at| at + 1))
+}
+
+/// Draws a node. `endings` counts what follows the last number in the names of its rack.
+fn cell(node: &RackedNode, endings: &BTreeMap<&str, usize>) -> Markup {
+    // A cell shows only the end of a name, so a long ending that several nodes share would hide their numbers.
+    let (start, ending) = split_after_number(node.name.as_str());
+    let is_shared = ending.len() > ENDING_SHOWN_MAX && endings.get(ending).is_some_and(|nodes| *nodes > 1);
+    let shown = if is_shared { start } else { node.name.as_str() };
+
     let status = NodeStatus::of(node);
     let (class, word) = (status.class(), status.label());
     html! {
         a .node.(class).reserved[node.is_reserved] href={ "?node=" (node.name) }
             title={ (node.name) @if let Some(unit) = node.unit { ", U" (unit) } ": " (word)
                 @if node.is_reserved { ", reserved" } }
-        { span { bdi { (node.name) } } }
+        { span { bdi { (shown) } } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::dashboard::tests::node;
+
+    #[test]
+    fn a_cell_omits_only_a_long_ending_that_other_nodes_share() {
+        let endings = BTreeMap::from([("-gpu", 2), ("-login", 1), ("a", 2)]);
+        for (name, shown) in [("blade01-gpu", "blade01"), ("blade02-login", "blade02-login"), ("n1a", "n1a")] {
+            let cell = cell(&node(name, None, 1, collective_api::Condition::Critical), &endings).into_string();
+            assert!(cell.contains(&format!("<bdi>{shown}</bdi>")) && cell.contains(name), "{cell}");
+        }
     }
 }

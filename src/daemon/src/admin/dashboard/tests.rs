@@ -18,7 +18,7 @@ fn check(code: &str, severity: &str, message: &str) -> Health {
     Health { code: code.into(), severity: severity.into(), message: message.into(), hint: String::new() }
 }
 
-fn node(name: &str, unit: Option<u8>, height: u8, condition: Condition) -> RackedNode {
+pub(super) fn node(name: &str, unit: Option<u8>, height: u8, condition: Condition) -> RackedNode {
     let name = NodeName::new(name).expect("a name");
     RackedNode {
         name,
