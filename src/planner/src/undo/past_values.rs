@@ -28,7 +28,12 @@ pub(crate) fn values_at(past: &ChangeHistory, target: &Target, time: WallTime) -
 
 /// Returns the ID of the group that had a name at a time, if its nodes were those that listed it.
 fn static_group_at(past: &ChangeHistory, name: &str, time: WallTime) -> Option<Entity> {
-    let group = GroupName::new(name).ok().filter(|_| name != EVERYTHING)?;
+    // No node lists this group, because all belong to it.
+    if name == EVERYTHING {
+        return None;
+    }
+
+    let group = GroupName::new(name).ok()?;
     let groups = past.only_for([&Entity::Settings]).values_at(time)?;
     let is_static = groups.group_exists(&group) && noderange_of(&groups, &group).is_none();
     is_static.then(|| groups.id(&Entity::Group(group)))

@@ -128,7 +128,7 @@ fn unsuccessful_part(line: &LogLine) -> Option<usize> {
 fn manager_event(command: &str) -> &str {
     match command {
         // The audit log does not tell a failover from a planned handover.
-        "takeover" => "Taken over",
+        "takeover" => "Failover or handover",
         ChangeLine::OUTAGE => "Outage",
         ChangeLine::RECOVERY => "Recovery",
         other => other,
