@@ -1,6 +1,6 @@
 //! What an import reports beyond its message, and the part of the database that belongs in an inventory file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
@@ -33,6 +33,9 @@ pub struct ImportReport {
     pub reserved_nodes: Vec<NodeName>,
     /// Why the removal needs a confirmation, if it does.
     pub doubt: Option<String>,
+    /// For a restore, the IDs of the keys that its secrets are encrypted with and that this member lacks.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub missing_keys: BTreeSet<String>,
 }
 
 impl ImportReport {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::fold_for_people;
-use collective_api::{ErrorCode, OVERLAY_FILE, OsProfile, Refusal, SSH_AUTHORITY, call};
+use collective_api::{Done, ErrorCode, OVERLAY_FILE, OsProfile, Refusal, SSH_AUTHORITY, call};
 use collective_db::Entity;
 use collective_nodes::schema;
+use collective_nodes::secrets::sealed_with;
 use collective_types::count::count;
 
 use crate::manifest::Kind;
@@ -66,9 +67,16 @@ impl Backup {
         ))
     }
 
-    /// Fails if a restore into another collective has skipped secrets. `noderange` is that of the restore.
-    pub fn check_restored_secrets(&self, ask: &mut Ask<'_>, noderange: Option<&str>) -> Result<(), Refusal> {
+    /// Fails if a restore has skipped secrets. `noderange` is that of the restore, and `done` is its result.
+    pub fn check_restored_secrets(
+        &self,
+        ask: &mut Ask<'_>,
+        noderange: Option<&str>,
+        done: &Done,
+    ) -> Result<(), Refusal> {
+        let Some(report) = &done.import else { return Ok(()) };
         let mut locked = self.locked_secrets();
+        locked.retain(|it| sealed_with(it.sealed).is_some_and(|key| report.missing_keys.contains(&key.to_string())));
         if noderange.is_some() && !locked.is_empty() {
             keep_needed(ask, &mut locked, &self.select(noderange)?)?;
         }

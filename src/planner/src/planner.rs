@@ -184,7 +184,10 @@ impl Planner {
             Request::Internal(Internal::ImportParsed(ImportParsed { inventory, dry_run })) if inventory.is_file() => {
                 self.plan_file(*inventory, dry_run).map(|(plan, report)| (plan, Some(Box::new(report))))
             }
-            request => self.plan_and_review(request).map(|plan| (plan, None)),
+            request => {
+                let report = request.parsed_import().and_then(|import| self.report_missing_keys(&import.inventory));
+                self.plan_and_review(request).map(|plan| (plan, report))
+            }
         };
         let (mut plan, report) = match (planned, &copy) {
             (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),

@@ -125,7 +125,7 @@ fn the_preview_of_a_restore_lists_only_the_secrets_that_a_new_collective_can_ope
         let new = TestMember::on_loopback("mgt1");
         let preview = new.run(&["restore", &backup, "--dry-run", "-v"]);
         assert_eq!(preview.stdout.contains("secret.snmpcommunity"), is_restored, "{preview:?}");
-        assert_eq!(preview.stderr.contains("skipped: encrypted by another collective"), !is_restored, "{preview:?}");
+        assert_eq!(preview.stderr.contains("skipped: encrypted with a key"), !is_restored, "{preview:?}");
 
         assert_eq!(new.run(&["restore", &backup]).code, if is_restored { 0 } else { 65 });
         assert_eq!(

@@ -118,7 +118,7 @@ struct Skipped {
     dynamic_groups: BTreeSet<GroupName>,
     /// Groups that exist and keep their attributes, although the inventory has others.
     kept_groups: BTreeSet<GroupName>,
-    /// How many secrets another collective has encrypted, whose key this member does not have.
+    /// How many secrets are encrypted with a key that this member does not have.
     foreign_secrets: usize,
 }
 
@@ -133,7 +133,7 @@ impl Skipped {
         }
         if self.foreign_secrets > 0 {
             let secrets = count(self.foreign_secrets, "secret");
-            notes.push(format!("{secrets} skipped: encrypted by another collective, whose key is not available"));
+            notes.push(format!("{secrets} skipped: encrypted with a key that this collective lacks"));
         }
         for ((attribute, value), owners) in self.managers {
             let why = if attribute.as_str() == MANAGER { "there is no such member" } else { "it cannot be parsed" };
@@ -203,6 +203,21 @@ impl Planner {
             inventory.note_doubles(&self.values, &inventory.renames(&self.values));
         }
         self.plan_inventory(&mut inventory, None, dry_run)
+    }
+
+    /// Returns a report if a restore has secrets that this member cannot decrypt.
+    pub(crate) fn report_missing_keys(&self, inventory: &Inventory) -> Option<Box<ImportReport>> {
+        if inventory.is_undo() {
+            return None;
+        }
+        let values = inventory.assignments.values().flatten();
+        let sealed = values.filter(|(attribute, _)| schema::is_sealed(attribute.as_str()));
+        let used: BTreeSet<_> = sealed.filter_map(|(_, value)| secrets::sealed_with(value)).collect();
+
+        let keys = self.sealer().keyring();
+        let missing_keys: BTreeSet<_> =
+            used.iter().filter(|id| keys.get(id).is_none()).map(ToString::to_string).collect();
+        (!missing_keys.is_empty()).then(|| Box::new(ImportReport { missing_keys, ..ImportReport::default() }))
     }
 
     /// Plans the definitions and values of an inventory. If `pruned` is given, only those nodes and groups lose values.

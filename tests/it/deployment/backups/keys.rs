@@ -81,6 +81,32 @@ fn a_restore_without_keys_restores_the_rest_and_names_the_secrets_that_it_needs(
 }
 
 #[test]
+fn a_restore_names_the_secrets_whose_key_its_own_collective_has_lost() {
+    let mut member = start("mgt1");
+    let (state, earlier) = (member.state_dir(), member.home().join("earlier"));
+    member.stop();
+    assert!(Command::new("cp").arg("-a").args([&state, &earlier]).status().expect("cp").success());
+    member.start();
+    ok(&member, "node define n1 bmcpass=hush-bmc custom.x=1");
+    let [without, with] = ["without.tar", "with.tar"].map(|name| member.in_clear(name).display().to_string());
+    ok(&member, &format!("backup --no-secrets {without}"));
+    ok(&member, &format!("backup --secrets {with}"));
+    ok(&member, &format!("restore {without}"));
+
+    // The disk returns to a snapshot from before the first secret.
+    member.stop();
+    fs::remove_dir_all(&state).expect("our directory");
+    fs::rename(&earlier, &state).expect("our directory");
+    member.start();
+    ok(&member, "wait --quorum");
+
+    assert!(fails(&member, &format!("restore {without}"), 65).contains("password of n1\n"));
+    assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some("1"));
+    ok(&member, &format!("restore {with}"));
+    assert!(ok(&member, "attrib n1 bmcpass --reveal").contains("hush-bmc"));
+}
+
+#[test]
 fn a_dump_needs_a_choice_if_it_would_omit_or_replace_secrets() {
     let member = with_secrets();
     let dump = member.in_clear("dump");

@@ -117,13 +117,10 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     shorten(cx, &mut done.changes);
     done.warnings().try_for_each(|warning| cx.warn(warning))?;
     // The restored nodes are reported even if restoring the settings or files failed.
-    cx.print_change(&Response::Done(done))?;
+    cx.print_change(&Response::Done(done.clone()))?;
     rest?;
 
-    // The collective that has encrypted the secrets does not need the keys.
-    if is_elsewhere {
-        backup.check_restored_secrets(&mut cx.sender(), noderange)?;
-    }
+    backup.check_restored_secrets(&mut cx.sender(), noderange, &done)?;
     if let (Some(complete), Some(own_key)) = (&source.complete, &other_overlay_key) {
         complete.check_restored_private_files(&mut cx.sender(), backup, own_key)?;
     }
