@@ -102,7 +102,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         (None, Some(old)) => overlay::load(cx, old)?,
         (None, None) => Overlay::default(),
     };
-    let new_overlay = if args.overlay.is_some() { Some(overlay::pack(cx, &args.name, overlay.clone())?) } else { None };
+    if args.overlay.is_some() {
+        overlay::check_against_nodes(cx, &args.name, &overlay)?;
+    }
 
     let line = ProgressLine::new(cx);
     let image = collective_image::build(Options {
@@ -129,6 +131,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         refuse(code, error.to_string(), "nothing was changed")
     })?;
     check_image(cx, &args.name, &image.record, &overlay)?;
+    // This follows the checks, because it may write a key.
+    let new_overlay = if args.overlay.is_some() { Some(overlay::seal(cx, &args.name, overlay)?) } else { None };
 
     let built = [
         ("linux", &image.kernel),

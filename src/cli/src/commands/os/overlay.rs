@@ -188,10 +188,23 @@ pub(super) fn read(dir: &Path) -> Result<Overlay, Failure> {
 
 /// Checks an overlay against the nodes that would get it, and writes its stored form to a file; none if it is empty.
 pub(super) fn pack(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Result<Option<TempPath>, Failure> {
+    check_against_nodes(cx, name, &overlay)?;
+    seal(cx, name, overlay)
+}
+
+/// Fails if the templates of an overlay do not render for the nodes that would get it.
+pub(super) fn check_against_nodes(cx: &mut Context<'_, '_>, name: &str, overlay: &Overlay) -> Result<(), Failure> {
+    if !overlay.entries.is_empty() {
+        check_overlay(cx, name, overlay)?;
+    }
+    Ok(())
+}
+
+/// Writes the stored form of an overlay to a file; none if it is empty. This may create the key for overlays.
+pub(super) fn seal(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Result<Option<TempPath>, Failure> {
     if overlay.entries.is_empty() {
         return Ok(None);
     }
-    check_overlay(cx, name, &overlay)?;
     let mut key = String::new();
     if overlay.has_private_files() {
         let random = generate::<[u8; 32]>(&SystemRandom::new());
