@@ -23,6 +23,7 @@ use serde::Serialize;
 use tokio::runtime::Runtime;
 
 use self::exclusions::Exclusions;
+use super::closed_pipe::flush_if_open;
 use super::destination::Destination;
 use super::format::{age, fold_for_people, paint, table};
 use super::offline::Offline;
@@ -520,8 +521,7 @@ impl<'a, 'io> Context<'a, 'io> {
     pub(super) fn print_text(&mut self, text: &str) -> Result<(), Failure> {
         let painted = if self.colored { paint(text) } else { text.to_owned() };
         self.io.stdout.write_all(painted.as_bytes())?;
-        self.io.stdout.flush()?;
-        Ok(())
+        Ok(flush_if_open(self.io.stdout)?)
     }
 
     /// Prints a table that the command line put together itself.

@@ -9,6 +9,7 @@ mod args;
 mod attribute_names;
 mod boot_networks;
 mod changes;
+mod closed_pipe;
 mod commands;
 mod completion;
 mod context;
@@ -56,6 +57,7 @@ use collective_api::{ErrorCode, Refusal, Refused, call};
 use collective_config::Environment;
 
 use self::args::{Cli, name_of};
+use self::closed_pipe::{DiscardingWriter, flush_if_open};
 use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::member::{MemberAction, MemberCommand};
@@ -75,8 +77,10 @@ pub fn run(
     io: &mut Io<'_>,
     offline: &Offline,
 ) -> u8 {
-    let mut stderr = EscapingWriter(&mut *io.stderr);
-    let io = &mut Io { stdin: &mut *io.stdin, stdout: &mut *io.stdout, stderr: &mut stderr, ..*io };
+    let mut stdout = DiscardingWriter::new(&mut *io.stdout);
+    let mut stderr = DiscardingWriter::new(&mut *io.stderr);
+    let mut stderr = EscapingWriter(&mut stderr);
+    let io = &mut Io { stdin: &mut *io.stdin, stdout: &mut stdout, stderr: &mut stderr, ..*io };
     let args: Vec<_> = args.into_iter().collect();
     if let Some(shell) = completion::requesting_shell(environment) {
         let commands = overview::hide_unlisted(Cli::command(), GROUPS);
@@ -156,11 +160,7 @@ pub fn run(
 
 /// Reports the failure of a command, if it has failed, and returns its exit code.
 fn exit_code(done: Result<u8, Failure>, json: bool, quiet: bool, io: &mut Io<'_>) -> u8 {
-    let done = done.and_then(|code| match io.stdout.flush() {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Output(error)),
-        // A closed pipe must not hide that a finished command has failed.
-        _ => Ok(code),
-    });
+    let done = done.and_then(|code| flush_if_open(io.stdout).map(|()| code).map_err(Failure::Output));
 
     match done {
         Ok(code) => code,
@@ -168,7 +168,7 @@ fn exit_code(done: Result<u8, Failure>, json: bool, quiet: bool, io: &mut Io<'_>
             report(&Refusal { hint: if json { refusal.hint } else { String::new() }, ..refusal }, json, io)
         }
         Err(Failure::Refused(refusal)) => report(&refusal, json, io),
-        // The reader has closed the output, which is not an error.
+        // A command that streams until it is stopped ends with its reader.
         Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(Failure::Output(error)) => {
             report(&Refusal::new(ErrorCode::Failure, format!("cannot write the output: {error}"), ""), false, io)

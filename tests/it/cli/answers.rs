@@ -344,6 +344,24 @@ fn a_streaming_command_ends_with_its_reader() {
 }
 
 #[test]
+fn a_closed_pipe_hides_no_failure() {
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1", "bmcpass=hush"]);
+    let file = member.in_clear("backup.tar").display().to_string();
+    for (words, code) in [
+        (&["node", "list"][..], 0),
+        (&["power", "n1", "status", "-o", "json"], member.run(&["power", "n1", "status"]).code),
+        (&["backup", &file], 107),
+        (&["backup", "--no-secrets", "-"], 1),
+    ] {
+        let closed = || std::io::pipe().expect("a pipe").1;
+        let status = member.client().args(words).stdout(closed()).stderr(closed()).status().expect("a client");
+        assert_eq!(status.code(), Some(code), "{words:?}");
+        assert_eq!(status.success(), words[0] == "node");
+    }
+}
+
+#[test]
 fn watching_attributes_reports_changed_secrets_and_removed_nodes() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-2]", "bmcpass=hush-one"]);

@@ -107,7 +107,8 @@ fn write_archive(
     let (saved, bytes) = save(&mut cx.sender(), options)?;
     let things = format!("{} and {}", count(saved.nodes, "node"), count(saved.groups, "group"));
     if is_stdout {
-        cx.io.stdout.write_all(&bytes)?;
+        let written = cx.io.stdout.write_all(&bytes).and_then(|()| cx.io.stdout.flush());
+        written.map_err(|error| refuse(ErrorCode::Failure, format!("cannot write the backup: {error}"), ""))?;
         cx.note(&format!("backed up {things}, with their history"))?;
     } else {
         let path = file.display();

@@ -1,5 +1,6 @@
 //! `collective claim`: makes this member the manager of a node, unless another member claimed it first.
 
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -9,7 +10,6 @@ use crate::attribute_names::expand_short_names;
 use crate::context::{Context, Failure, one_node, refuse};
 use crate::membership::own_name;
 use crate::noderanges::manager_of;
-use crate::polling::pause;
 use crate::timeouts::WRITE_TIMEOUT;
 
 /// How long the members may take to agree on the manager of a new node.
@@ -49,7 +49,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ClaimArgs) -> Result<u8, Failu
                     format!("to see why: collective managers {node} --why"),
                 ));
             }
-            _ => pause(Duration::from_millis(50))?,
+            _ => sleep(Duration::from_millis(50)),
         }
     }
     let message = format!("{me} manages {node}");

@@ -3,6 +3,7 @@
 mod revisions;
 
 use std::collections::BTreeMap;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -31,7 +32,7 @@ use crate::hints::shell_word;
 use crate::noderanges::{machine_range, nodes_of};
 use crate::options::{Format, duration};
 use crate::permissions::check_permission;
-use crate::polling::{is_transient, pause};
+use crate::polling::is_transient;
 use crate::progress::ProgressLine;
 use crate::prompts::{confirm_node_limit, is_interactive};
 use crate::render::{Form, shortened};
@@ -418,7 +419,7 @@ fn follow(cx: &mut Context<'_, '_>, nodes: Option<&str>, mut expected: usize) ->
         if cx.timeout.is_some_and(|limit| began.elapsed() > limit) {
             return Err(refuse(ErrorCode::TimedOut, "some deployments have not finished yet", "collective deploy"));
         }
-        pause(POLL_EVERY)?;
+        sleep(POLL_EVERY);
     };
     drop(line);
     // A deployment that a lock has withdrawn is no longer listed.

@@ -1,5 +1,6 @@
 //! `collective jobs`: lists the actions that are running on all members, and shows and controls stored jobs.
 
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
@@ -12,7 +13,7 @@ use super::run::only_job;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
-use crate::polling::{is_transient, pause};
+use crate::polling::is_transient;
 use crate::progress::ProgressLine;
 use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
@@ -185,7 +186,7 @@ fn poll(
             Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum => {}
             Err(failure) => return Err(failure),
         }
-        pause(POLL_INTERVAL)?;
+        sleep(POLL_INTERVAL);
     }
     Ok(None)
 }

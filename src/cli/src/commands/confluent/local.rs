@@ -49,17 +49,17 @@ pub(super) enum Event<'a> {
 /// Runs the commands, and passes each event to `report`, with the label of its command. Returns the bitwise OR of their
 /// exit codes, as Confluent does.
 ///
-/// All commands run to their end even if `report` fails, because a pipe to `head` must not skip any node.
+/// All commands run to their end even if `report` fails, because a full disk must not skip any node.
 pub(super) fn run_all(
     commands: &[LocalCommand],
     at_once: NonZeroUsize,
     mut report: impl FnMut(&str, Event<'_>) -> io::Result<()>,
 ) -> Result<u8, Failure> {
     let mut output_error = None;
-    let report = &RefCell::new(|label: &str, event: Event<'_>| match report(label, event) {
-        // A reader that has closed its pipe wants no more output, which is not an error.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => output_error = Some(error),
-        _ => {}
+    let report = &RefCell::new(|label: &str, event: Event<'_>| {
+        if let Err(error) = report(label, event) {
+            output_error = Some(error);
+        }
     });
 
     let combined = &Cell::new(0);

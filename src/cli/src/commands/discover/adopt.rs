@@ -1,6 +1,7 @@
 //! `collective discover adopt`: stores discovered machines in nodes, and then reads the identity of each from its BMC.
 
 use std::collections::BTreeSet;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -14,7 +15,6 @@ use crate::commands::node::import::{note_undo, summary};
 use crate::commands::os::availability::poll_node;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
 use crate::hints::shell_word;
-use crate::polling::pause;
 use crate::prompts::is_interactive;
 use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
@@ -130,7 +130,7 @@ fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> 
             if !std::mem::replace(&mut has_announced_wait, true) {
                 cx.note("waiting until the BMCs have their final addresses")?;
             }
-            pause(Duration::from_millis(500))?;
+            sleep(Duration::from_millis(500));
         }
     }
     Ok(())
@@ -196,7 +196,7 @@ fn read_inventory(cx: &mut Context<'_, '_>, nodes: String) -> Result<Identities,
         if found.nodes.iter().all(|node| node.manager == node.desired) {
             break;
         }
-        pause(Duration::from_millis(50))?;
+        sleep(Duration::from_millis(50));
     }
     let arguments = vec!["model,serial,uuid".to_owned()];
     let run =

@@ -62,7 +62,9 @@ fn print_and_clear(cx: &mut Context<'_, '_>, run: &mut Run, noderange: &str) -> 
     let whole = ran.results.iter().filter(|result| is_whole(result));
     let lines = whole.flat_map(|result| result.lines(false).map(|line| format!("{}: {line}", result.node)));
     cx.print_text(&Text::of_lines(lines))?;
-    cx.io.stdout.flush()?;
+    cx.io.stdout.flush().map_err(|error| {
+        refuse(ErrorCode::Failure, format!("the logs were not cleared, because they cannot be printed: {error}"), "")
+    })?;
     run.ask_again(cx, &mut ran, is_whole, ("eventlog", &["clear".to_owned()]))?;
     run.finish(cx, &ran)
 }

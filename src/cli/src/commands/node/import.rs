@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
+use crate::closed_pipe::flush_if_open;
 use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::options::Format;
 use crate::text::shown;
@@ -373,7 +374,7 @@ fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Resul
         return cx.confirm(question);
     }
     write!(cx.io.stderr, "{question} [y/N] ")?;
-    cx.io.stderr.flush()?;
+    flush_if_open(cx.io.stderr)?;
     let mut answer = String::new();
     let read = File::open("/dev/tty").and_then(|terminal| BufReader::new(terminal).read_line(&mut answer));
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))

@@ -5,6 +5,7 @@ use std::io::{self, BufWriter, Write};
 use collective_api::{ActionResult, Ran, Response, RunSchema};
 use serde::{Serialize, Serializer};
 
+use crate::closed_pipe::flush_if_open;
 use crate::context::{Context, Failure};
 use crate::hardware_output::TypedResult;
 use crate::options::Format;
@@ -48,7 +49,7 @@ pub(super) fn results(
             let document = Document { schema: RunSchema::default(), results: Results { action, results } };
             serde_json::to_writer_pretty(&mut stdout, &document).map_err(io::Error::from)?;
             writeln!(stdout)?;
-            Ok(stdout.flush()?)
+            Ok(flush_if_open(&mut stdout)?)
         }
         Format::Names | Format::Fold => {
             let names = results.iter().map(|result| ActionResult::new(result.node.clone(), None));

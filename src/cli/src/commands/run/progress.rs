@@ -99,7 +99,7 @@ impl Progress {
             let ran = Response::Ran(Ran { schema: Default::default(), results: found.results });
             let text = render::text(&ran, Style { wide: false, header: false, form: Form::Plain });
             let text = if self.colored { paint(&text) } else { text };
-            // A closed pipe is detected when the command ends.
+            // The action goes on, whatever happens to its output.
             let _ = io.stdout.write_all(text.as_bytes()).and_then(|()| io.stdout.flush());
         }
         if !self.is_watched {
