@@ -35,7 +35,7 @@ impl Outcome {
 
     const fn of_error(code: ErrorCode) -> Self {
         match code {
-            ErrorCode::Indeterminate | ErrorCode::TimedOut => Self::Unknown,
+            ErrorCode::Indeterminate | ErrorCode::TimedOut | ErrorCode::NotBegunInTime => Self::Unknown,
             code => Self::Refused(code),
         }
     }

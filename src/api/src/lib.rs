@@ -78,7 +78,7 @@ pub use openapi::openapi;
 pub use overrides::{ACCEPT_EXCLUSIONS, Overrides, refuse_mistyped_exclusion};
 pub use overview::{Condition, Overview, Rack, RackedNode};
 pub use profiles::*;
-pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused, http_status};
+pub use refusal::{ErrorCode, Refusal, Refused, http_status};
 pub use request::{Target, Wait};
 pub use resources::*;
 pub use response::Response;

@@ -4,9 +4,6 @@ use collective_types::memory::Shortage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The message for a node whose action had not begun when the time of the request was over.
-pub const NOT_BEGUN_IN_TIME: &str = "the time ran out before the action could start";
-
 /// A request that was refused or failed, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refused {
@@ -82,6 +79,11 @@ impl Refusal {
         Self::new(ErrorCode::Internal, message, "this is a bug; please report it")
     }
 
+    /// Creates the refusal for a node whose action had not begun when the time of the request was over.
+    pub fn not_begun_in_time() -> Self {
+        Self::new(ErrorCode::NotBegunInTime, "the time ran out before the action could start", "increase --timeout")
+    }
+
     /// Creates a refusal. The exit code follows from the kind.
     pub fn new(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }
@@ -147,6 +149,9 @@ pub enum ErrorCode {
     /// A limit on open consoles is reached.
     #[schemars(skip)]
     ConsoleLimit,
+    /// The time ran out before the action started, so nothing was done.
+    #[schemars(skip)]
+    NotBegunInTime,
 }
 
 impl ErrorCode {
@@ -158,6 +163,7 @@ impl ErrorCode {
             Self::NodeBusy => Self::NeedsForce,
             Self::BmcUnreached => Self::Unreachable,
             Self::ConsoleLimit => Self::TryAgain,
+            Self::NotBegunInTime => Self::TimedOut,
             code => code,
         }
     }
@@ -182,7 +188,7 @@ impl ErrorCode {
             Self::Indeterminate => 109,
             Self::InviteSpent => 110,
             Self::ConditionFailed => 111,
-            Self::TimedOut => 124,
+            Self::TimedOut | Self::NotBegunInTime => 124,
             Self::Withdrawn | Self::NoRecord | Self::NodeBusy | Self::BmcUnreached => self.general().exit(),
         }
     }
@@ -202,7 +208,7 @@ pub const fn http_status(code: ErrorCode) -> u16 {
         ErrorCode::Failure | ErrorCode::Internal | ErrorCode::Configuration => 500,
         ErrorCode::Unreachable => 502,
         ErrorCode::NoQuorum | ErrorCode::TryAgain | ErrorCode::ConsoleLimit => 503,
-        ErrorCode::Indeterminate | ErrorCode::TimedOut => 504,
+        ErrorCode::Indeterminate | ErrorCode::TimedOut | ErrorCode::NotBegunInTime => 504,
         ErrorCode::Withdrawn | ErrorCode::NoRecord | ErrorCode::NodeBusy | ErrorCode::BmcUnreached => {
             http_status(code.general())
         }

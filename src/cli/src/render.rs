@@ -643,7 +643,7 @@ fn balance(balance: &Balance, style: Style) -> String {
 
 /// Returns the word for the manager of a node that has none, or none that the member knows of.
 fn no_manager(node: &ManagerStatus, is_stale: bool) -> &'static str {
-    if is_stale || node.is_unknown() { "unknown" } else { "unmanaged" }
+    if is_stale || node.manager_unknown { "unknown" } else { "unmanaged" }
 }
 
 fn managers(managers: &Managers, style: Style) -> String {

@@ -82,6 +82,9 @@ pub struct ManagerStatus {
     pub site: Option<SiteName>,
     /// The acting manager. None means that there is none or, if the answer is stale, that this member does not know it.
     pub manager: Option<MemberName>,
+    /// Whether the node may have a manager that this member does not know, for example at an unreachable site.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub manager_unknown: bool,
     /// The desired manager, which the election names.
     pub desired: Option<MemberName>,
     /// The manager that an administrator prefers.
@@ -108,14 +111,6 @@ impl ManagerStatus {
             return self.site == other.site;
         }
         self.candidates.iter().any(|member| other.candidates.contains(member))
-    }
-
-    /// How the reason begins if the node may have a manager that this member does not know.
-    pub const UNKNOWN: &str = "the manager is unknown";
-
-    /// Returns whether the node may have a manager that this member does not know, for example at an unreachable site.
-    pub fn is_unknown(&self) -> bool {
-        self.reason.starts_with(Self::UNKNOWN)
     }
 }
 

@@ -117,6 +117,7 @@ fn wait_for_managers_ends_when_each_node_has_its_intended_manager() {
         let daemon = Daemon::start(move |request| match request {
             Request::Managers { .. } => {
                 let status = |text: &str| ManagerStatus {
+                    manager_unknown: false,
                     site: None,
                     node: node(text),
                     manager: manager.map(name),
@@ -261,6 +262,7 @@ fn changing_over() -> Daemon {
             let mut polls = polls.lock().expect("no panic before");
             *polls += 1;
             let status = |text: &str, manager, desired| ManagerStatus {
+                manager_unknown: false,
                 site: None,
                 node: node(text),
                 manager,

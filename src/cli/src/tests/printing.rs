@@ -146,6 +146,7 @@ fn members_have_more_columns_when_there_is_room() {
 
 fn sample_managers() -> Response {
     let managed = |text: &str, manager: Option<&str>| ManagerStatus {
+        manager_unknown: false,
         site: None,
         node: node(text),
         manager: manager.map(name),

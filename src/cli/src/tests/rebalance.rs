@@ -26,6 +26,7 @@ fn result_of(node: NodeName, error: Option<Refusal>) -> ActionResult {
 fn managed_by_mgt2(nodes: &str) -> Managers {
     let names = noderange::parse(nodes).and_then(|parsed| noderange::expand_names(&parsed)).expect("a noderange");
     let status = |name: &String| ManagerStatus {
+        manager_unknown: false,
         site: None,
         node: node(name),
         manager: Some(super::name("mgt2")),

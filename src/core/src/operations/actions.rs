@@ -25,9 +25,7 @@ mod unreached_nodes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{
-    ALIVE_ACTION, ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response,
-};
+use collective_api::{ALIVE_ACTION, ActionResult, CONSOLE_ACTION, ErrorCode, Ran, Refusal, Response};
 use collective_planner::action_results::ActionResults;
 use collective_planner::deployment::status::PowerOn;
 use collective_planner::jobs::holds::Hold;
@@ -463,7 +461,7 @@ impl Actions {
         } else if batch.audit_stage.is_overdue(cx.now.boot) {
             audit::not_stored()
         } else {
-            Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, "increase --timeout")
+            Refusal::not_begun_in_time()
         };
         // No client is left to close the console.
         if is_console {

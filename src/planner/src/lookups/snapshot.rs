@@ -418,47 +418,51 @@ impl ReadSnapshot {
         let verdict = self.election.elect(&self.values, node, || manager, expressions);
         let name_of = |id| self.election.roster.member(id).map(|member| member.name.clone());
         let manager = manager.and_then(name_of);
-        let reason = match (self.standing_for(node), &manager) {
-            (Standing::Rejoining, None) => unknown_because(
-                "this member is still resyncing after regaining quorum; to wait for it: collective wait --converged",
-            ),
-            _ => self.reason(node, manager.as_ref(), &verdict),
+        let unknown_because = if manager.is_none() { self.why_manager_is_unknown(node) } else { None };
+        let reason = match &unknown_because {
+            Some(cause) => format!("the manager is unknown because {cause}"),
+            None if manager.is_some() => verdict.reason.to_string(),
+            None => why_unmanaged(node, &verdict),
         };
         ManagerStatus {
             reason,
+            manager_unknown: unknown_because.is_some(),
             site: self.site_of(node).cloned(),
             ..status_of(&self.values, node, manager, why, verdict)
         }
     }
 
-    /// Returns why a node has its manager. For a node without one, returns the cause and the next command to type.
-    fn reason(&self, node: &NodeName, manager: Option<&MemberName>, verdict: &ElectionResult) -> String {
-        let reason = &verdict.reason;
-        if manager.is_some() {
-            return reason.to_string();
+    /// Returns why this member cannot know the manager of a node, if it cannot.
+    fn why_manager_is_unknown(&self, node: &NodeName) -> Option<String> {
+        match (self.standing_for(node), self.unreachable_site(node)) {
+            (Standing::Rejoining, _) => Some(
+                "this member is still resyncing after regaining quorum; to wait for it: collective wait --converged"
+                    .to_owned(),
+            ),
+            (_, Some(site)) => Some(site.refusal(None).message),
+            (Standing::Isolated, None) => Some("this member has no quorum; for details: collective status".to_owned()),
+            _ => None,
         }
-        if let Some(site) = self.unreachable_site(node) {
-            return unknown_because(&site.refusal(None).message);
+    }
+}
+
+/// Returns why a node has no manager, and the next command to type.
+fn why_unmanaged(node: &NodeName, verdict: &ElectionResult) -> String {
+    if let Some(desired) = &verdict.desired {
+        return format!(
+            "{desired} was elected but has not taken over yet; for its state: collective members {desired}"
+        );
+    }
+    let reason = &verdict.reason;
+    match reason {
+        Reason::Unmanaged => {
+            format!("{reason}; to set candidates: collective attrib {node} collective.managercandidates=MEMBERS")
         }
-        match (self.standing_for(node), &verdict.desired) {
-            (Standing::Isolated, _) => unknown_because("this member has no quorum; for details: collective status"),
-            (_, Some(desired)) => {
-                format!("{desired} was elected but has not taken over yet; for its state: collective members {desired}")
-            }
-            (_, None) => match reason {
-                Reason::Unmanaged => {
-                    format!(
-                        "{reason}; to set candidates: collective attrib {node} \
-                         collective.managercandidates=MEMBERS"
-                    )
-                }
-                Reason::AwaitsSite(_) => format!("{reason}; {}", ways_to_end_the_wait(node.as_str())),
-                Reason::PinnedUnknown(_) | Reason::Unreadable(_) => {
-                    format!("{reason}; check the attributes: collective attrib {node} manager managercandidates")
-                }
-                _ => format!("{reason}; check the members: collective members"),
-            },
+        Reason::AwaitsSite(_) => format!("{reason}; {}", ways_to_end_the_wait(node.as_str())),
+        Reason::PinnedUnknown(_) | Reason::Unreadable(_) => {
+            format!("{reason}; check the attributes: collective attrib {node} manager managercandidates")
         }
+        _ => format!("{reason}; check the members: collective members"),
     }
 }
 
@@ -470,10 +474,6 @@ fn words_used_once(expression: &noderange::Expression) -> Vec<String> {
 
 fn lacks_past() -> Refusal {
     Refusal::bug("the snapshot for this request has no history")
-}
-
-fn unknown_because(cause: &str) -> String {
-    format!("{} because {cause}", ManagerStatus::UNKNOWN)
 }
 
 /// Answers [`Request::PastChanges`].
@@ -550,6 +550,7 @@ pub fn status_of(
         token: token.map(|record| record.token.to_string()),
         reason: verdict.reason.to_string(),
         manager,
+        manager_unknown: false,
         candidates: verdict.ranked.iter().map(|ranked| ranked.member.clone()).collect(),
         ruled_out: if why { verdict.ranked.iter().filter_map(ruled_out).collect() } else { Vec::new() },
         desired: verdict.desired,

@@ -6,9 +6,7 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{
-    ActionResult, ErrorCode, JobSpec, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Request, Response, RunSoFar, call,
-};
+use collective_api::{ActionResult, ErrorCode, JobSpec, Ran, Refusal, Refused, Request, Response, RunSoFar, call};
 use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
 
@@ -109,7 +107,7 @@ impl Run {
             let limit = within(deadline, limit);
             let answer = async {
                 if limit.is_zero() {
-                    return Ok(Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, "").into());
+                    return Ok(Refusal::not_begun_in_time().into());
                 }
                 let mut client = dialer.connect().await?;
                 if named_at.is_some()

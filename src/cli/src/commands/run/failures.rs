@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran};
+use collective_api::{ActionResult, ErrorCode, Ran};
 use collective_nodes::noderange::with_dashes;
 use collective_types::bmc::ExitStatus;
 use collective_types::count::count;
@@ -63,8 +63,7 @@ pub(super) fn is_in_doubt(result: &ActionResult) -> bool {
     // Only an action that had begun has a token.
     let was_ended = |code| result.token.is_some() && [ErrorCode::NoQuorum, ErrorCode::Failure].contains(&code);
     result.error.as_ref().is_some_and(|error| match error.code {
-        ErrorCode::Indeterminate => true,
-        ErrorCode::TimedOut => error.message != NOT_BEGUN_IN_TIME,
+        ErrorCode::Indeterminate | ErrorCode::TimedOut => true,
         code => was_ended(code),
     })
 }

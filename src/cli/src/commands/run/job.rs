@@ -8,8 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use collective_api::operation::{Circumstances, Execution, Operation};
 use collective_api::{
-    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, NOT_BEGUN_IN_TIME, Ran,
-    Refusal, Response, RunSoFar, StoredJobs, call,
+    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Ran, Refusal, Response,
+    RunSoFar, StoredJobs, call,
 };
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
@@ -377,7 +377,7 @@ fn result_of(node: JobNode, job: &JobReport, abort: Option<&Abort>) -> ActionRes
         (JobNodeState::Waiting | JobNodeState::Running, Some(Abort::Lost(why))) => {
             Refusal::new(ErrorCode::Indeterminate, format!("lost contact with the job: {why}"), "")
         }
-        (JobNodeState::Waiting, Some(Abort::TimedOut)) => Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, ""),
+        (JobNodeState::Waiting, Some(Abort::TimedOut)) => Refusal::not_begun_in_time(),
         _ => return node.into_result(job.state),
     };
     ActionResult::not_run(node.node, None, refusal)

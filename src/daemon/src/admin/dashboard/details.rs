@@ -110,7 +110,7 @@ fn manager(found: &FoundNode, stale: bool) -> Markup {
     html! {
         @match &found.status.manager {
             Some(manager) => strong { (manager) },
-            None if stale || found.status.is_unknown() => "unknown",
+            None if stale || found.status.manager_unknown => "unknown",
             None => span .state.critical { "none" },
         }
     }
