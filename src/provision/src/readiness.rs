@@ -280,7 +280,11 @@ fn unused_secrets(session: &mut dyn Session, noderange: &str) -> BTreeMap<String
     let names = unused.map(|definition| definition.name.to_owned()).collect();
     let request = call::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
     let mut found = BTreeMap::new();
-    for node in session.call(request).map(|answer| answer.nodes).unwrap_or_default() {
+    let nodes = session.call(request).map(|answer| answer.nodes).unwrap_or_else(|refusal| {
+        session.note(&format!("! not checked whether the nodes have secrets without effect: {refusal}"));
+        Vec::new()
+    });
+    for node in nodes {
         let set = node.attributes.iter().filter(|(_, it)| it.value.as_ref().is_some_and(|value| !value.is_empty()));
         found.insert(node.node, set.map(|(name, _)| name.to_string()).collect());
     }

@@ -40,10 +40,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DrainArgs) -> Result<u8, Failu
 
 /// Asks before the last members that can manage nodes are drained.
 fn confirm_last_managers(cx: &mut Context<'_, '_>, expression: &str) -> Result<(), Failure> {
-    // The drain itself reports a wrong name.
-    let Some(chosen) = cx.call_optional(call::Members { expression: Some(expression.to_owned()) }, ANSWER_TIMEOUT)
-    else {
-        return Ok(());
+    let chosen = match cx.call(call::Members { expression: Some(expression.to_owned()) }, ANSWER_TIMEOUT) {
+        // The drain itself reports a wrong name.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => return Ok(()),
+        found => found?,
     };
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let is_chosen = |member: &&MemberStatus| chosen.members.iter().any(|it| it.name == member.name);

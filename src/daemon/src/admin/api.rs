@@ -168,9 +168,10 @@ impl Api {
     /// Checks a request against the access of its socket, logs it, and returns an answer in time.
     pub(super) async fn authorize_and_execute(&self, request: Request, caller: &Caller) -> Answer {
         if self.is_read_only_for(caller) && !request.is_read_only() {
+            let kind = if let Request::At(at) = &request { at.call.kind() } else { request.kind() };
             return Refusal::new(
                 ErrorCode::Permission,
-                format!("the status socket is read-only and does not support `{}`", request.kind()),
+                format!("the status socket is read-only and does not support `{kind}`"),
                 "use admin.sock as root or as a member of the group `collective`, or users.sock with granted \
                  rights",
             )

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use collective_api::answers::{AuditCoverage, Revision};
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, SavedDocuments, VersionRole};
+use collective_api::{
+    ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, Request, SavedDocuments, VersionRole,
+};
 use collective_backup::set_aside::Previous;
 use collective_backup::{
     AuditFile, BackupOptions, BootFile, CopyError, Directory, Kind, Manifest, SAVED_WITHIN, make_dir, save,
@@ -16,6 +18,7 @@ use collective_types::count::count;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::output_file::{exposure_warning, missing_folder, refuse_exposure};
+use crate::permissions::check_permission;
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How often the database is read if profiles change meanwhile.
@@ -51,6 +54,11 @@ pub(super) fn write(
     }
 
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    // A refusal must not leave an empty backup behind.
+    check_permission(cx, call::Documents { stale: options.stale }.into())?;
+    if options.keys {
+        check_permission(cx, Request::SecretKeys)?;
+    }
     make_dir(path).map_err(|error| {
         refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), missing_folder(path))
     })?;

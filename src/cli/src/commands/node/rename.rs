@@ -142,8 +142,9 @@ fn note_references(cx: &mut Context<'_, '_>, renames: &BTreeMap<&str, &str>) -> 
         _ => call::Attributes { target: Target::Nodes(EVERYTHING.to_owned()), names, blame: false, stale: true }.into(),
     };
     let mut found = Referrers { renames, nodes: Vec::new() };
-    if cx.request_into(&request, ANSWER_TIMEOUT, &mut found).is_err() {
-        return Ok(());
+    // The nodes are renamed, whether or not this succeeds.
+    if let Err(Failure::Refused(refusal)) = cx.request_into(&request, ANSWER_TIMEOUT, &mut found) {
+        return cx.warn(&format!("! attributes may still refer to the old names; the search failed: {refusal}"));
     }
 
     let mut places: BTreeMap<(&AttributeName, Option<&GroupName>, &str), Vec<&str>> = BTreeMap::new();
