@@ -3,6 +3,7 @@
 mod consistency;
 mod data;
 mod duplicate_addresses;
+mod exports;
 mod history;
 mod import_mapping;
 mod imports;

@@ -164,6 +164,8 @@ table! {
         => "import",                     Seat,    Daemon,   Admin,  Site,  Any,   Writes,  Open,     Flag,   Bulk;
     ListGroups(ListGroups)
         => "list-groups",                Read,    Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    OwnAttributes(OwnAttributes)
+        => "own-attributes",             Read,    Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     GroupAttributes(GroupAttributes)
         => "group-attributes",           Read,    Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
     DeclaredInventory(DeclaredInventory)

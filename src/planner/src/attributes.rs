@@ -21,6 +21,7 @@ pub mod node_states;
 mod observed;
 pub mod overridden;
 pub mod overview;
+pub(crate) mod own_attributes;
 pub(crate) mod plain_secrets;
 pub(crate) mod reader;
 pub mod rename;

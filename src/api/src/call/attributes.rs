@@ -52,6 +52,25 @@ impl Call for Reveal {
     }
 }
 
+/// Reads the values that nodes have of their own, as they were typed and without plain-text secrets. The groups from
+/// which they inherit come first, each with `@` before its name. Needs quorum, unless `stale`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OwnAttributes {
+    /// The nodes.
+    pub nodes: String,
+    /// Whether the local copy may be used if there is no quorum.
+    #[serde(default)]
+    pub stale: bool,
+}
+
+impl Call for OwnAttributes {
+    type Output = crate::Attributes;
+
+    fn scope(&self) -> Scope<'_> {
+        Scope::selects(Some(&self.nodes))
+    }
+}
+
 /// Reads the attributes of all groups, without plain-text secrets. A group that follows a noderange also has
 /// `nodes`: their names, separated by commas. Needs quorum, unless `stale`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

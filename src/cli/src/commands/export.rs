@@ -1,11 +1,13 @@
 //! `collective node export`: exports nodes and groups for other programs, as a backup, or for another collective.
 
 mod ansible;
-pub(crate) mod confluent;
+pub(crate) mod collector;
+mod confluent;
 mod dump_secrets;
 mod fleet;
 pub(crate) mod formats;
 mod hosts;
+mod own_values;
 mod template;
 mod yaml;
 

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{AttributeValue, Attributes, EntityAttributes, Standing};
+use collective_api::{AttributeValue, Attributes, EntityAttributes};
 use collective_nodes::attributes::{EVERYTHING, NODERANGE, NODES, Nodes, Source};
 use collective_nodes::noderange::Universe;
 use collective_nodes::{schema, secrets};
 use collective_types::name::{AttributeName, GroupName};
-use collective_types::time::millis;
 
 use crate::lookups::snapshot::ReadSnapshot;
 
@@ -36,12 +35,7 @@ impl ReadSnapshot {
             let values = values.into_iter().filter_map(|(name, value)| Some((AttributeName::new(name).ok()?, value)));
             entries.push(EntityAttributes { node: group.to_string(), attributes: values.collect() });
         }
-        Attributes {
-            schema: Default::default(),
-            stale: self.standing != Standing::Seated,
-            stale_for_ms: self.stale_for.map(millis),
-            nodes: entries,
-        }
+        self.with_entries(entries)
     }
 }
 

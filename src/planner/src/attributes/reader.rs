@@ -102,11 +102,16 @@ impl ReadSnapshot {
     /// Returns the chosen attributes of these nodes or groups.
     pub(crate) fn attributes(&self, owners: impl IntoIterator<Item = Owner>, chosen: &Chosen) -> Attributes {
         let mut reader = AttributeReader::new(self, chosen);
+        self.with_entries(owners.into_iter().map(|owner| reader.read(&owner)).collect())
+    }
+
+    /// Returns a response with these nodes or groups.
+    pub(crate) fn with_entries(&self, nodes: Vec<EntityAttributes>) -> Attributes {
         Attributes {
             schema: Default::default(),
             stale: self.standing != Standing::Seated,
             stale_for_ms: self.stale_for.map(millis),
-            nodes: owners.into_iter().map(|owner| reader.read(&owner)).collect(),
+            nodes,
         }
     }
 }

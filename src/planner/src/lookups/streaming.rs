@@ -1,6 +1,8 @@
 //! Streams large responses in chunks. Each chunk is built on demand, so a response about a hundred thousand nodes is
 //! never in memory as a whole.
 
+use std::vec;
+
 use collective_api::{Attributes, EntityAttributes, Ran, Refusal, Response, SavedDocument, SavedDocuments};
 use collective_db::ChangeHistory;
 use collective_nodes::attributes::Owner;
@@ -8,8 +10,9 @@ use collective_types::name::NodeName;
 use data_encoding::BASE64;
 
 use crate::action_results::ActionResults;
+use crate::attributes::own_attributes::{groups_and_nodes, own_attributes};
 use crate::attributes::reader::AttributeReader;
-use crate::lookups::snapshot::{Chosen, Question, ReadSnapshot};
+use crate::lookups::snapshot::{Question, ReadSnapshot};
 
 /// Maximum number of nodes that one part covers. Creating a part takes about a millisecond.
 const PART_NODES: usize = 100;
@@ -54,6 +57,8 @@ pub struct AnswerStream(Entries);
 enum Entries {
     /// Nodes. `done` of them were covered.
     Nodes { snapshot: Box<ReadSnapshot>, question: Question, nodes: Vec<NodeName>, done: usize },
+    /// Groups and nodes with their own attributes.
+    OwnAttributes { snapshot: Box<ReadSnapshot>, owners: vec::IntoIter<Owner> },
     /// Documents, each of which is an entry. `frame` is the answer without them.
     Documents { frame: SavedDocuments, past: Box<ChangeHistory> },
     /// The results of an action.
@@ -66,6 +71,12 @@ impl AnswerStream {
         Self(Entries::Nodes { snapshot: Box::new(snapshot), question, nodes, done: 0 })
     }
 
+    /// Creates an answer with the own attributes of some nodes, and of the groups from which they inherit.
+    pub(crate) fn of_own_attributes(snapshot: ReadSnapshot, nodes: Vec<NodeName>) -> Self {
+        let owners = groups_and_nodes(&snapshot.values, nodes).into_iter();
+        Self(Entries::OwnAttributes { snapshot: Box::new(snapshot), owners })
+    }
+
     /// Creates an answer with an entry for each document.
     pub(crate) fn of_documents(frame: SavedDocuments, past: ChangeHistory) -> Self {
         Self(Entries::Documents { frame, past: Box::new(past) })
@@ -75,6 +86,7 @@ impl AnswerStream {
     pub fn frame(&self) -> Response {
         match &self.0 {
             Entries::Nodes { snapshot, question, .. } => snapshot.answer_for(question, &[]),
+            Entries::OwnAttributes { snapshot, .. } => Response::Attributes(snapshot.with_entries(Vec::new())),
             Entries::Documents { frame, .. } => Response::Documents(frame.clone()),
             Entries::Results(_) => Response::Ran(Ran::default()),
         }
@@ -84,6 +96,10 @@ impl AnswerStream {
     fn whole(self) -> Response {
         match self.0 {
             Entries::Nodes { snapshot, question, nodes, done } => snapshot.answer_for(&question, &nodes[done..]),
+            Entries::OwnAttributes { snapshot, owners } => {
+                let entries = owners.map(|owner| own_attributes(&snapshot.values, &owner));
+                Response::Attributes(snapshot.with_entries(entries.collect()))
+            }
             Entries::Documents { frame, mut past } => {
                 let documents = std::iter::from_fn(|| saved_document(&mut past)).collect();
                 Response::Documents(SavedDocuments { documents, ..frame })
@@ -104,13 +120,19 @@ impl Iterator for AnswerStream {
             Entries::Nodes { snapshot, question, nodes, done } => {
                 let left = &nodes[*done..];
                 if let Question::Attributes(chosen) = question {
-                    let attributes = first_attributes(snapshot, chosen, left)?;
+                    let mut reader = AttributeReader::new(snapshot, chosen);
+                    let entries = left.iter().map(|node| reader.read(&Owner::Node(node.clone())));
+                    let attributes = first_part(snapshot, entries)?;
                     *done += attributes.nodes.len();
                     return Some(Response::Attributes(attributes));
                 }
                 let part = &left[..left.len().min(PART_NODES)];
                 *done += part.len();
                 (!part.is_empty()).then(|| snapshot.answer_for(question, part))
+            }
+            Entries::OwnAttributes { snapshot, owners } => {
+                let entries = owners.map(|owner| own_attributes(&snapshot.values, &owner));
+                first_part(snapshot, entries).map(Response::Attributes)
             }
             Entries::Documents { frame, past } => {
                 let documents = vec![saved_document(past)?];
@@ -123,13 +145,11 @@ impl Iterator for AnswerStream {
     }
 }
 
-/// Returns the attributes of as many of the first nodes as fit into one part; none if there are no nodes.
-fn first_attributes(snapshot: &ReadSnapshot, chosen: &Chosen, nodes: &[NodeName]) -> Option<Attributes> {
-    let mut reader = AttributeReader::new(snapshot, chosen);
-    let mut part = snapshot.attributes([], chosen);
+/// Takes as many entries as fit into one part; none if there are no entries.
+fn first_part(snapshot: &ReadSnapshot, entries: impl Iterator<Item = EntityAttributes>) -> Option<Attributes> {
+    let mut part = snapshot.with_entries(Vec::new());
     let mut bytes = 0;
-    for node in nodes.iter().take(ATTRIBUTE_PART_NODES) {
-        let found = reader.read(&Owner::Node(node.clone()));
+    for found in entries.take(ATTRIBUTE_PART_NODES) {
         bytes += text_bytes(&found);
         part.nodes.push(found);
         if bytes >= PART_BYTES {

@@ -8,6 +8,7 @@ use collective_nodes::schema;
 use crate::audit_text::AuditTarget;
 use crate::lookups::Answer;
 use crate::lookups::snapshot::{Question, ReadSnapshot};
+use crate::lookups::streaming::AnswerStream;
 use crate::planner::Planner;
 use crate::plans::{PlannedWrite, RequestOptions};
 use crate::requests::{Audit, Authorize, Query, QueryInParts, Write};
@@ -35,6 +36,14 @@ impl Audit for call::Reveal {
 impl QueryInParts for call::Reveal {
     fn answer_in_parts(&self, snapshot: ReadSnapshot) -> Result<Answer, Refusal> {
         snapshot.read_attributes(&self.clone().into(), &self.target, &self.names, self.blame)
+    }
+}
+
+impl QueryInParts for call::OwnAttributes {
+    fn answer_in_parts(&self, mut snapshot: ReadSnapshot) -> Result<Answer, Refusal> {
+        let nodes = snapshot.nodes_or_all(Some(&self.nodes))?;
+        snapshot.narrow_to(&self.clone().into(), &nodes)?;
+        Ok(Answer::Parts(AnswerStream::of_own_attributes(snapshot, nodes)))
     }
 }
 

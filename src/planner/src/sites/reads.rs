@@ -1,6 +1,6 @@
 //! Decides how current a snapshot is for the nodes of sites (R20).
 
-use collective_api::{Needs, Refusal, Request, Standing, Target};
+use collective_api::{Needs, Refusal, Request, Standing, Target, call};
 use collective_types::name::{NodeName, SiteName};
 
 use crate::attributes::targets::spelt_out;
@@ -81,7 +81,8 @@ impl ReadSnapshot {
             && let Some(site) = nodes.iter().find_map(|node| self.unreachable_site(node))
         {
             (self.standing, self.stale_for) = (Standing::Isolated, site.silent_for);
-        } else if let Request::Attributes { target: Target::Nodes(range), .. } = request
+        } else if let Request::Attributes { target: Target::Nodes(range), .. }
+        | Request::OwnAttributes(call::OwnAttributes { nodes: range, .. }) = request
             && self.is_selection_stale(Some(range), nodes)
         {
             self.standing = Standing::Isolated;

@@ -172,7 +172,7 @@ fn host_variables<'s>(fleet: &'s Fleet, node: &'s Node) -> BTreeMap<&'s str, &'s
         let is_set_by_group = held.from().is_some_and(|from| {
             let mut others = groups.iter().filter(|(name, _)| *name != from);
             is_plain(held.typed())
-                && fleet.groups.contains_key(from)
+                && (from == EVERYTHING || groups.iter().any(|(name, _)| *name == from))
                 && !others.any(|(_, group)| group.attributes.get(attribute).is_some_and(|other| other != value))
         });
         if !is_set_by_group {

@@ -80,6 +80,12 @@ impl NodeValue {
         Self { origin: Arc::new(origin), value: value.map(Into::into) }
     }
 
+    /// Returns a value with the same origin. It shares the text too, if that is equal.
+    pub(crate) fn with_value(&self, value: Option<&str>) -> Self {
+        let value = if self.value.as_deref() == value { self.value.clone() } else { value.map(Into::into) };
+        Self { origin: Arc::clone(&self.origin), value }
+    }
+
     /// Returns the name of the attribute.
     pub(crate) fn name(&self) -> &SmolStr {
         &self.origin.name
