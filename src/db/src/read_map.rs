@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use collective_nodes::attributes::{EVERYTHING, GROUPS, PRESENT, listed};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, PRESENT, nodes_in};
 use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
@@ -504,23 +504,7 @@ impl Values {
         }
         // A list shows a removed group under another name, once a second group has taken its own.
         let is_removed = |group: &GroupName| group.as_str() != EVERYTHING && self.groups.get(group).is_none();
-        self.nodes_in(|group| groups.contains(group) || is_removed(group))
-    }
-
-    /// Returns the nodes that list a wanted group, or all nodes if `everything` is wanted.
-    pub fn nodes_in(&self, is_wanted: impl Fn(&GroupName) -> bool) -> Vec<&NodeName> {
-        if GroupName::new(EVERYTHING).is_ok_and(|group| is_wanted(&group)) {
-            return self.nodes().collect();
-        }
-        let (mut known_lists, mut near) = (BTreeMap::new(), Near::default());
-        let mut nodes = Vec::new();
-        for (node, row) in self.rows() {
-            let list = row.get_near(GROUPS, &mut near).unwrap_or_default();
-            if *known_lists.entry(list).or_insert_with(|| listed(list).iter().any(&is_wanted)) {
-                nodes.push(node);
-            }
-        }
-        nodes
+        nodes_in(self, |group| groups.contains(group) || is_removed(group))
     }
 
     /// Returns the record of a node that exists, with the stored copy of its name.

@@ -23,7 +23,7 @@ use super::schema;
 pub use cycles::find_cycle;
 pub use derived::{Shown, all_of, shown, values_of, values_within};
 pub use inheritance::{Effective, Lineage, Origin, effective, effective_all, groups_of};
-pub use inheritance::{list_text, listed};
+pub use inheritance::{list_text, listed, nodes_in};
 pub use nodes::Nodes;
 pub use overlay::{Changed, ChangedRow};
 pub use plan::{

@@ -1,7 +1,7 @@
 //! The resources below `/nodegroups`.
 
 use collective_api::text::template::value_of;
-use collective_api::{AttributeChanges, GroupName, Target, call};
+use collective_api::{AttributeChanges, ErrorCode, GroupName, Target, call};
 use collective_nodes::attributes::NODERANGE;
 use serde_json::json;
 
@@ -16,9 +16,18 @@ pub(super) async fn list(backend: &dyn Backend) -> Result<Vec<GroupName>, Error>
     Ok(found.groups.into_iter().map(|summary| summary.group).collect())
 }
 
+/// Reads one attribute, because a list of all groups would count the nodes of each.
+async fn exists(backend: &dyn Backend, group: &GroupName) -> Result<bool, Error> {
+    match backend.attributes(Target::Group(group.clone()), vec![NODERANGE.to_owned()]).await {
+        Ok(_) => Ok(true),
+        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(false),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
 /// Defines a group, or changes it if it exists.
 pub(super) async fn create(backend: &dyn Backend, group: GroupName, changes: AttributeChanges) -> Result<Reply, Error> {
-    if list(backend).await?.contains(&group) {
+    if exists(backend, &group).await? {
         write(backend, Target::Group(group.clone()), changes).await?;
     } else {
         let request = call::DefineGroups { groups: group.to_string(), assignments: changes.assignments };
@@ -32,7 +41,7 @@ pub(super) async fn perform(
     group: GroupName,
     operation: GroupOperation,
 ) -> Result<Reply, Error> {
-    if !list(backend).await?.contains(&group) {
+    if !exists(backend, &group).await? {
         return Err(not_found("group", group.as_str()));
     }
 

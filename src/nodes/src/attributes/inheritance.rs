@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::{GroupName, NodeName};
 
-use super::{EVERYTHING, GROUPS, NODERANGE, Source, group_exists};
+use super::{EVERYTHING, GROUPS, NODERANGE, Row, Source, group_exists};
 use crate::schema;
 
 /// A value that applies to a node, and its origin.
@@ -73,6 +73,29 @@ impl<'a, S: Source> Lineage<'a, S> {
         }
         all
     }
+}
+
+/// Returns the nodes that list a wanted group, or all nodes if `everything` is wanted.
+pub fn nodes_in(source: &impl Source, is_wanted: impl Fn(&GroupName) -> bool) -> Vec<&NodeName> {
+    if GroupName::new(EVERYTHING).is_ok_and(|group| is_wanted(&group)) {
+        return source.nodes().collect();
+    }
+
+    let mut known_lists = BTreeMap::new();
+    let mut previous = ("", false);
+    let mut near = Default::default();
+    let mut nodes = Vec::new();
+    for (node, row) in source.rows() {
+        // Many nodes have the same list, and most have that of their neighbour.
+        let list = row.get_near(GROUPS, &mut near).unwrap_or_default();
+        if list != previous.0 {
+            previous = (list, *known_lists.entry(list).or_insert_with(|| listed(list).iter().any(&is_wanted)));
+        }
+        if previous.1 {
+            nodes.push(node);
+        }
+    }
+    nodes
 }
 
 /// Returns whether nodes inherit an attribute. They do not inherit the list of groups, because it determines the order

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use collective_types::name::{AttributeName, GroupName, MemberName};
 
 use super::derived::may_be_derived;
-use super::inheritance::{list_text, listed};
+use super::inheritance::{list_text, listed, nodes_in};
 use super::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, NODES, Owner, PRESENT, Problem, Source, check_name, check_of_node,
 };
@@ -231,12 +231,10 @@ pub fn plan_remove(source: &impl Source, targets: &[Owner]) -> Result<Vec<Change
         }
     }
     if !groups.is_empty() {
-        for node in source.nodes() {
+        for node in nodes_in(source, |group| groups.contains(group)) {
             let mut list = listed(source.node_attribute(node, GROUPS).unwrap_or_default());
-            if list.iter().any(|group| groups.contains(group)) {
-                list.retain(|group| !groups.contains(group));
-                draft.put_groups(&Owner::Node(node.clone()), &list);
-            }
+            list.retain(|group| !groups.contains(group));
+            draft.put_groups(&Owner::Node(node.clone()), &list);
         }
     }
     for target in targets {

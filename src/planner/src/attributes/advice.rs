@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::Target;
 use collective_db::Values;
 use collective_nodes::attributes::{
-    Assignment, Change, Changed, GROUPS, Origin, Owner, Source, all_of, effective, groups_of, listed,
+    Assignment, Change, Changed, GROUPS, Origin, Owner, Source, all_of, effective, listed, nodes_in,
 };
 use collective_nodes::expression::has_braces;
 use collective_nodes::noderange::exclusions::sole_other_case;
@@ -111,7 +111,7 @@ fn nodes_of<'a>(source: &'a impl Source, owners: &BTreeSet<&'a Owner>) -> Vec<&'
         match owner {
             Owner::Node(node) => nodes.push(node),
             Owner::Group(group) => {
-                let members = source.nodes().filter(|node| groups_of(source, node).contains(group));
+                let members = nodes_in(source, |other| other == group).into_iter();
                 nodes.extend(members.take(CHECKED_MAX - nodes.len()));
             }
         }

@@ -98,8 +98,9 @@ fn find<'a, 'v>(
     // Most nodes have the same list as many others.
     let mut before: BTreeMap<&str, Option<Vec<GroupName>>> = BTreeMap::new();
     let (mut size, mut missed) = (0, BTreeMap::<_, Missed<'a>>::new());
+    let mut near = Default::default();
     for (node, row) in source.rows() {
-        let list = new_lists.get(node).copied().or_else(|| row.get(GROUPS)).unwrap_or_default();
+        let list = new_lists.get(node).copied().or_else(|| row.get_near(GROUPS, &mut near)).unwrap_or_default();
         let Some(earlier) = before.entry(list).or_insert_with(|| groups_before(source, list, group)) else { continue };
         size += 1;
         for (name, value) in values {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Put, Values};
-use collective_nodes::attributes::{Changed, Owner, PRESENT, Source};
+use collective_nodes::attributes::{Changed, Owner, PRESENT, Source, nodes_in};
 use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 
@@ -138,7 +138,7 @@ impl<'a> Effect<'a> {
         if groups.is_empty() {
             return Vec::new();
         }
-        self.before.nodes_in(|group| groups.contains(group))
+        nodes_in(self.before, |group| groups.contains(group))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use collective_types::name::{GroupName, NodeName};
 
 use super::super::inheritance::listed;
+use super::super::nodes_in;
 use super::super::{AttributeError, EVERYTHING, GROUPS, NODES, Nodes, Owner, Problem, Source};
 use super::{Assignment, Draft, check_of_node};
 use crate::noderange;
@@ -57,8 +58,14 @@ impl<S: Source> Draft<'_, S> {
             Membership::With(_) => {}
             Membership::Without(_) => named.iter().for_each(|node| self.leave(node, group)),
             Membership::Exactly(_) => {
-                let others = self.source.nodes().filter(|node| !named.contains(*node));
-                others.for_each(|node| self.leave(node, group));
+                let mut present =
+                    BTreeSet::from_iter(nodes_in(self.source, |other| other == group).into_iter().cloned());
+                // An earlier assignment of this command may have added others.
+                present.extend(self.changed.keys().filter_map(|owner| match owner {
+                    Owner::Node(node) if self.source.node_exists(node) => Some(node.clone()),
+                    _ => None,
+                }));
+                present.iter().filter(|node| !named.contains(*node)).for_each(|node| self.leave(node, group));
             }
         }
         Ok(())
