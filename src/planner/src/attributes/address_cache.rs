@@ -52,6 +52,14 @@ impl AddressCache {
         addresses.iter().flat_map(|address| entries.holders_of(hash_of(address))).cloned().collect()
     }
 
+    /// Returns those of these nodes that may share an address with another node.
+    pub(crate) fn possible_sharers<'a>(&self, values: &Values, nodes: &'a [NodeName]) -> Vec<&'a NodeName> {
+        let mut entries = lock(&self.0);
+        entries.update(values);
+        let is_shared = |hash: &u64| entries.shared.contains(hash);
+        nodes.iter().filter(|node| entries.nodes.get(node).is_some_and(|hashes| hashes.iter().any(is_shared))).collect()
+    }
+
     /// Returns all duplicates, ordered by address and port.
     pub fn duplicates(&self, values: &Values, placement: &RosterPlacement) -> Vec<Arc<Duplicate>> {
         let mut entries = lock(&self.0);

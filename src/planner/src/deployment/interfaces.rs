@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use collective_api::BootInterface;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{PRESENT, Shown, Source, all_of};
+use collective_nodes::attributes::{PRESENT, Scan, Shown, Source};
 use collective_nodes::interfaces::names::DOMAIN;
 use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
 use collective_nodes::schema::CONTROLLER;
@@ -16,7 +16,7 @@ use data_encoding::HEXLOWER;
 
 /// Returns the interfaces of a node by its effective attributes. A BMC without an address of its own has that of `bmc`.
 pub fn model_of(source: &impl Source, node: &NodeName) -> Vec<Interface> {
-    model_from(node, &all_of(source, node))
+    model_from(node, &Resolver::new(source).values(node, is_of_interfaces))
 }
 
 /// Like [`model_of`], for attributes that are already evaluated.
@@ -37,6 +37,20 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
     boot_interfaces(values, node, &Resolver::new(values).values(node, is_of_interfaces))
 }
 
+/// Returns the nodes that have no interface from which a boot service could boot them.
+pub(crate) fn without_bootable_interface(values: &Values, nodes: &[NodeName]) -> Vec<NodeName> {
+    let mut scan = Scan::new(values, is_of_interfaces);
+    let mut found = Vec::new();
+    for node in nodes {
+        let attributes = scan.show(node).into_iter().collect();
+        let model = model_from(node, &attributes);
+        if !served(node, &model, &attributes, |_| (0, 0)).iter().any(|interface| interface.bootable) {
+            found.push(node.clone());
+        }
+    }
+    found
+}
+
 /// Returns whether the interfaces of a node depend on the value of an attribute.
 pub(crate) fn is_of_interfaces(attribute: &str) -> bool {
     attribute.starts_with("net.") || attribute == CONTROLLER
@@ -49,14 +63,28 @@ pub(crate) fn boot_interfaces(
     attributes: &BTreeMap<&str, Shown<'_>>,
 ) -> Vec<BootInterface> {
     let model = model_from(node, attributes);
+    served(node, &model, attributes, |interface| {
+        let named_ms = last_write(values, node, [PRESENT, DOMAIN, &interface.attribute("hostname")]);
+        (last_written(values, node, &model, interface), named_ms)
+    })
+}
+
+/// Converts the interfaces of a node. `times` returns when the addresses and the names of one were last set.
+fn served(
+    node: &NodeName,
+    model: &[Interface],
+    attributes: &BTreeMap<&str, Shown<'_>>,
+    times: impl Fn(&Interface) -> (u64, u64),
+) -> Vec<BootInterface> {
     let mut found = Vec::new();
-    for interface in &model {
+    for interface in model {
         // `net.hwaddr` alone also asks for proxy DHCP, in the networks where the node has no address.
         let is_represented = interface.port_of.is_some() && !interface.name.is_empty();
         if is_represented || interface.ipv4.method == Method::Disabled {
             continue;
         }
         let own_name = interface.is_bmc().then(|| name_with_suffix(node.as_str(), interfaces::BMC));
+        let (since_ms, named_ms) = times(interface);
         let mut entry = BootInterface {
             hwaddrs: interface.ethernet_addresses().filter_map(|hwaddr| bytes_of(hwaddr)).collect(),
             address: ipv4(interface.ipv4.static_address()),
@@ -65,13 +93,13 @@ pub(crate) fn boot_interfaces(
             mtu: interface.mtu,
             hostname: interface.hostnames.first().cloned().or(own_name),
             bootable: interface.is_bootable() && !interface.is_infiniband(),
-            since_ms: last_written(values, node, &model, interface),
+            since_ms,
             names: interface.names.clone(),
-            named_ms: last_write(values, node, [PRESENT, DOMAIN, &interface.attribute("hostname")]),
+            named_ms,
             dns: Vec::new(),
             vlan: interface.vlan,
         };
-        if is_without_dhcp(attributes, &model, interface) {
+        if is_without_dhcp(attributes, model, interface) {
             // DHCP has nothing to offer to these MAC addresses, and does not treat them as unknown machines. The IP
             // address stays in /etc/hosts, and still identifies the node.
             let hwaddrs = std::mem::take(&mut entry.hwaddrs);

@@ -38,7 +38,7 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 
 use crate::deployment::consent::{Consent, WIPE_DISKS};
-use crate::deployment::interfaces::interfaces_of;
+use crate::deployment::interfaces::{interfaces_of, without_bootable_interface};
 use crate::deployment::plans::reports::{FailureReport, host_key, one_line};
 use crate::deployment::revisions::Cause;
 use crate::deployment::{
@@ -106,7 +106,7 @@ impl Planner {
         channel: Channel,
         anyway: bool,
     ) -> Result<Vec<String>, Refusal> {
-        self.deployer()?.arm(nodes, profile, channel, anyway, true).map(|plan| plan.notes)
+        self.deployer()?.check_arming(nodes, profile, channel, anyway).map(|(_, notes)| notes)
     }
 
     /// Refuses a deployment whose versions these nodes must not get.
@@ -200,10 +200,7 @@ impl Deployer<'_> {
         anyway: bool,
         dry_run: bool,
     ) -> Result<PlannedWrite, Refusal> {
-        let profile = self.data.profile_to_deploy(name, channel)?;
-        self.check_overlays(nodes, &profile)?;
-        self.check_wipe(nodes, &profile)?;
-        self.refuse_undeployable(nodes, anyway)?;
+        let (profile, notes) = self.check_arming(nodes, name, channel, anyway)?;
         let (digest, version) = (self.data.digest_of(name), profile.version());
         let revisions = self.data.revisions();
         let mut puts = private_files::record_deployment(self.data.values, self.person, nodes, name);
@@ -242,11 +239,27 @@ impl Deployer<'_> {
         let will = if dry_run { "would" } else { "will" };
         let what = if profile.mode() == DeployMode::Wipe { "erase disks".to_owned() } else { format!("{verb} {name}") };
         let message = format!("{} {will} {what} at the next network boot", count(nodes.len(), "node"));
+        Ok(PlannedWrite { notes, ..plan(puts, message) })
+    }
+
+    /// Refuses a deployment unless all of its nodes can be armed. Returns the profile, and the notes for the user.
+    fn check_arming(
+        &self,
+        nodes: &[NodeName],
+        name: &str,
+        channel: Channel,
+        anyway: bool,
+    ) -> Result<(OsProfile, Vec<String>), Refusal> {
+        let profile = self.data.profile_to_deploy(name, channel)?;
+        self.check_overlays(nodes, &profile)?;
+        self.check_wipe(nodes, &profile)?;
+        self.refuse_undeployable(nodes, anyway)?;
+
         let mut notes = Vec::from_iter(profiles::note_on_reports(&profile));
         if channel == Channel::Released && profile.mode() != DeployMode::Wipe {
-            notes.extend(assignments::warn_about_staged_overlays(&revisions, nodes, name));
+            notes.extend(assignments::warn_about_staged_overlays(&self.data.revisions(), nodes, name));
         }
-        Ok(PlannedWrite { notes, ..plan(puts, message) })
+        Ok((profile, notes))
     }
 
     /// Refuses a wipe of named disks with an image that would erase all of them.
@@ -311,7 +324,7 @@ impl Deployer<'_> {
             let message = format!("nothing was deployed: {nodes} is reserved by {by}: {reason}");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, "exclude these nodes, or override with --anyway"));
         }
-        let unknown = select(nodes, |node| !interfaces_of(values, node).iter().any(|interface| interface.bootable));
+        let unknown = without_bootable_interface(values, nodes);
         if !unknown.is_empty() {
             let message = format!("nothing was deployed: {} needs a MAC address and an IP address", some_of(&unknown));
             let hint = "collective attrib NODE net.hwaddr=MAC net.ipv4_address=ADDRESS";

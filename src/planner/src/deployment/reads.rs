@@ -26,9 +26,13 @@ use crate::lookups::snapshot::ReadSnapshot;
 /// A version of a profile, and the revision that it is part of.
 pub type Served = (OsProfile, Revision);
 
+/// The public keys of stored SSH authorities. Deriving one is costly, and most nodes inherit the same.
+type Authorities = BTreeMap<String, Option<String>>;
+
 /// Returns the attributes, groups and SSH authority of a node, as templates see them.
 pub fn template_values(values: &Values, node: &NodeName, keyring: &Keyring, with_hashes: bool) -> BootSettings {
-    settings_from(values, node, Scan::new(values, |_| true).show(node), keyring, with_hashes)
+    let attributes = Scan::new(values, |_| true).show(node);
+    settings_from(values, node, attributes, keyring, with_hashes, &mut Authorities::new())
 }
 
 /// Like [`template_values`], for attributes that are already evaluated.
@@ -38,12 +42,14 @@ fn settings_from(
     attributes: Vec<(&str, Shown<'_>)>,
     keyring: &Keyring,
     with_hashes: bool,
+    authorities: &mut Authorities,
 ) -> BootSettings {
     let mut settings = BootSettings::default();
     for (name, shown) in attributes {
         let Ok(value) = shown.value else { continue };
         if name == SSH_AUTHORITY {
-            settings.ssh_authority = authority_of(keyring, &value);
+            let known = authorities.entry(value.into_owned());
+            settings.ssh_authority = known.or_insert_with_key(|stored| authority_of(keyring, stored)).clone();
         } else if !schema::is_sealed(name) {
             settings.attributes.insert(name.to_owned(), value.into_owned());
         } else if with_hashes && name.starts_with("crypted.") {
@@ -88,6 +94,7 @@ impl ReadSnapshot {
         let mut expressions = Expressions::default();
         let name_servers = NameServers::of(&self.values, &self.election.roster);
         let mut scan = Scan::new(&self.values, |_| true);
+        let mut authorities = Authorities::new();
         for node in nodes.map(|range| nodes_of(&self.values, range)).transpose()?.unwrap_or_default() {
             let candidates = candidates_of(&self.election, &self.values, &node, &mut expressions);
             let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
@@ -96,8 +103,10 @@ impl ReadSnapshot {
                 NODE_SECRETS.iter().any(|family| name.starts_with(family)) && !shown.text().is_empty()
             });
             let secrets = secrets.map(|(name, _)| (*name).to_owned()).collect();
-            let mut settings =
-                BootSettings { candidates, ..settings_from(&self.values, &node, attributes, keyring, false) };
+            let mut settings = BootSettings {
+                candidates,
+                ..settings_from(&self.values, &node, attributes, keyring, false, &mut authorities)
+            };
             name_servers.add_to(&mut settings, &self.values, &node);
             found.nodes.push(NodeSettings {
                 secrets,

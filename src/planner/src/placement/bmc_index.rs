@@ -102,7 +102,8 @@ impl Planner {
     pub(crate) fn refuse_shared_bmcs(&self, nodes: &[NodeName]) -> Result<(), Refusal> {
         let placement = RosterPlacement::new(&self.roster, &self.values);
         let wanted_reader = AddressReader::new(&self.values, &placement);
-        let wanted: Vec<_> = nodes.iter().filter_map(|node| wanted_reader.bmc_of(node)).collect();
+        let sharers = self.addresses.possible_sharers(&self.values, nodes);
+        let wanted: Vec<_> = sharers.into_iter().filter_map(|node| wanted_reader.bmc_of(node)).collect();
         let addresses: BTreeSet<_> = wanted.iter().map(|usage| &usage.address).collect();
         if addresses.is_empty() {
             return Ok(());
