@@ -311,6 +311,20 @@ fn moves_of(plan: &Balance) -> VecDeque<Move> {
     plan.moves.iter().flat_map(of).collect()
 }
 
+/// Waits until the last of these nodes has another manager. A query about several nodes takes a snapshot of all
+/// managers, so it is not worth sending before that. It is also the one that reports any problem.
+fn wait_for_last(cx: &mut Context<'_, '_>, leaving: &BTreeMap<NodeName, Option<MemberName>>, until: Instant) {
+    let Some((node, former)) = leaving.last_key_value() else { return };
+    while Instant::now() < until {
+        let request = call::Managers { nodes: Some(node.to_string()), why: false };
+        let Some(found) = cx.call_optional(request, ANSWER_TIMEOUT) else { return };
+        if found.stale || found.nodes.iter().all(|status| status.manager.is_some() && status.manager != *former) {
+            return;
+        }
+        thread::sleep(INTERVAL);
+    }
+}
+
 /// Waits until nodes have other managers than these, or any at all.
 fn wait_for_managers(
     cx: &mut Context<'_, '_>,
@@ -318,6 +332,7 @@ fn wait_for_managers(
 ) -> Result<(), Failure> {
     let until = Instant::now() + cx.timeout.unwrap_or(MOVE_TIMEOUT);
     while !leaving.is_empty() {
+        wait_for_last(cx, &leaving, until);
         let nodes = fold(leaving.keys());
         match cx.call(call::Managers { nodes: Some(nodes.clone()), why: false }, ANSWER_TIMEOUT) {
             Ok(found) if found.stale => {
