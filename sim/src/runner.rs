@@ -221,9 +221,10 @@ impl<P: Platform> Runner<P> {
         self.send(member, request.into(), within).await
     }
 
-    /// Like [`Self::request`], for any client. It notes assignments of managers (I29).
+    /// Like [`Self::request`], for any client. It notes assignments of managers (I29) and removals of members (I39).
     async fn send(&self, member: usize, request: ClientRequest, within: Duration) -> Option<Response> {
         let assignment = self.lock().assignments.on_request(&request.request);
+        self.lock().note_removal(member, &request.request);
         let response = self.ask(member, request, within, GRACE).await;
         if let Some(number) = assignment {
             self.lock().assignments.on_response(number, response.as_ref());

@@ -253,7 +253,7 @@ fn obstacle(state: &impl View, core: &[usize], data: Data) -> Option<String> {
     let can_manage = |node: &NodeName, at: usize| {
         // R20: together with the collective, half of a site's members are its quorum.
         let has_quorum = state.site_members(node).is_none_or(|site| 2 * reached(state, at, &site, &core) >= site.len());
-        core.contains(&at) && state.lets_manage(first, at) && has_quorum
+        core.contains(&at) && state.lets_manage(first, at) && has_quorum && !state.waiting.may_wait(node)
     };
     unconverged(&finals, &state.managers_of(can_manage))
 }

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::LostSite;
+use collective_api::{LostSite, Request, call};
 use collective_nodes::noderange;
+use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::roster::{Roster, Site, Version};
 
@@ -17,7 +18,9 @@ pub(crate) struct WaitingNodes {
     certain: BTreeMap<NodeName, Version>,
     /// The sites that have ended while they still had members. The removal of a last member begins in that way.
     ended: Vec<Site>,
-    /// The nodes of those ended sites whose members were then removed. The rosters do not tell whether they wait.
+    /// The members of sites whose removal was requested. It may be interrupted after their site has ended.
+    leaving: BTreeSet<MemberId>,
+    /// The nodes of those ended sites whose members were leaving or were then removed. The rosters do not tell whether they wait.
     possible: BTreeSet<NodeName>,
 }
 
@@ -33,11 +36,23 @@ impl WaitingNodes {
             }
         }
 
-        let deserted = self.ended.extract_if(.., |site| site.members.iter().all(|id| after.member(*id).is_none()));
+        let is_gone = |id: &MemberId| after.member(*id).is_none() || self.leaving.contains(id);
+        let deserted = self.ended.extract_if(.., |site| site.members.iter().all(is_gone));
         for site in deserted {
             self.possible.extend(site.nodes.iter().cloned());
         }
         self.possible.retain(|node| after.sites().of_name(node).is_none());
+    }
+
+    /// Notes a request to a member. It matters if it removes a member of a site.
+    pub(super) fn on_request(&mut self, roster: &Roster, receiver: &str, request: &Request) {
+        let name = match request {
+            Request::Leave => receiver,
+            Request::Delete(call::Delete { member, .. }) => member.as_str(),
+            _ => return,
+        };
+        let named = roster.members().filter(|member| member.name.as_str() == name).map(|member| member.id);
+        self.leaving.extend(named.filter(|id| roster.sites().of_member(*id).is_some()));
     }
 
     /// Notes that a site of a backup is being restored.
@@ -95,6 +110,19 @@ mod tests {
             assert_eq!(waiting.contains(&n1, &next), expected, "{change:?}");
             assert!(!waiting.contains(&n1, &roster));
             roster = next;
+        }
+    }
+
+    #[test]
+    fn a_node_may_wait_after_an_ordinary_end_of_its_site_only_if_the_last_member_was_leaving() {
+        let north = site("north", &[3], &["n1"]);
+        let with_site = voters(3).next(&Change::AddSite { site: north.clone() }, WallTime(0)).expect("possible");
+        let without = with_site.next(&Change::EndSite { name: north.name }, WallTime(0)).expect("possible");
+        for member in with_site.members() {
+            let mut waiting = WaitingNodes::default();
+            waiting.on_request(&with_site, member.name.as_str(), &Request::Leave);
+            waiting.on_roster(&with_site, &without);
+            assert_eq!(waiting.may_wait(&NodeName::new("n1").expect("a name")), north.members.contains(&member.id));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use collective_api::Standing;
+use collective_api::{Request, Standing};
 use collective_core::core::Core;
 use collective_db::{Documents, Entity};
 use collective_protocols::lease::{LeaseAck, Verdict};
@@ -116,6 +116,13 @@ impl Watched {
 }
 
 impl Run {
+    /// Notes a request to a member, in case it removes the last member of a site.
+    pub(super) fn note_removal(&mut self, receiver: usize, request: &Request) {
+        if let Some(roster) = &self.last_roster {
+            self.waiting.on_request(roster, &name(receiver), request);
+        }
+    }
+
     /// Checks a member after an event. A violation can only begin at an event. `now` reads the clock of each member.
     pub(crate) fn watch(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
         let view = core.view();
