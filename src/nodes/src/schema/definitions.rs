@@ -80,7 +80,7 @@ attributes! {
     None: one_of(
         "deployment.encryptboot",
         &["tpm2", "tpm2:*", "none"],
-        "Deployment: encryption method for the boot volume",
+        "Deployment: encryption of the boot volume; deploy refuses a profile that ignores it",
     ),
     Management: any("deployment.ignoreunits", "Deployment: failed units that do not stop a rollout, \
         separated by commas, or all"),
@@ -113,7 +113,7 @@ attributes! {
     None: some_of(
         "deployment.useinsecureprotocols",
         &["always", "firmware", "never"],
-        "Deployment: boot phases that may use TFTP and plain HTTP",
+        "Deployment: boot phases that may use TFTP and plain HTTP; deploy refuses never",
     ),
     Management: any("deployment.wipedisks", "Deployment: disks that --wipe erases, separated by commas; default: \
         local, for all local disks"),
