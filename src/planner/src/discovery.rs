@@ -14,6 +14,7 @@ use collective_nodes::interfaces::{Interface, primary};
 use collective_nodes::schema::CONTROLLER;
 use collective_types::name::{MemberName, NodeName};
 
+use crate::attributes::address_cache::AddressCache;
 use crate::deployment::interfaces::model_of;
 use crate::deployment::networks::BootNetworks;
 use crate::discovery::leases::temporary_lease;
@@ -35,13 +36,17 @@ impl<'a> KnownMachines<'a> {
     /// Indexes what is needed to recognize these machines.
     pub(crate) fn new<'s>(
         values: &'a Values,
+        cache: &AddressCache,
         placement: &'a dyn Placement,
         sightings: impl Iterator<Item = &'s Sighting>,
     ) -> Self {
         let sightings = Vec::from_iter(sightings);
         let keys: Vec<_> = sightings.iter().flat_map(|sighting| sighting.keys()).collect();
         let wanted: BTreeSet<_> = sightings.iter().filter_map(|sighting| sighting.address.map(Address::Ip)).collect();
-        let addresses = AddressIndex::filtered(&AddressReader::new(values, placement), |found| wanted.contains(found));
+        let holders = cache.possible_holders(values, &wanted.iter().collect());
+        let nodes = values.nodes().filter(|node| holders.contains(*node));
+        let addresses =
+            AddressIndex::of_nodes(&AddressReader::new(values, placement), nodes, |found| wanted.contains(found));
         Self { identities: IdentityIndex::of_keys(values, &keys), addresses }
     }
 
@@ -185,7 +190,8 @@ impl Stored {
         if machines.is_empty() {
             return;
         }
-        let known = KnownMachines::new(&self.values, placement, machines.iter().map(|machine| &machine.sighting));
+        let sightings = machines.iter().map(|machine| &machine.sighting);
+        let known = KnownMachines::new(&self.values, &self.addresses, placement, sightings);
         // A node has a BMC and a boot NIC, which do not compete for it.
         let class = |machine: &DiscoveredMachine| machine.sighting.kind.min(SightingKind::Ipmi);
         for kind in [SightingKind::Dhcp, SightingKind::Pxe, SightingKind::Ipmi] {

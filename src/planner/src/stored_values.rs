@@ -8,6 +8,7 @@ use collective_nodes::attributes::{Lineage, Owner};
 use collective_nodes::secrets::Keyring;
 use collective_types::name::NodeName;
 
+use crate::attributes::address_cache::AddressCache;
 use crate::lookups::{nodes_of, owners};
 
 /// The stored nodes and groups, with the keys of their secrets.
@@ -16,6 +17,7 @@ pub struct Stored {
     /// The nodes and groups.
     pub values: Values,
     pub keyring: Keyring,
+    pub addresses: AddressCache,
 }
 
 impl Stored {

@@ -74,6 +74,10 @@ impl CoreView<'_> {
 impl CoreView<'_> {
     /// Returns what is stored now.
     pub fn stored(&self) -> Stored {
-        Stored { values: self.data.documents.values().clone(), keyring: self.data.keyring(self.cx.me) }
+        Stored {
+            values: self.data.documents.values().clone(),
+            keyring: self.data.keyring(self.cx.me),
+            addresses: self.data.caches.addresses.clone(),
+        }
     }
 }

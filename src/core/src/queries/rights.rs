@@ -35,6 +35,7 @@ impl CoreView<'_> {
             return self.read_filter(person, question);
         }
         request.is_filtered().then(|| ReadFilter {
+            addresses: self.data.caches.addresses.clone(),
             person: person.clone(),
             values: self.data.documents.values().clone(),
             placement: self.placement(),

@@ -80,9 +80,32 @@ impl Entries {
         let is_read = |attribute: &str| attribute == PRESENT || is_indexed(attribute);
         let hashes_of = |node| Some(reader.addresses_of(node).iter().map(|usage| hash_of(&usage.address)).collect());
 
+        let recomputed = self.nodes.update(values, is_read, hashes_of);
+        // Editing the index takes several times as long for each entry as building it.
+        if self.nodes.iter().nth(3 * recomputed.len()).is_none() {
+            self.build_index();
+        } else {
+            self.edit_index(recomputed);
+        }
+    }
+
+    fn build_index(&mut self) {
+        let mut holders = Vec::new();
+        for (node, hashes) in self.nodes.iter() {
+            holders.extend(hashes.iter().map(|hash| (*hash, Some(node.clone()))));
+        }
+        self.holders = holders.into_iter().collect();
+
+        let neighbours = self.holders.iter().zip(self.holders.iter().skip(1));
+        self.shared = neighbours.filter(|(one, next)| one.0 == next.0).map(|(one, _)| one.0).collect();
+        self.unchecked.clone_from(&self.shared);
+        self.duplicates.clear();
+    }
+
+    fn edit_index(&mut self, recomputed: Vec<Recomputed<Box<[u64]>>>) {
         // An unchanged address counts too: its role, its system or the site of its node may differ.
         let mut affected = Vec::new();
-        for Recomputed { node, previous } in self.nodes.update(values, is_read, hashes_of) {
+        for Recomputed { node, previous } in recomputed {
             let previous = previous.unwrap_or_default();
             let current = self.nodes.get(&node).map_or(&[][..], |hashes| hashes);
             for hash in previous.iter().filter(|hash| !current.contains(hash)) {

@@ -27,7 +27,8 @@ impl Planner {
         dry_run: bool,
     ) -> Result<PlannedWrite, Refusal> {
         let placement = RosterPlacement::new(&self.roster, &self.values);
-        let mut known = KnownMachines::new(&self.values, &placement, machines.iter().map(|machine| &machine.sighting));
+        let sightings = machines.iter().map(|machine| &machine.sighting);
+        let mut known = KnownMachines::new(&self.values, &self.addresses, &placement, sightings);
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
         let mut uuids = BTreeMap::new();

@@ -14,6 +14,7 @@ use collective_nodes::{noderange, secrets};
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::{WallTime, time_text};
 
+use crate::attributes::address_cache::AddressCache;
 use crate::discovery::KnownMachines;
 use crate::jobs::record::JobName;
 use crate::lookups::nodes_of;
@@ -29,6 +30,7 @@ pub struct ReadFilter {
     pub person: Person,
     pub values: Values,
     pub placement: RosterPlacement,
+    pub addresses: AddressCache,
     pub request: Request,
 }
 
@@ -113,8 +115,8 @@ impl ReadFilter {
 || (matches!(self.request, Request::Jobs(call::Jobs { job: Some(_), .. })) && held.could_submit(&self.values, &job.id))
             }),
             (_, Response::Discovered(found)) => {
-                let known =
-                    KnownMachines::new(&self.values, &self.placement, found.machines.iter().map(|it| &it.sighting));
+                let sightings = found.machines.iter().map(|it| &it.sighting);
+                let known = KnownMachines::new(&self.values, &self.addresses, &self.placement, sightings);
                 found.machines.retain(|machine| {
                     let at_address = known.at_address(&machine.sighting, &machine.seen_by);
                     let holders = known.identities.holders_of_any(&machine.sighting.keys());
