@@ -5,6 +5,8 @@
 
 mod text;
 
+use std::time::SystemTime;
+
 use collective_nodes::schema::bmc_password::SHARED_ACCOUNT;
 use collective_types::bmc::output::{
     ALREADY_ON, BiosSetting, FirmwareImage, HealthDetails, InventoryItem, NOT_READ, PowerOutcome, Sensor,
@@ -118,6 +120,16 @@ impl<'a> Entry<'a> {
         self.value()
     }
 
+    /// Returns the attribute name and the value in a line of `bios-settings` that was asked for assignments.
+    pub fn bios_assignment(self) -> Option<(&'a str, &'a str)> {
+        text::assignment(self.line)
+    }
+
+    /// Returns the time of a line of `eventlog`; none if the BMC has recorded none.
+    pub fn event_time(self) -> Option<SystemTime> {
+        text::event_time(self.line)
+    }
+
     /// Returns the value; none if there is none, or if the masking of a secret has broken it.
     fn value<T: DeserializeOwned>(self) -> Option<T> {
         serde_json::from_str(self.json?).ok()
@@ -223,6 +235,15 @@ mod tests {
             assert_eq!(apparent_power_state(&printed(lines)), Some(PowerOutcome::Off), "{lines:?}");
         }
         assert_eq!(apparent_power_state(&printed(&["on->reset"])), None);
+    }
+
+    #[test]
+    fn an_event_has_a_time_only_if_its_line_begins_with_one() {
+        let time = Entry::of_line("1970-01-01T00:01:00Z warning Fan 3 failed").event_time();
+        assert_eq!(time, Some(SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(60)));
+        for line in ["", "Fan 3 failed at 1970-01-01T00:01:00Z", "1970-01-01 Fan 3 failed"] {
+            assert_eq!(Entry::of_line(line).event_time(), None, "{line}");
+        }
     }
 
     #[test]

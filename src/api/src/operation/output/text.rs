@@ -1,5 +1,7 @@
 //! Parses the documented line formats of the hardware actions. Custom actions print only those.
 
+use std::time::SystemTime;
+
 use collective_types::bmc::output::{
     FirmwareImage, ImageState, InventoryItem, NOT_READ, PowerOutcome, Processors, Sensor, SensorState,
 };
@@ -23,6 +25,16 @@ pub(super) fn verdict(line: &str) -> Option<(Verdict, &str)> {
     let (word, cause) = line.split_once([':', ';']).unwrap_or((line, ""));
     let verdicts = [Verdict::Ok, Verdict::Warning, Verdict::Critical, Verdict::Unknown];
     Some((verdicts.into_iter().find(|verdict| verdict.word() == word)?, cause.trim()))
+}
+
+/// Reads the time that begins a line of `eventlog`.
+pub(super) fn event_time(line: &str) -> Option<SystemTime> {
+    humantime::parse_rfc3339_weak(line.split(' ').next()?).ok()
+}
+
+/// Splits a line such as `BootMode=Uefi`.
+pub(super) fn assignment(line: &str) -> Option<(&str, &str)> {
+    line.split_once('=')
 }
 
 /// Reads a line such as `PSU 1: 0 W, input lost (critical)`.

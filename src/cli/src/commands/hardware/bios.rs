@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use collective_api::operation::output::{BIOS_SETTINGS_ACTION, entries};
+use collective_api::operation::output::{BIOS_SETTINGS_ACTION, Entry, entries};
 use collective_api::{
     ActionResult, BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, ErrorCode, REBOOT, Ran, Request, Target, Wait, call,
 };
@@ -238,7 +238,7 @@ fn store_settings(
         let attribute = format!("{BIOS}{name}");
         schema::is_known(&attribute) && schema::check_value(&attribute, value).is_ok() && !value.contains(MASK)
     };
-    let values = result.lines(false).filter_map(|line| line.split_once('=')).filter(is_storable);
+    let values = entries(result).filter_map(Entry::bios_assignment).filter(is_storable);
     let assignments: Vec<_> = values.map(|(name, value)| assignment(name, value)).collect();
     if assignments.is_empty() {
         let message = "nothing was stored: these settings are read-only or empty, identify a machine, or are passwords";

@@ -78,8 +78,7 @@ fn keep_latest(result: &mut ActionResult, since: Option<SystemTime>, lines: Opti
     if let Some(since) = since {
         let mut is_recent = true;
         keep_entries(result, |entry| {
-            let time = humantime::parse_rfc3339_weak(entry.line.split(' ').next().unwrap_or_default());
-            is_recent = time.map_or(is_recent, |time| time >= since);
+            is_recent = entry.event_time().map_or(is_recent, |time| time >= since);
             is_recent || !is_event(entry)
         });
     }
