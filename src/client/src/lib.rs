@@ -35,10 +35,12 @@
 
 mod body;
 mod call;
+mod error;
 mod liveness;
 pub mod people;
 mod relay;
 pub mod remote;
+mod socket;
 pub mod ssh;
 pub mod tls;
 pub mod transport;
@@ -46,14 +48,13 @@ pub mod transport;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 /// The requests and responses of the API.
 pub use collective_api as api;
-use collective_api::{CONSOLE_ACTION, ErrorCode, Overrides, Refusal, Request, Response};
+use collective_api::{CONSOLE_ACTION, ErrorCode, Overrides, Request, Response};
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
@@ -61,15 +62,16 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use crate::body::NodeSink;
-use crate::liveness::{Probe, SILENT_SECONDS_MAX, unless_silent};
+pub use crate::error::ClientError;
+use crate::liveness::{Probe, unless_silent};
 use crate::remote::Remote;
+use crate::socket::{QUEUE_TIMEOUT, dial_permitted, explain};
 use crate::transport::{
-    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER,
-    RESTORE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER, USERS_SOCKET,
+    COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
+    SERVER_PREFIX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER,
 };
 
 /// How far the logical clocks of two members may differ: T/8 of `wan`, the timing profile with the longest lease.
@@ -82,136 +84,10 @@ const REUSE_WITHIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How much longer than the daemon the client waits, so that the daemon's own timeout error arrives.
 const GRACE: Duration = Duration::from_millis(200);
-/// How long to retry while the daemon's listen backlog is full.
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The `Host` header on a Unix socket and over SSH.
 const LOCAL_HOST: &str = "localhost";
 
 type Message = hyper::Request<Full<Bytes>>;
-
-/// Why there is no answer. After [`Timeout`](Self::Timeout), [`Broken`](Self::Broken), [`Silent`](Self::Silent) and
-/// [`Indeterminate`](Self::Indeterminate), it is unknown whether something changed. In all other cases, nothing did.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ClientError {
-    /// The socket does not exist.
-    #[error("socket {0} not found: the daemon is not running, or uses another runtime directory")]
-    Missing(PathBuf),
-    /// No process listens on the socket.
-    #[error("connection to {0} refused: the daemon is not running")]
-    Refused(PathBuf),
-    /// The path exists, but is not a socket.
-    #[error("{path} is {what}, not a socket")]
-    NotASocket {
-        /// The path.
-        path: PathBuf,
-        /// A noun phrase that describes it, including the article.
-        what: &'static str,
-    },
-    /// The path is longer than the system allows for sockets.
-    #[error("the socket path {0} is longer than {SOCKET_PATH_BYTES_MAX} bytes")]
-    TooLong(PathBuf),
-    /// This user may not use the socket.
-    #[error("permission denied for {0}")]
-    Permission(PathBuf),
-    /// This user may only use the status socket, which does not answer this request.
-    #[error("permission denied for {path}, and the read-only status socket does not support `{request}`")]
-    ReadOnly {
-        /// The admin socket.
-        path: PathBuf,
-        /// The name of the request.
-        request: &'static str,
-    },
-    /// A process answers, but it is not a collective daemon.
-    #[error("the process listening on {path} is not a collective daemon: {what}")]
-    Foreign {
-        /// The path.
-        path: PathBuf,
-        /// A description of the unexpected response.
-        what: String,
-    },
-    /// The daemon has another version, and this client cannot read its answer.
-    #[error("the daemon (version {daemon}) is incompatible with this client (version {})", env!("CARGO_PKG_VERSION"))]
-    Version {
-        /// The daemon's version.
-        daemon: String,
-    },
-    /// The connection ended before the answer.
-    #[error("the daemon closed the connection without responding: {0}")]
-    Broken(String),
-    /// The member died or hangs: it did not react to probes while the request waited.
-    #[error("the daemon has shown no sign of life for {SILENT_SECONDS_MAX}s")]
-    Silent,
-    /// There was no answer in time.
-    #[error("no response within {}", humantime::format_duration(*.0))]
-    Timeout(Duration),
-    /// No member on another host could be used. Nothing was changed.
-    #[error("cannot reach a member: {0}")]
-    Hosts(String),
-    /// A member did not respond to a change, which may have taken effect.
-    #[error("the outcome on {host} is unknown (indeterminate): {cause}")]
-    Indeterminate {
-        /// The member's host or socket.
-        host: String,
-        /// The cause of the failure.
-        cause: String,
-    },
-    /// The system reported another error.
-    #[error("cannot use {path}: {source}")]
-    Io {
-        /// The path.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
-}
-
-impl From<ClientError> for Refusal {
-    fn from(error: ClientError) -> Self {
-        const START: &str =
-            "check the path, which --socket selects; if it is right, start the daemon: systemctl start collectived";
-        const OTHER: &str = "specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET";
-        let (code, hint) = match &error {
-            ClientError::Missing(path) if is_address(path) => {
-                (ErrorCode::Unreachable, "--socket takes a path; for the address of a member, use --host")
-            }
-            ClientError::Missing(_) | ClientError::Refused(_) => (ErrorCode::Unreachable, START),
-            ClientError::Foreign { path, .. } if is_address(path) => {
-                (ErrorCode::Unreachable, "check the address; behind a proxy, also check its host name and size limit")
-            }
-            ClientError::NotASocket { .. } | ClientError::TooLong(_) | ClientError::Foreign { .. } => {
-                (ErrorCode::Unreachable, OTHER)
-            }
-            ClientError::Permission(_) => (
-                ErrorCode::Permission,
-                "use sudo or join the group `collective`; status.sock in the same directory allows read-only \
-                 access",
-            ),
-            ClientError::ReadOnly { .. } => (ErrorCode::Permission, "use sudo or join the group `collective`"),
-            ClientError::Version { .. } => {
-                (ErrorCode::VersionMismatch, "install the same version of both, then restart collectived")
-            }
-            ClientError::Broken(_) | ClientError::Silent => {
-                (ErrorCode::Unreachable, "see the daemon's log: journalctl -u collectived -e")
-            }
-            ClientError::Timeout(_) => {
-                (ErrorCode::TimedOut, "a change may still take effect; increase --timeout, or check: collective status")
-            }
-            ClientError::Hosts(_) => (
-                ErrorCode::Unreachable,
-                "on a member, `collective check` reports a bad certificate, and `collective token hosts` prints the \
-                 content of ~/.config/collective/client.toml; add --no-fingerprints if an authority signs the \
-                 certificates",
-            ),
-            ClientError::Indeterminate { .. } => (
-                ErrorCode::Indeterminate,
-                "the request was not retried; check whether it took effect: collective log --since 10m",
-            ),
-            ClientError::Io { .. } => (ErrorCode::Unreachable, OTHER),
-        };
-        Self::new(code, error.to_string(), hint)
-    }
-}
 
 /// A client of a daemon. It may stay idle for any time, and reconnects when necessary. It never repeats a request that
 /// the daemon may have processed.
@@ -540,11 +416,6 @@ fn invites_retry(answer: &hyper::Response<Incoming>) -> bool {
     answer.headers().contains_key(header::RETRY_AFTER) && (is_busy || !answer.status().is_server_error())
 }
 
-/// Returns whether the path in an error is a host with its port.
-fn is_address(path: &Path) -> bool {
-    path.to_str().is_some_and(|text| text.contains(':') && !text.contains('/'))
-}
-
 /// Returns whether a request ended with exit code 109, by the member's response or for lack of one.
 fn is_indeterminate(result: &Result<Response, ClientError>) -> bool {
     match result {
@@ -565,66 +436,6 @@ fn is_for_console(request: &Request) -> bool {
     }
 }
 
-/// Connects to a socket, or to the one beside it that this user may use. Also returns the path of that socket.
-async fn dial_permitted(path: &Path) -> Result<(UnixStream, PathBuf), ClientError> {
-    match dial(path).await {
-        Err(ClientError::Permission(denied)) => socket_beside(path, denied).await,
-        other => Ok((other?, path.to_owned())),
-    }
-}
-
-/// Connects to one socket.
-async fn dial(path: &Path) -> Result<UnixStream, ClientError> {
-    if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
-        return Err(ClientError::TooLong(path.to_owned()));
-    }
-    let start = Instant::now();
-    loop {
-        match UnixStream::connect(path).await {
-            Ok(stream) => return Ok(stream),
-            // The listen backlog is full, and a non-blocking connect to a Unix socket fails instead of waiting.
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && start.elapsed() < QUEUE_TIMEOUT => {
-                sleep(Duration::from_millis(5)).await;
-            }
-            Err(error) => return Err(explain(path, error)),
-        }
-    }
-}
-
-/// Explains why a connection to a socket failed.
-fn explain(path: &Path, error: io::Error) -> ClientError {
-    let owned = path.to_owned();
-    match (error.kind(), std::fs::metadata(path)) {
-        (io::ErrorKind::NotFound, _) => ClientError::Missing(owned),
-        (io::ErrorKind::PermissionDenied, _) => ClientError::Permission(owned),
-        (_, Ok(found)) if found.is_dir() => ClientError::NotASocket { path: owned, what: "a directory" },
-        (_, Ok(found)) if found.is_file() => ClientError::NotASocket { path: owned, what: "a file" },
-        (_, Ok(found)) if !found.file_type().is_socket() => {
-            ClientError::NotASocket { path: owned, what: "a special file" }
-        }
-        (io::ErrorKind::ConnectionRefused, _) => ClientError::Refused(owned),
-        _ => ClientError::Io { path: owned, source: error },
-    }
-}
-
-/// Connects to an open socket beside an admin socket that this user may not use. Also returns its path.
-async fn socket_beside(path: &Path, denied: PathBuf) -> Result<(UnixStream, PathBuf), ClientError> {
-    if path.file_name().is_none_or(|name| name != ADMIN_SOCKET) {
-        return Err(ClientError::Permission(denied));
-    }
-    let users = path.with_file_name(USERS_SOCKET);
-    match dial(&users).await {
-        Ok(stream) => return Ok((stream, users)),
-        // The daemon is not running, so a permission error would be misleading.
-        Err(dead @ ClientError::Refused(_)) => return Err(dead),
-        Err(_) => {}
-    }
-    // Whatever is wrong with the status socket, the user must know about the permissions of the admin socket.
-    let status = path.with_file_name(STATUS_SOCKET);
-    let stream = dial(&status).await;
-    stream.map(|stream| (stream, status)).map_err(|_| ClientError::Permission(denied))
-}
-
 /// Distinguishes a program that does not speak HTTP from a daemon that closed the connection.
 fn foreign(path: &Path, error: &hyper::Error) -> ClientError {
     if error.is_parse() {
@@ -638,9 +449,12 @@ mod tests {
     use std::io::Write;
     use std::os::unix::net::{UnixListener, UnixStream as StdStream};
 
+    use collective_api::Refusal;
     use tokio::runtime::Runtime;
 
     use super::*;
+    use crate::socket::socket_beside;
+    use crate::transport::ADMIN_SOCKET;
 
     #[tokio::test]
     async fn a_closed_admin_socket_sends_readers_to_the_status_socket() {

@@ -14,7 +14,8 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 
 use crate::liveness::{Probe, unless_silent};
-use crate::{Client, ClientError, dial_permitted};
+use crate::socket::dial_permitted;
+use crate::{Client, ClientError};
 
 /// The prefix of the line with which the proxy confirms its connection. The name of its user follows.
 const GREETING: &str = "collective-proxy/1 ";
