@@ -25,7 +25,8 @@ use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, ref
 use crate::noderanges::{is_node, note_condition};
 use crate::options::Format;
 use crate::prompts::confirm_node_limit;
-use crate::render::{AttributeLines, Form};
+use crate::render::Form;
+use crate::render::values::AttributeLines;
 use crate::timeouts::HISTORY_TIMEOUT;
 use crate::unreachable::{with_skip_hint, without_unreachable};
 use crate::warnings::confirm_warnings;

@@ -7,7 +7,7 @@ use collective_types::name::{MemberName, NodeName};
 use super::LOG_TIMEOUT;
 use crate::context::clock::ms_of;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::render::{lifecycle_event, without_halves_of_renames};
+use crate::render::values::{lifecycle_event, without_halves_of_renames};
 
 /// The maximum number of nodes whose history is read. Each needs a separate request.
 const NODES_MAX: usize = 20;
