@@ -201,7 +201,7 @@ fn a_timeout_closes_a_console_and_reports_the_nodes_on_which_nothing_has_started
     lone.begin_order(ActionRequest { within, ..step("tick", 1) });
     lone.wake_after(within);
     let codes =
-        [ErrorCode::TimedOut, ErrorCode::TimedOut, ErrorCode::TryAgain, ErrorCode::Failure, ErrorCode::TimedOut];
+        [ErrorCode::TimedOut, ErrorCode::TimedOut, ErrorCode::TryAgain, ErrorCode::Failure, ErrorCode::NotBegunInTime];
     assert_eq!(lone.take_action_outcomes(), codes.map(Err));
     assert_eq!(lone.ended, [lone.jobs[0]]);
 }
