@@ -328,7 +328,7 @@ impl Holder {
 
             // The caller adds the clocks and the standing in the site.
             self.seq += 1;
-            let (claims, retried) = peer.next_claims(&self.ledger, self.dropped_at_seq, now);
+            let (claims, retried) = peer.next_claims(&self.ledger, &self.pending, self.dropped_at_seq, now);
             let mut request = LeaseRequest {
                 version: roster.version,
                 mark,

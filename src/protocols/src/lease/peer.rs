@@ -93,6 +93,17 @@ pub(super) struct Refused {
     pub(super) number: u64,
     /// When to repeat the claim.
     pub(super) retry_at: Instant,
+    pub(super) reason: RefusalReason,
+}
+
+impl Refused {
+    /// Returns whether the next request repeats the claim.
+    fn is_due(&self, pending: &BTreeMap<u64, NodeName>, now: Instant) -> bool {
+        // A claim that a quorum has confirmed may only have overtaken the release by the previous manager. That member
+        // may stop next, and then its vote expires before the time that this voter has named.
+        let is_handover = matches!(self.reason, RefusalReason::Held { .. }) && !pending.contains_key(&self.number);
+        is_handover || self.retry_at <= now
+    }
 }
 
 impl Peer {
@@ -109,7 +120,13 @@ impl Peer {
     }
 
     /// Returns the next claims to send to the voter, and the refused claims that this repeats.
-    pub(super) fn next_claims(&self, ledger: &Ledger, dropped_at_seq: u64, now: Instant) -> (ClaimSet, Vec<NodeName>) {
+    pub(super) fn next_claims(
+        &self,
+        ledger: &Ledger,
+        pending: &BTreeMap<u64, NodeName>,
+        dropped_at_seq: u64,
+        now: Instant,
+    ) -> (ClaimSet, Vec<NodeName>) {
         let Some(Progress { full, base, .. }) = self.known(ledger, dropped_at_seq) else {
             // The voter needs the full set. If an up-to-date one is in flight, wait for its answer.
             if self.full_in_flight().is_some_and(|(_, sent)| sent.complete && sent.version >= ledger.version()) {
@@ -130,7 +147,7 @@ impl Peer {
                 break;
             }
             let Some((number, term)) = ledger.hold(node) else { continue };
-            if refused.retry_at <= now && number == refused.number {
+            if refused.is_due(pending, now) && number == refused.number {
                 bytes += bytes_of_claim(node);
                 ops.push(ClaimOp::Hold { node: node.clone(), term });
                 retried.push(node.clone());
@@ -246,7 +263,7 @@ impl Peer {
                 continue; // Released or claimed again since.
             };
             let retry_at = now + reason.retry_delay();
-            self.refused.insert(node.clone(), Refused { number, retry_at });
+            self.refused.insert(node.clone(), Refused { number, retry_at, reason: *reason });
             // Only a pending claim is urgent. One that a quorum has confirmed is retried with a regular round.
             if pending.contains_key(&number) {
                 self.retry_at = Some(self.retry_at.map_or(retry_at, |soonest| soonest.min(retry_at)));

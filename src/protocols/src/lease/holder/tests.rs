@@ -593,15 +593,12 @@ fn after_a_race_every_voter_confirms_the_winner() {
     let holders = |bench: &Bench, now| -> Vec<_> {
         bench.voters.values().map(|voter| voter.holder(&node("n1"), now).map(|(id, _, _)| id)).collect()
     };
-    other_round(&mut bench, &mut winner, at(60));
     assert_eq!(holders(&bench, at(60)), [None, Some(id(2)), Some(id(2))]);
     let refused = bench.voters[&1].refused_to(id(2), at(60)).expect("a live session");
     assert_eq!(refused.get(&node("n1")), Some(&2), "until then the voter knows what it refused");
-    for ms in (400..4_000).step_by(330) {
-        other_round(&mut bench, &mut winner, at(ms));
-    }
-    assert_eq!(holders(&bench, at(4_000)), [Some(id(2)); 3]);
-    assert!(bench.voters[&1].refused_to(id(2), at(4_000)).is_some_and(BTreeMap::is_empty));
+    other_round(&mut bench, &mut winner, at(340));
+    assert_eq!(holders(&bench, at(340)), [Some(id(2)); 3]);
+    assert!(bench.voters[&1].refused_to(id(2), at(340)).is_some_and(BTreeMap::is_empty));
 }
 
 #[test]

@@ -280,3 +280,29 @@ fn an_answer_to_an_earlier_request_triggers_none_while_the_full_set_is_in_flight
     bench.deliver(&earlier, at(20));
     assert_eq!(bench.tick(at(20)), []);
 }
+
+#[test]
+fn a_claim_that_overtook_the_release_survives_the_stop_of_the_previous_manager() {
+    let mut bench = Bench::new(3);
+    let mut previous = Holder::new(id(2), session(2));
+    let tell_voter_3 = |bench: &mut Bench, previous: &mut Holder, now| {
+        let (_, request) = previous.tick(&bench.roster, stamp(1), true, now).remove(2);
+        let voter = bench.voters.get_mut(&3).expect("a voter");
+        let ack = voter.on_request(&bench.roster, stamp(1), id(2), &request, &|_| Recorded::default(), now);
+        previous.on_ack(&bench.roster, id(3), &ack, now);
+    };
+    previous.claim(node("n1"), 1, at(0));
+    tell_voter_3(&mut bench, &mut previous, at(0));
+
+    // Voter 3 refuses until 2,000, but learns of the release right afterwards.
+    bench.holder.claim(node("n1"), 2, at(10));
+    assert!(bench.round(at(10)).contains(&confirmed(2)));
+    previous.release(&node("n1"), at(20));
+    tell_voter_3(&mut bench, &mut previous, at(20));
+    bench.voters.remove(&2);
+
+    for now in (343..4_000).step_by(333) {
+        assert!(bench.acts(at(now)), "at {now}");
+        bench.round(at(now));
+    }
+}
