@@ -268,7 +268,7 @@ async fn takeover(table: &Table) -> anyhow::Result<()> {
         let (socket, mut gap, mut last) = (fleet.members[other].socket(), Duration::ZERO, start);
         let mut writer = fleet::connect(&socket).await?;
         let writing = async {
-            for value in 0.. {
+            for value in 0..100_000 {
                 if fleet::ask(&mut writer, &set("n1", run * 100_000 + value, Wait::Majority)).await.is_ok() {
                     gap = gap.max(last.elapsed());
                     last = Instant::now();

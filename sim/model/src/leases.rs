@@ -561,8 +561,8 @@ impl Model for Leases {
         for state in [&mut state, &mut swapped] {
             // Members that vote in the same epochs are equivalent, so they are sorted.
             for end in (1..MEMBERS).rev() {
-                for at in 0..end {
-                    if let Some(other) = self.next_alike[at]
+                for (at, &next) in self.next_alike[..end].iter().enumerate() {
+                    if let Some(other) = next
                         && state.of_voter(other) < state.of_voter(at)
                     {
                         state.swap_voters(at, other);

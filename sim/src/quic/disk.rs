@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use collective_net::Identity;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::ledger::Durable;
 use crate::mix::{Mix, Purpose};
@@ -215,11 +215,11 @@ impl File {
 }
 
 impl StorageBackend for File {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.disk.lock().current.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let contents = self.disk.lock();
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
         match contents.current.get(start..start.saturating_add(out.len())) {
@@ -227,18 +227,18 @@ impl StorageBackend for File {
                 out.copy_from_slice(bytes);
                 Ok(())
             }
-            None => Err(io::ErrorKind::UnexpectedEof.into()),
+            None => Err(BackendError::Io(io::ErrorKind::UnexpectedEof.into())),
         }
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.write(Write::Length(usize::try_from(len).map_err(io::Error::other)?))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.write(Write::Length(usize::try_from(len).map_err(io::Error::other)?))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let contents = &mut *self.disk.lock();
         if contents.broken {
-            return Err(io::Error::other("the disk does not answer"));
+            return Err(io::Error::other("the disk does not answer").into());
         }
         if contents.epoch == self.epoch {
             for write in contents.unsynced.drain(..) {
@@ -248,8 +248,8 @@ impl StorageBackend for File {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.write(Write::At(usize::try_from(offset).map_err(io::Error::other)?, data.to_vec()))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.write(Write::At(usize::try_from(offset).map_err(io::Error::other)?, data.to_vec()))?)
     }
 }
 

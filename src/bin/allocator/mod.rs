@@ -10,21 +10,17 @@ use std::ffi::c_long;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use libmimalloc_sys::{
-    mi_free, mi_is_in_heap_region, mi_malloc_aligned, mi_option_set_default, mi_option_t, mi_realloc_aligned,
+    mi_free, mi_any_heap_contains, mi_malloc_aligned, mi_option_allow_thp, mi_option_arena_reserve,
+    mi_option_purge_delay, mi_option_set_default, mi_option_t, mi_realloc_aligned,
 };
 use rustix::process::{Resource, getrlimit};
 
 /// The size of the largest block that mimalloc provides.
 const SMALL_BYTES_MAX: usize = 512;
 
-// The bindings have no names for these options of mimalloc 3.
-const PURGE_DELAY_MS: mi_option_t = 15;
-const ARENA_RESERVE_KIB: mi_option_t = 23;
-const ALLOW_HUGE_PAGES: mi_option_t = 43;
-
-/// Free pages return to the system soon, and address space is reserved in small steps.
+/// Free pages return to the system after 100 ms, and address space is reserved in steps of 64 MiB (given in KiB).
 const OPTIONS: [(mi_option_t, c_long); 3] =
-    [(PURGE_DELAY_MS, 100), (ARENA_RESERVE_KIB, 64 << 10), (ALLOW_HUGE_PAGES, 0)];
+    [(mi_option_purge_delay, 100), (mi_option_arena_reserve, 64 << 10), (mi_option_allow_thp, 0)];
 
 #[global_allocator]
 static ALLOCATOR: BySize = BySize { is_enabled: AtomicBool::new(false) };
@@ -53,7 +49,7 @@ struct BySize {
 /// Returns whether a block is from mimalloc. A small one may be older than [`enable_mimalloc`], or may have shrunk.
 fn is_from_mimalloc(block: *mut u8, layout: Layout) -> bool {
     // SAFETY: the function accepts any address.
-    layout.size() <= SMALL_BYTES_MAX && unsafe { mi_is_in_heap_region(block.cast()) }
+    layout.size() <= SMALL_BYTES_MAX && unsafe { mi_any_heap_contains(block.cast()) }
 }
 
 // SAFETY: both allocators fulfil the contract, and each block returns to the one that provided it. No block of mimalloc
@@ -105,12 +101,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_of_the_options_match_the_linked_mimalloc() {
-        let defaults = OPTIONS.map(|(option, _)| unsafe { libmimalloc_sys::mi_option_get(option) });
-        assert_eq!(defaults, [1_000, 1 << 20, 1]);
-    }
-
-    #[test]
     fn a_block_keeps_its_content_and_alignment_when_it_changes_its_allocator() {
         let sizes = [100, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 1 << 20, 100];
         for (is_enabled, from_mimalloc) in [(false, [false; 5]), (true, [true, true, false, false, false])] {
@@ -123,7 +113,7 @@ mod tests {
                 for (size, expected) in sizes.into_iter().zip(from_mimalloc) {
                     block = unsafe { allocator.realloc(block, layout, size) };
                     layout = Layout::from_size_align(size, align).expect("a power of two");
-                    assert_eq!(unsafe { mi_is_in_heap_region(block.cast()) }, expected, "{layout:?}");
+                    assert_eq!(unsafe { mi_any_heap_contains(block.cast()) }, expected, "{layout:?}");
                     assert_eq!(block.addr() % align, 0);
                     assert_eq!(unsafe { std::slice::from_raw_parts(block, 50) }, [7; 50]);
                 }

@@ -261,7 +261,7 @@ impl Values {
         let mut ops = Vec::with_capacity(puts.len());
         let mut time = defined_at;
         for PutById { entity, attribute, value } in puts {
-            let mut versions: SmallVec<[Stored<'_>; 2]> = self.versions(entity, attribute).collect();
+            let mut versions: SmallVec<Stored<'_>, 2> = self.versions(entity, attribute).collect();
             if let Some(document) = document {
                 document.add_pending(&mut versions, entity, attribute);
             }

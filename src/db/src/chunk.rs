@@ -44,20 +44,20 @@ impl Parsed {
 
     /// Returns the hash and the bytes of the change.
     pub(super) fn hash_and_bytes(&self) -> (ChangeHash, Vec<u8>) {
-        let mut preds = SmallVec::<[OpId; 4]>::new();
+        let mut preds = SmallVec::<OpId, 4>::new();
         for op in &self.ops {
             let start = preds.len();
-            preds.extend_from_slice(&op.preds);
+            preds.extend(&op.preds);
             preds[start..].sort_unstable_by_key(|pred| (pred.counter, pred.actor));
         }
         let named = preds.iter().map(|pred| pred.actor).chain(self.ops.first().map(|_| GENESIS));
-        let mut others: SmallVec<[Actor; 4]> = named.filter(|actor| *actor != self.actor).collect();
+        let mut others: SmallVec<Actor, 4> = named.filter(|actor| *actor != self.actor).collect();
         others.sort_unstable();
         others.dedup();
         let index = |actor| if actor == self.actor { 0 } else { others.partition_point(|it| *it < actor) as u64 + 1 };
         let columns = self.columns(&preds, index);
 
-        let mut deps = SmallVec::<[ChangeHash; 2]>::from_slice(&self.deps);
+        let mut deps = SmallVec::<ChangeHash, 2>::from(&self.deps[..]);
         deps.sort_unstable();
         let mut body = Vec::with_capacity(100 + 32 * deps.len() + 17 * others.len() + columns.data.len());
         put_unsigned(&mut body, deps.len() as u64);

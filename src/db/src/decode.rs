@@ -35,7 +35,7 @@ const PREDS_MAX: usize = 16_000;
 pub(super) const GENESIS: Actor = Actor(*b"collective.gen.0");
 
 /// A list that is short in most changes. It is stored inline, because an allocation would take longer than decoding it.
-type Few<T> = SmallVec<[T; 4]>;
+type Few<T> = SmallVec<T, 4>;
 
 /// The id of an operation: its counter and its author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
@@ -46,7 +46,7 @@ pub(super) struct OpId {
 }
 
 /// The versions that an operation replaces: mostly one.
-pub(super) type Preds = SmallVec<[OpId; 1]>;
+pub(super) type Preds = SmallVec<OpId, 1>;
 
 /// A put of a string, or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -264,7 +264,7 @@ impl<'a> Opened<'a> {
         if body.unsigned() != Some(0) {
             return Err("has an unexpected commit message");
         }
-        let mut actors = Few::from_slice(&[actor]);
+        let mut actors = Few::from([actor]);
         actors.extend(body.list(DEPS_MAX, Reader::actor).ok_or("has a bad list of actors")?);
         let columns = Columns::open(&mut body).ok_or("has bad columns")?;
         let logical = body.array().map_or(LogicalTime::NONE, |bytes| LogicalTime(u64::from_be_bytes(bytes)));
@@ -328,7 +328,7 @@ impl<'a> Columns<'a> {
     fn open(body: &mut Reader<'a>) -> Option<Self> {
         let count = body.unsigned().filter(|count| *count <= 16)?;
         let specs = (0..count).map(|_| Some((body.unsigned()?, body.unsigned()?)));
-        let specs: SmallVec<[_; 16]> = specs.collect::<Option<_>>()?;
+        let specs: SmallVec<_, 16> = specs.collect::<Option<_>>()?;
         let mut columns = Self::default();
         for (spec, len) in specs {
             let data = body.take(usize::try_from(len).ok()?)?;
@@ -362,7 +362,7 @@ impl<'a> Columns<'a> {
             if object != (Some(GENESIS), bucket_counter(bucket)) {
                 return Err("writes outside the bucket of its key");
             }
-            let preds = Preds::from_slice(&preds[own]);
+            let preds = Preds::from(&preds[own]);
             if !preds.is_sorted_by(|a, b| (a.counter, a.actor) < (b.counter, b.actor)) {
                 return Err("has predecessors out of order");
             }

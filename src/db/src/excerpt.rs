@@ -48,7 +48,7 @@ impl Excerpt {
         let mut counter = u32::try_from(change.start_op).ok()?;
         each_op(&change.ops.ops, |entity, attribute, op| {
             if is_wanted(entity, attribute) {
-                let preds = Preds::from_slice(&change.ops.preds[op.preds.clone()]);
+                let preds = Preds::from(&change.ops.preds[op.preds.clone()]);
                 let value = op.value.map(Into::into);
                 let id = OpId { counter, actor: change.actor };
                 ops.push((id, Op { entity: entity.clone(), attribute: attribute.into(), value, preds }));

@@ -43,7 +43,7 @@ impl Values {
                     groups.push(group);
                 }
             }
-            puts.extend([Put::new(node.clone(), GROUPS, list_text(&groups)), Put::new(node.clone(), EDITS, None)]);
+            puts.extend([Put::new(node.clone(), GROUPS, list_text(&groups)), Put::new(node, EDITS, None)]);
         }
         puts
     }
@@ -100,7 +100,7 @@ impl Values {
                     puts.push(Put::new(copy.clone(), attribute, Some(value.to_owned())));
                 }
             }
-            puts.push(Put::new(original.clone(), RENAMED_TO, Some(copy.name().to_owned())));
+            puts.push(Put::new(original, RENAMED_TO, Some(copy.name().to_owned())));
         }
         puts
     }

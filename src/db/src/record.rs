@@ -68,7 +68,7 @@ impl Cell {
 }
 
 /// Versions of one attribute, in the order of their precedence.
-pub(super) type Versions = SmallVec<[Cell; 1]>;
+pub(super) type Versions = SmallVec<Cell, 1>;
 
 /// The attributes of one entity.
 #[derive(Clone, Debug, Default)]

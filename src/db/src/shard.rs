@@ -229,7 +229,7 @@ impl Shard {
     }
 
     /// Applies the changes that are not durable yet to the durable versions of a value of the entity with this ID.
-    pub(super) fn add_pending<'a>(&'a self, versions: &mut SmallVec<[Stored<'a>; 2]>, id: &Entity, attribute: &str) {
+    pub(super) fn add_pending<'a>(&'a self, versions: &mut SmallVec<Stored<'a>, 2>, id: &Entity, attribute: &str) {
         for pending in &self.pending {
             for WrittenValue { op, id, time } in pending.writes(id, attribute) {
                 versions.retain(|version| !op.preds.contains(&version.op));

@@ -18,8 +18,8 @@ pub fn mode_without_acl(path: &Path, mode: u32) -> Option<u32> {
     let mut value = vec![0_u8; ATTRIBUTE_BYTES_MAX];
     // A group whose rights cannot be read gets none.
     let length = rustix::fs::lgetxattr(path, ATTRIBUTE, &mut value[..]).unwrap_or_default();
-    let mut entries = value.get(HEADER_BYTES..length).unwrap_or_default().chunks_exact(ENTRY_BYTES);
-    let rights = entries.find(|entry| entry.starts_with(&OWNING_GROUP)).map_or(0, |entry| entry[2]);
+    let (entries, _) = value.get(HEADER_BYTES..length).unwrap_or_default().as_chunks::<ENTRY_BYTES>();
+    let rights = entries.iter().find(|entry| entry.starts_with(&OWNING_GROUP)).map_or(0, |entry| entry[2]);
     Some(limit_group(mode, rights.into()))
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
@@ -32,19 +32,19 @@ pub type BackendFactory = Box<dyn FnMut() -> io::Result<Box<dyn StorageBackend>>
 pub(super) struct DiskFile(pub(super) File);
 
 impl StorageBackend for DiskFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        timed(|| self.0.read_exact_at(out, offset))
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(timed(|| self.0.read_exact_at(out, offset))?)
     }
 
     /// Reserves space before the file grows. A full disk is detected here, where the transaction can still be aborted.
     ///
     /// redb doubles its file when that is full. If there is not enough space for that, the file grows anyway and takes
     /// space page by page. Otherwise a half-full disk would count as full.
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let old = self.len()?;
         if len > old {
             let reserve = |bytes| loop {
@@ -59,15 +59,15 @@ impl StorageBackend for DiskFile {
             reserve(grows)
                 .or_else(|error: io::Error| if grows > STEP_BYTES { reserve(STEP_BYTES) } else { Err(error) })?;
         }
-        self.0.set_len(len)
+        Ok(self.0.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        dir::sync_data(&self.0)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(dir::sync_data(&self.0)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        timed(|| self.0.write_all_at(data, offset))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(timed(|| self.0.write_all_at(data, offset))?)
     }
 }
 
@@ -118,19 +118,28 @@ impl Health {
         self.len.load(Ordering::Relaxed)
     }
 
-    fn note<T>(&self, result: io::Result<T>, fault: impl FnOnce(String) -> Fault) -> io::Result<T> {
+    fn note<T>(&self, result: Result<T, BackendError>, fault: impl FnOnce(String) -> Fault) -> Result<T, BackendError> {
+        // The operating system's own message is the one that administrators know.
+        let result = result.map_err(io::Error::from);
         if let Err(error) = &result {
             let fault = fault(error.to_string());
             let mut worst = self.fault.lock().unwrap_or_else(PoisonError::into_inner);
             *worst = worst.take().max(Some(fault));
         }
-        result
+        Ok(result?)
     }
 
-    fn note_write<T>(&self, result: io::Result<T>) -> io::Result<T> {
+    fn note_write<T>(&self, result: Result<T, BackendError>) -> Result<T, BackendError> {
         use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
-        let full = result.as_ref().is_err_and(|e| matches!(e.kind(), StorageFull | QuotaExceeded | FileTooLarge));
+        let full = matches!(error_kind(&result), Some(StorageFull | QuotaExceeded | FileTooLarge));
         self.note(result, if full { Fault::Full } else { Fault::Io })
+    }
+}
+
+fn error_kind<T>(result: &Result<T, BackendError>) -> Option<io::ErrorKind> {
+    match result {
+        Err(BackendError::Io(error)) => Some(error.kind()),
+        _ => None,
     }
 }
 
@@ -142,36 +151,36 @@ pub(super) struct Watched {
 }
 
 impl StorageBackend for Watched {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let len = self.health.note(self.inner.len(), Fault::Io)?;
         self.health.len.store(len, Ordering::Relaxed);
         Ok(len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let result = self.inner.read(offset, out);
         // A read past the end means that the file is damaged, not that the disk failed.
-        if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof) {
+        if error_kind(&result) == Some(io::ErrorKind::UnexpectedEof) {
             return result;
         }
         self.health.note(result, Fault::Io)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.health.note_write(self.inner.set_len(len))?;
         self.health.len.store(len, Ordering::Relaxed);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.health.note(self.inner.sync_data(), Fault::Sync)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.health.note_write(self.inner.write(offset, data))
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 }
@@ -204,7 +213,7 @@ mod tests {
         use io::ErrorKind::{FileTooLarge, Other, QuotaExceeded, StorageFull};
         let health = Health::default();
         let only_full = [StorageFull, QuotaExceeded, FileTooLarge, Other, StorageFull].map(|kind| {
-            assert!(health.note_write::<()>(Err(kind.into())).is_err());
+            assert!(health.note_write::<()>(Err(BackendError::Io(kind.into()))).is_err());
             matches!(health.fault(), Some(Fault::Full(_)))
         });
         assert_eq!(only_full, [true, true, true, false, false]);

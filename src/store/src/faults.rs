@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// Bytes that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
@@ -138,24 +138,24 @@ fn apply(image: &mut Vec<u8>, write: &Write) {
 }
 
 impl StorageBackend for FaultyDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.len_now())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.with_state(|state| {
             let start = usize::try_from(offset).map_err(io::Error::other)?;
             let bytes = start.checked_add(out.len()).and_then(|end| state.cached.get(start..end));
-            out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+            out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
             Ok(())
         })
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.with_state(|state| {
             Self::step(state)?;
             if state.bytes_max.is_some_and(|max| len > max) {
-                return Err(io::ErrorKind::StorageFull.into());
+                return Err(BackendError::Io(io::ErrorKind::StorageFull.into()));
             }
             state.writes += 1;
             apply(&mut state.cached, &Write::Length(len));
@@ -164,13 +164,13 @@ impl StorageBackend for FaultyDisk {
         })
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.with_state(|state| {
             Self::step(state)?;
             let number = state.syncs;
             state.syncs += 1;
             if state.failing_sync == Some(number) {
-                return Err(io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()));
+                return Err(io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()).into());
             }
             let pending = std::mem::take(&mut state.pending);
             pending.iter().for_each(|write| apply(&mut state.durable, write));
@@ -178,7 +178,7 @@ impl StorageBackend for FaultyDisk {
         })
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.with_state(|state| {
             Self::step(state)?;
             state.writes += 1;

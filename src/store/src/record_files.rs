@@ -121,7 +121,7 @@ impl RecordFiles {
         let entries = read_readable(&self.checksums.join(name))?;
         let mut content = Content { bytes: read_readable(&self.dir.join(name))?, ..Content::default() };
         let mut end = 0;
-        for (range, checksum) in entries.chunks_exact(ENTRY_BYTES).filter_map(decode_entry) {
+        for (range, checksum) in entries.as_chunks().0.iter().filter_map(decode_entry) {
             if range.start < end {
                 continue;
             }
@@ -321,7 +321,7 @@ fn encode_entries(mut offset: u64, records: &[impl AsRef<[u8]>]) -> Vec<u8> {
 }
 
 /// Returns the position and the checksum of a record; none if the entry itself is damaged.
-fn decode_entry(entry: &[u8]) -> Option<(Range<usize>, u32)> {
+fn decode_entry(entry: &[u8; ENTRY_BYTES]) -> Option<(Range<usize>, u32)> {
     let field = |at: usize| u32::from_be_bytes([entry[at], entry[at + 1], entry[at + 2], entry[at + 3]]);
     let offset = field(0) as usize;
     (crc32c::crc32c(&entry[..12]) == field(12)).then(|| (offset..offset + field(4) as usize, field(8)))

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
+use redb::{Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
 use super::backend::{BackendFactory, Fault, Health, Watched};
 use super::format::{self, Content, Kind, Operation};
@@ -396,7 +396,7 @@ impl RedbStore {
             Ok::<_, redb::Error>(stats.allocated_pages() * stats.page_size() as u64)
         });
         let is_empty = matches!(stored, Ok(Ok(stored)) if stored < bytes / 2);
-        if is_empty && !matches!(caught(|| database.compact()), Ok(Ok(_))) {
+        if is_empty && !matches!(caught(|| database.compact(CompactionMode::Balanced)), Ok(Ok(_))) {
             // A failed compaction loses no pages. Reopening the file detects any damage.
             self.close();
         }

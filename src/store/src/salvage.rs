@@ -11,7 +11,10 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
-use redb::{BackendError, Builder, ConcurrencyMode, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageBackend};
+use redb::{
+    BackendError, Builder, ConcurrencyMode, DatabaseError, ReadOnlyDatabase, ReadableDatabase, ReadableTable,
+    StorageBackend,
+};
 
 use super::backend::disk;
 use super::format::Operation;
@@ -150,7 +153,7 @@ fn read_commit(path: &Path, commit: Commit) -> Result<Records, String> {
 fn read_section(database: &ReadOnlyDatabase, first: &[u8], end: &[u8], is_backwards: bool, records: &mut Records) {
     let _ = caught(|| -> Result<(), redb::Error> {
         let table = database.begin_read()?.open_table(RECORDS)?;
-        let mut range = table.range::<&[u8]>(first..end)?;
+        let mut range = table.range(first..end)?;
         let mut last: Option<Vec<u8>> = None;
         while let Some(entry) = if is_backwards { range.next_back() } else { range.next() } {
             let (key, value) = entry?;
@@ -197,11 +200,11 @@ struct AsItIs {
 }
 
 impl StorageBackend for AsItIs {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)?;
         let flags = FLAGS_AT.checked_sub(offset).and_then(|at| usize::try_from(at).ok()).and_then(|at| out.get_mut(at));
         if let Some(flags) = flags {
@@ -213,16 +216,16 @@ impl StorageBackend for AsItIs {
         Ok(())
     }
 
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    fn set_len(&self, _: u64) -> Result<(), BackendError> {
+        Err(BackendError::Io(io::ErrorKind::ReadOnlyFilesystem.into()))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, _: u64, _: &[u8]) -> io::Result<()> {
-        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    fn write(&self, _: u64, _: &[u8]) -> Result<(), BackendError> {
+        Err(BackendError::Io(io::ErrorKind::ReadOnlyFilesystem.into()))
     }
 
     fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, BackendError> {

@@ -96,33 +96,40 @@ macro_rules! id {
 
 id!(
     /// The SHA-256 of a member's public key (the SubjectPublicKeyInfo of its certificate).
-    Fingerprint, 32
+    Fingerprint,
+    32
 );
 id!(
     /// Identifies one enrolment of a member. Inviting a name again makes a new id, so a removed enrolment never comes
     /// back.
-    MemberId, 16
+    MemberId,
+    16
 );
 id!(
     /// Identifies one collective; drawn when its first member starts.
-    ClusterId, 16
+    ClusterId,
+    16
 );
 id!(
     /// Identifies one run of a member's daemon. It only distinguishes the few runs of one member, so half the length of
     /// a [`MemberId`] is enough.
-    SessionId, 8
+    SessionId,
+    8
 );
 id!(
     /// Identifies one invitation.
-    InviteId, 8
+    InviteId,
+    8
 );
 id!(
     /// The SHA-256 of an encoded roster.
-    RosterHash, 32
+    RosterHash,
+    32
 );
 id!(
     /// The first bytes of a [`RosterHash`]. They distinguish two rosters of one version, which nobody makes on purpose.
-    RosterMark, 8
+    RosterMark,
+    8
 );
 
 /// The author of a change: one run of one member's daemon.

@@ -253,23 +253,38 @@ macro_rules! name {
 
 name!(
     /// The name of a member, such as `mgt1`; unique in a roster.
-    MemberName, "member", is_simple, SIMPLE_RULE
+    MemberName,
+    "member",
+    is_simple,
+    SIMPLE_RULE
 );
 name!(
     /// The name of a managed machine, such as `n17`.
-    NodeName, "node", is_node, NODE_RULE
+    NodeName,
+    "node",
+    is_node,
+    NODE_RULE
 );
 name!(
     /// The name of a group of nodes, such as `rack1`.
-    GroupName, "group", is_simple, SIMPLE_RULE
+    GroupName,
+    "group",
+    is_simple,
+    SIMPLE_RULE
 );
 name!(
     /// The name of a site, such as `north`; unique in a roster.
-    SiteName, "site", is_simple, SIMPLE_RULE
+    SiteName,
+    "site",
+    is_simple,
+    SIMPLE_RULE
 );
 name!(
     /// The name of an attribute, such as `custom.owner`.
-    AttributeName, "attribute", is_attribute, ATTRIBUTE_RULE
+    AttributeName,
+    "attribute",
+    is_attribute,
+    ATTRIBUTE_RULE
 );
 
 impl MemberName {

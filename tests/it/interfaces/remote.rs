@@ -178,14 +178,12 @@ fn a_write_loop_loses_and_doubles_nothing_while_each_member_is_killed() {
     };
     let outcomes = std::thread::scope(|scope| {
         let writer = scope.spawn(write);
-        for member in 0..3 {
+        for member in &mut cluster.members {
             progress();
-            cluster.members[member].kill();
+            member.kill();
             progress();
-            cluster.members[member].start();
-            wait_until("the member votes again", PATIENCE, || {
-                cluster.members[member].member(&format!("mgt{}", member + 1))["starting"] == false
-            });
+            member.start();
+            wait_until("the member votes again", PATIENCE, || member.member(member.name())["starting"] == false);
         }
         stop.store(true, Ordering::Relaxed);
         writer.join().expect("the writer ends")

@@ -220,11 +220,11 @@ fn a_token_is_recognised_in_any_argument_position() {
     let asked = |line: String| {
         let answer = daemon.run(&line);
         assert_eq!(answer.code, 0, "{line}: {answer:?}");
-        let joins = daemon.asked().into_iter().filter_map(|request| match request {
+        let mut joins = daemon.asked().into_iter().filter_map(|request| match request {
             Request::Join(call::Join { server, token, .. }) => Some((server, token.0.clone())),
             _ => None,
         });
-        joins.last().expect("it was sent")
+        joins.next_back().expect("it was sent")
     };
     let cut = &token[..100];
     for (line, server, sent) in [

@@ -44,7 +44,7 @@ use axum::extract::{Query, RawQuery, Request as HttpRequest, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{ApiToken, Overview, Request, Response, Status, View};
-use maud::Markup;
+use maud::Html;
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -82,7 +82,7 @@ impl PageView {
 #[derive(Debug)]
 struct Nodes {
     overview: Overview,
-    racks: Markup,
+    racks: Html,
     tally: Tally,
     deployments: Vec<deployments::Group>,
 }
@@ -132,11 +132,11 @@ struct Content {
     /// None if the nodes could not be read in time.
     nodes: Option<Arc<Nodes>>,
     /// None if the audit log could not be read in time.
-    activity: Option<Arc<Markup>>,
-    discovered: Option<Arc<Markup>>,
+    activity: Option<Arc<Html>>,
+    discovered: Option<Arc<Html>>,
     selection: Selection,
-    table: Option<Markup>,
-    details: Option<Markup>,
+    table: Option<Html>,
+    details: Option<Html>,
 }
 
 /// Answers a request without a token with the sign-in form, and checks the token of any other.
@@ -195,7 +195,7 @@ pub(super) async fn page(
 }
 
 /// Returns the content of the details panel, if the query selects a node, a search or a rack.
-async fn draw_details(viewer: &Viewer, overview: &Overview, selection: &Selection) -> Option<Markup> {
+async fn draw_details(viewer: &Viewer, overview: &Overview, selection: &Selection) -> Option<Html> {
     for (text, matching) in [(&selection.node, Matching::Name), (&selection.find, Matching::AnyIdentifier)] {
         if !text.trim().is_empty() {
             let found = search::find(viewer, text.trim(), matching, overview).await;

@@ -65,7 +65,7 @@ impl Replica {
 
     /// Makes everything durable and returns the messages for the peers.
     fn save(&mut self) -> Vec<SyncMessage> {
-        let saved: Vec<_> = self.unsaved.drain(..).collect();
+        let saved = std::mem::take(&mut self.unsaved);
         for id in &saved {
             self.documents.durable(id);
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use redb::ReadableDatabase;
+use redb::{ReadableDatabase, ReadableTable};
 
 use super::{RECORDS, RedbStore, refilling};
 use crate::backend::REDB_FORMAT;
@@ -111,7 +111,7 @@ impl RedbStore {
         self.read(|database| {
             let table = database.begin_read()?.open_table(RECORDS)?;
             let (first, end) = format::SMALL;
-            let entries = table.range::<&[u8]>(first..end)?;
+            let entries = table.range(first..end)?;
             entries
                 .map(|entry| entry.map(|(key, value)| (key.value().to_vec(), value.value().to_vec())))
                 .collect::<Result<_, _>>()

@@ -204,7 +204,7 @@ fn the_api_refuses_and_warns_like_the_command_line() {
                 "notes",
             ),
             ("requests/submit-job", json!({ "job": job }), "warnings"),
-            ("jobs", job.clone(), "warnings"),
+            ("jobs", job, "warnings"),
         ] {
             let response = post(&member, route, &body);
             let key = if nodes == WRONG_CASE { "error" } else { key };

@@ -66,7 +66,8 @@ fn variables(
         let node = Attributes::of_node(&name, &groups, &candidates, values, notes);
         if member.is_some_and(|member| candidates.contains(member)) {
             // The node may have been installed since, so a stale pending profile must not reach a DHCP server.
-            leases.add(&if is_stale { node.without(PENDING_PROFILE) } else { node.clone() }, notes);
+            let without_pending = is_stale.then(|| node.without(PENDING_PROFILE));
+            leases.add(without_pending.as_ref().unwrap_or(&node), notes);
         }
         nodes.push(Value::from_object(node));
     }

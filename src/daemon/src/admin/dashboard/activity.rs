@@ -11,7 +11,7 @@ use collective_api::{CONSOLE_ACTION, ChangeLine, LineKind, Log, LogFilter, LogLi
 use collective_nodes::noderange;
 use collective_types::power::PowerCommand;
 use collective_types::time::millis;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{self, Tone, node_count, number};
 use super::viewer::{Scope, Viewer};
@@ -30,11 +30,11 @@ const REUSE_FOR: Duration = Duration::from_secs(4);
 const SHOWN_ARGUMENTS: [&str; 2] = ["blink", "clear"];
 
 /// Returns the content of the panel; none if it is not ready in time.
-pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Markup>> {
+pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Html>> {
     viewer.parts.activity.get(REUSE_FOR, PATIENCE, read(viewer.clone())).await
 }
 
-async fn read(viewer: Viewer) -> Option<Markup> {
+async fn read(viewer: Viewer) -> Option<Html> {
     let nodes = match &viewer.scope {
         Scope::Public | Scope::AllNodes => None,
         Scope::Noderanges(ranges) if ranges.is_empty() => {
@@ -57,7 +57,7 @@ async fn read(viewer: Viewer) -> Option<Markup> {
     })
 }
 
-fn list(log: &Log, shows_users: bool) -> Markup {
+fn list(log: &Log, shows_users: bool) -> Html {
     let lines = log.lines.iter().flatten().rev().filter(|line| line.kind != LineKind::Secret);
     let lines: Vec<_> = lines.take(LINES_SHOWN).collect();
     html! {
@@ -84,7 +84,7 @@ fn list(log: &Log, shows_users: bool) -> Markup {
     }
 }
 
-fn entry(line: &LogLine) -> Markup {
+fn entry(line: &LogLine) -> Html {
     // The text after the colon may contain addresses and errors.
     let reported = line.result.split(": ").next().unwrap_or_default();
     let unsuccessful = unsuccessful_part(line);
@@ -254,8 +254,8 @@ mod tests {
     #[test]
     fn a_log_that_was_not_read_completely_is_not_called_empty() {
         let mut log = Log::default();
-        assert!(list(&log, false).0.contains("No activity"));
+        assert!(list(&log, false).into_string().contains("No activity"));
         log.cut.unread_until = Some("2001-02-03T04:05:06Z".to_owned());
-        assert!(!list(&log, false).0.contains("No activity"));
+        assert!(!list(&log, false).into_string().contains("No activity"));
     }
 }

@@ -1,7 +1,7 @@
 //! The dashboard's alerts. Root causes come before their effects.
 
 use collective_api::{Check, Health, MemberStatus, NodesInState, Phase, Status, Tolerance, Unmanaged};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::deployments::Group;
 use super::sites;
@@ -146,7 +146,7 @@ fn is_handing_over(status: &Status) -> bool {
 }
 
 /// Lists the alerts, each with the next step.
-pub(super) fn panel(alerts: &[Alert]) -> Markup {
+pub(super) fn panel(alerts: &[Alert]) -> Html {
     let problems = alerts.iter().filter(|alert| alert.tone != Tone::Info).count();
     let has_effects = alerts.iter().any(Alert::is_effect);
     html! {
@@ -177,7 +177,7 @@ pub(super) fn panel(alerts: &[Alert]) -> Markup {
 
 /// Shows the commands in a hint as something to copy. Each begins a clause or follows a colon, and ends with the
 /// clause.
-fn hint(text: &str) -> Markup {
+fn hint(text: &str) -> Html {
     html! {
         @for (number, clause) in text.split("; ").enumerate() {
             @let mut starts = [0].into_iter().chain(clause.match_indices(": ").map(|(at, _)| at + 2));

@@ -3,23 +3,23 @@
 //! Each control has an ID, by which it gets the keyboard focus back after a refresh.
 
 use collective_api::{JobProgress, JobState, MemberStatus, RackedNode};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const NODE_ACTIONS: [(&str, &str); 4] =
     [("power", "Power"), ("identify", "Identify"), ("reserve", "Reserve"), ("release", "Release")];
 
-fn button(action: &str, label: &str, subject: &str) -> Markup {
+fn button(action: &str, label: &str, subject: &str) -> Html {
     html! {
         button id={ (action) ":" (subject) } type="button" data-action=(action) data-subject=(subject)
             aria-label={ (label) " " (subject) } { (label) }
     }
 }
 
-pub(super) fn node(name: &str) -> Markup {
+pub(super) fn node(name: &str) -> Html {
     html! { div .buttons data-node=(name) { @for (action, label) in NODE_ACTIONS { (button(action, label, name)) } } }
 }
 
-pub(super) fn job(job: &JobProgress) -> Markup {
+pub(super) fn job(job: &JobProgress) -> Html {
     html! {
         div .buttons.compact {
             @if job.state == JobState::Running { (button("pause", "Pause", &job.id)) }
@@ -30,12 +30,12 @@ pub(super) fn job(job: &JobProgress) -> Markup {
     }
 }
 
-pub(super) fn member(member: &MemberStatus) -> Markup {
+pub(super) fn member(member: &MemberStatus) -> Html {
     let name = member.name.as_str();
     if member.draining { button("undrain", "Undrain", name) } else { button("drain", "Drain", name) }
 }
 
-pub(super) fn checkbox(name: &str) -> Markup {
+pub(super) fn checkbox(name: &str) -> Html {
     html! { input id={ "select:" (name) } type="checkbox" data-select=(name) aria-label={ "Select " (name) }; }
 }
 
@@ -45,7 +45,7 @@ pub(super) fn names<'a>(nodes: impl IntoIterator<Item = &'a RackedNode>) -> Stri
 }
 
 /// Returns the bar with the actions for the selected nodes. The script shows it while there are any.
-pub(super) fn selection_bar() -> Markup {
+pub(super) fn selection_bar() -> Html {
     html! {
         div #selection role="group" aria-label="Selected nodes" hidden {
             strong role="status" {}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use collective_api::{Condition, Overview, Phase};
 use collective_nodes::noderange;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::node_status::NodeStatus;
 use super::text::{self, number};
@@ -57,7 +57,7 @@ pub(super) fn parts(groups: &[Group]) -> Vec<(&'static str, usize)> {
 }
 
 /// Returns a bar and a row for each phase; nothing without deployments.
-pub(super) fn progress(groups: &[Group]) -> Markup {
+pub(super) fn progress(groups: &[Group]) -> Html {
     html! {
         @if !groups.is_empty() {
             h2 { "OS deployments" }

@@ -1,7 +1,7 @@
 //! The details panel for the result of a search: one node, or a list of several.
 
 use collective_api::{MachineStatus, SERVICE_STATE, severity_of_state};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::monitors::reservation;
 use super::node_status::HEALTH;
@@ -9,7 +9,7 @@ use super::search::{Found, FoundNode, Matching};
 use super::text::{self, Tone, node_count};
 use super::{controls, deployments};
 
-pub(super) fn found(found: &Result<Found, String>, matching: Matching, is_signed_in: bool) -> Markup {
+pub(super) fn found(found: &Result<Found, String>, matching: Matching, is_signed_in: bool) -> Html {
     let found = match found {
         Ok(found) => found,
         Err(failure) => return html! { h2 { "Search failed" } p { (failure) } },
@@ -38,7 +38,7 @@ pub(super) fn found(found: &Result<Found, String>, matching: Matching, is_signed
     }
 }
 
-fn one(found: &FoundNode, stale: bool, is_signed_in: bool) -> Markup {
+fn one(found: &FoundNode, stale: bool, is_signed_in: bool) -> Html {
     let node = &found.status;
     let states = || found.machine.iter().flat_map(|machine| &machine.states);
     html! {
@@ -82,7 +82,7 @@ fn one(found: &FoundNode, stale: bool, is_signed_in: bool) -> Markup {
     }
 }
 
-fn several(found: &Found) -> Markup {
+fn several(found: &Found) -> Html {
     html! {
         table {
             tr { th { "Node" } th { "State" } th { "Manager" } }
@@ -106,7 +106,7 @@ fn several(found: &Found) -> Markup {
     }
 }
 
-fn manager(found: &FoundNode, stale: bool) -> Markup {
+fn manager(found: &FoundNode, stale: bool) -> Html {
     html! {
         @match &found.status.manager {
             Some(manager) => strong { (manager) },
@@ -117,7 +117,7 @@ fn manager(found: &FoundNode, stale: bool) -> Markup {
 }
 
 /// Formats a state. It is stale if the node has no manager that polls it.
-fn state(state: &str, machine: Option<&MachineStatus>) -> Markup {
+fn state(state: &str, machine: Option<&MachineStatus>) -> Html {
     html! {
         span .state.(severity_of_state(state).unwrap_or_default()) { (state) }
         @if machine.is_some_and(|machine| machine.manager.is_none()) { " (stale)" }

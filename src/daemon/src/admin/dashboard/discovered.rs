@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use collective_api::{DiscoveredMachine, Request, Response};
 use collective_nodes::noderange;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{self, number};
 use super::viewer::Viewer;
@@ -16,7 +16,7 @@ const REUSE_FOR: Duration = Duration::from_secs(5);
 /// How long the page waits for the first list.
 const LIST_WITHIN: Duration = Duration::from_millis(100);
 
-pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Markup>> {
+pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Html>> {
     let own = viewer.clone();
     let load = async move {
         let Response::Discovered(found) = own.query(Request::Discover, REUSE_FOR).await? else { return None };
@@ -26,7 +26,7 @@ pub(super) async fn get(viewer: &Viewer) -> Option<Arc<Markup>> {
 }
 
 /// Returns a row for each kind of machine, with the nodes that they match; nothing without such machines.
-fn summary(machines: &[DiscoveredMachine]) -> Markup {
+fn summary(machines: &[DiscoveredMachine]) -> Html {
     let mut rows = BTreeMap::<_, Vec<_>>::new();
     for machine in machines.iter().filter(|machine| !machine.adopted) {
         rows.entry((machine.node.is_none(), machine.sighting.kind.label())).or_default().push(&machine.node);

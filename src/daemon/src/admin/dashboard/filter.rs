@@ -14,7 +14,7 @@ use std::net::IpAddr;
 
 use collective_api::{ErrorCode, Overview, Rack, RackedNode, Refusal, call};
 use collective_types::name::{GroupName, NodeName};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::columns::AttributeCells;
 use super::location::{self, Location};
@@ -158,7 +158,7 @@ impl Filter {
     }
 
     /// Says how the filter was understood, given the rows that it has found.
-    pub(super) fn explain(&self, overview: &Overview, rows: &[Row<'_>], is_signed_in: bool) -> Markup {
+    pub(super) fn explain(&self, overview: &Overview, rows: &[Row<'_>], is_signed_in: bool) -> Html {
         let mut parts = Vec::new();
         parts.extend(self.noderange.iter().map(|selected| html! { "noderange " strong { (selected.text) } }));
         parts.extend(self.location.iter().map(|location| location.describe(&overview.racks)));

@@ -3,7 +3,7 @@
 
 use collective_api::{Check, Standing, Status, Tolerance};
 use collective_types::count::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::alerts::Alert;
 use super::node_status::{NodeStatus, Tally};
@@ -70,7 +70,7 @@ pub(super) fn of(status: &Status, alerts: &[Alert], has_nodes: bool) -> Headline
 }
 
 /// Draws the banner. Only a problem of the collective fills its part with colour.
-pub(super) fn banner(headline: &Headline, nodes: Option<&Tally>) -> Markup {
+pub(super) fn banner(headline: &Headline, nodes: Option<&Tally>) -> Html {
     let tone = nodes.map_or(Tone::Unknown, tone_of_nodes);
     html! {
         div .collective.(headline.tone.class()).calm[headline.tone == Tone::Good] {
@@ -95,7 +95,7 @@ pub(super) fn banner(headline: &Headline, nodes: Option<&Tally>) -> Markup {
 }
 
 /// Draws the line that the view of the nodes has in place of the banner; nothing while the collective is healthy.
-pub(super) fn notice(headline: &Headline) -> Markup {
+pub(super) fn notice(headline: &Headline) -> Html {
     html! {
         @if matches!(headline.tone, Tone::Critical | Tone::Warning) {
             a .notice.(headline.tone.class()) href="./" {

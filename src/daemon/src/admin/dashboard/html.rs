@@ -4,7 +4,7 @@
 //! view has changed, it replaces all of `main`.
 
 use collective_api::{ApiToken, Right};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::alerts::Alert;
 use super::headline::Headline;
@@ -51,7 +51,7 @@ pub(super) fn page(content: &Content) -> String {
     text::escape_controls(page.into_string())
 }
 
-fn overview(content: &Content, headline: &Headline, alerts: &[Alert]) -> Markup {
+fn overview(content: &Content, headline: &Headline, alerts: &[Alert]) -> Html {
     let status = &content.status;
     let nodes = content.nodes.as_deref();
     let may_drain = content.token.as_ref().is_some_and(administers_members);
@@ -88,7 +88,7 @@ fn overview(content: &Content, headline: &Headline, alerts: &[Alert]) -> Markup 
     }
 }
 
-fn node_view(content: &Content, headline: &Headline) -> Markup {
+fn node_view(content: &Content, headline: &Headline) -> Html {
     html! {
         main #node-view {
             div #health data-live { (headline::notice(headline)) }
@@ -138,7 +138,7 @@ fn administers_members(token: &ApiToken) -> bool {
     token.administrator || token.rights.iter().any(|held| held.right.includes(&Right::Members))
 }
 
-fn head(title: &str) -> Markup {
+fn head(title: &str) -> Html {
     html! {
         meta charset="utf-8";
         meta name="viewport" content="width=device-width, initial-scale=1";
@@ -148,7 +148,7 @@ fn head(title: &str) -> Markup {
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! {
         svg viewBox="0 0 24 24" aria-hidden="true" {
             path d="M12 5 4.5 18h15z" {}
@@ -158,11 +158,11 @@ fn brand() -> Markup {
     }
 }
 
-fn details(content: &Content) -> Markup {
+fn details(content: &Content) -> Html {
     html! { @if let Some(details) = &content.details { a .close href="./" aria-label="Close" { "×" } (details) } }
 }
 
-fn navigation(current: PageView) -> Markup {
+fn navigation(current: PageView) -> Html {
     let views = [(PageView::Overview, "Overview", "./"), (PageView::Nodes, "Nodes", "?filter=")];
     html! {
         nav #views data-live aria-label="Views" {
@@ -173,7 +173,7 @@ fn navigation(current: PageView) -> Markup {
     }
 }
 
-fn top_bar(content: &Content) -> Markup {
+fn top_bar(content: &Content) -> Html {
     let status = &content.status;
     let mut others: Vec<_> = status.members.iter().filter(|member| Some(&member.name) != status.me.as_ref()).collect();
     others.sort_by_key(|member| !member.is_alive());

@@ -2,7 +2,7 @@
 
 use collective_api::{JOB_STATE, JobNodeState, JobProgress, JobState, NodesInState, Status};
 use collective_nodes::noderange::with_dashes;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{controls, text};
 
@@ -10,7 +10,7 @@ use super::{controls, text};
 const SHOWN_MAX: usize = 10;
 
 /// Returns a line and a bar for each of the latest jobs; nothing without jobs.
-pub(super) fn progress(status: &Status, is_signed_in: bool) -> Markup {
+pub(super) fn progress(status: &Status, is_signed_in: bool) -> Html {
     let jobs = &status.machines.jobs;
     html! {
         @if !jobs.is_empty() {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::Rack;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::racks::LABEL_MAX;
 use super::text::{self, number, query_value};
@@ -115,7 +115,7 @@ impl Location {
     }
 
     /// Says which rooms, rows or racks it is, and how many.
-    pub(super) fn describe(&self, racks: &[Rack]) -> Markup {
+    pub(super) fn describe(&self, racks: &[Rack]) -> Html {
         let own: Vec<_> = self.racks().iter().map(|index| &racks[*index]).collect();
         if own.is_empty() {
             return html! { "location " strong { (self.words.join(" ")) } ", which does not exist" };
@@ -134,7 +134,7 @@ pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Counts and names racks, each with a link to its nodes.
-pub(super) fn describe_racks(racks: Vec<&Rack>) -> Markup {
+pub(super) fn describe_racks(racks: Vec<&Rack>) -> Html {
     describe(racks, Level::Rack)
 }
 
@@ -146,7 +146,7 @@ pub(super) fn table_link(rack: &Rack) -> String {
 }
 
 /// Counts and names the rooms, rows or racks of some racks, which are in the order of the overview.
-fn describe(mut racks: Vec<&Rack>, level: Level) -> Markup {
+fn describe(mut racks: Vec<&Rack>, level: Level) -> Html {
     let identity = |rack| Level::ALL.map(|part| if part <= level { part.name_in(rack) } else { "" });
     racks.dedup_by_key(|rack| identity(rack));
     html! {
@@ -158,7 +158,7 @@ fn describe(mut racks: Vec<&Rack>, level: Level) -> Markup {
     }
 }
 
-fn links(racks: &[&Rack], level: Level) -> Markup {
+fn links(racks: &[&Rack], level: Level) -> Html {
     html! {
         @for (position, rack) in racks.iter().take(NAMED_MAX).enumerate() {
             @if position > 0 { ", " }

@@ -3,7 +3,7 @@
 use std::f64::consts::{PI, TAU};
 
 use collective_api::{MemberStatus, Status, View};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{self, Tone, number};
 use super::{controls, sites};
@@ -17,7 +17,7 @@ const LEADER_EXPLAINED: &str = "The leader coordinates background work. If it fa
 const CENTRE: (f64, f64) = (160.0, 112.0);
 const RADII: (f64, f64) = (112.0, 72.0);
 
-pub(super) fn panel(status: &Status, view: &View, may_drain: bool) -> Markup {
+pub(super) fn panel(status: &Status, view: &View, may_drain: bool) -> Html {
     let listed = if may_drain { status.members.len() } else { TABLE_MAX };
     let mut members: Vec<_> = status.members.iter().map(|member| (member, problems(member, status, view))).collect();
     members.sort_by_key(|(member, problems)| (state(member, status).0, problems.is_empty()));
@@ -107,7 +107,7 @@ fn link(ends: [&MemberStatus; 2], status: &Status, view: &View) -> &'static str 
     }
 }
 
-fn diagram(status: &Status, view: &View) -> Markup {
+fn diagram(status: &Status, view: &View) -> Html {
     let members = &status.members;
     let position = |index: usize| {
         // Two members stand side by side, and more start at the top.
@@ -155,7 +155,7 @@ const fn symbol(tone: Tone) -> &'static str {
     }
 }
 
-fn grid(status: &Status) -> Markup {
+fn grid(status: &Status) -> Html {
     html! {
         div .grid {
             @for member in &status.members {

@@ -1,14 +1,14 @@
 //! The dashboard's panel with the counts of all monitors and services, and the reservations without their owners.
 
 use collective_api::{MachineSummary, Reservation};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{self, Tone, number};
 
 /// How many states and reservations are listed. A custom monitor may report a different state for each node.
 const ROWS_MAX: usize = 12;
 
-pub(super) fn panel(summary: &MachineSummary) -> Markup {
+pub(super) fn panel(summary: &MachineSummary) -> Html {
     let mut states: Vec<_> = summary.states.iter().collect();
     states.sort_by_key(|found| Tone::of_severity(found.severity().unwrap_or_default()));
     html! {
@@ -50,7 +50,7 @@ pub(super) fn panel(summary: &MachineSummary) -> Markup {
     }
 }
 
-pub(super) fn reservation(reservation: &Reservation) -> Markup {
+pub(super) fn reservation(reservation: &Reservation) -> Html {
     html! {
         (text::cut(&reservation.reason, 200))
         @if let Some(until) = &reservation.until { small { "until " (text::date_time(until)) } }

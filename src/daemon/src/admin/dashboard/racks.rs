@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::{Overview, Rack, RackedNode};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::node_status::{NodeStatus, Tally};
 use super::text::{self, node_count, number, query_value};
@@ -26,7 +26,7 @@ const TALL: u8 = 28;
 /// How many characters of the name of a room, row or rack are shown.
 pub(super) const LABEL_MAX: usize = 40;
 
-fn legend(tally: &Tally) -> Markup {
+fn legend(tally: &Tally) -> Html {
     html! {
         @for (status, nodes) in &tally.0 {
             li { i .node.(status.class()) {} (status.label()) " " b { (number(*nodes)) } }
@@ -35,7 +35,7 @@ fn legend(tally: &Tally) -> Markup {
 }
 
 /// Returns the content of the panel.
-pub(super) fn all(overview: &Overview) -> Markup {
+pub(super) fn all(overview: &Overview) -> Html {
     let nodes = overview.racks.iter().map(|rack| rack.nodes.len()).sum();
     let draws_nodes = nodes <= DRAWN_NODES_MAX && overview.racks.len() <= DRAWN_RACKS_MAX;
     let mut racks: Vec<_> = overview.racks.iter().map(|rack| (rack, Tally::of(&rack.nodes))).collect();
@@ -73,7 +73,7 @@ pub(super) fn all(overview: &Overview) -> Markup {
 }
 
 /// Returns the details panel for the rack with this room, row and name.
-pub(super) fn details(overview: &Overview, wanted: [&String; 3], is_signed_in: bool) -> Markup {
+pub(super) fn details(overview: &Overview, wanted: [&String; 3], is_signed_in: bool) -> Html {
     let Some(rack) = overview.racks.iter().find(|rack| [&rack.room, &rack.row, &rack.name] == wanted) else {
         return html! { h2 { "Not found" } p { "There is no such rack." } };
     };
@@ -129,7 +129,7 @@ fn link(rack: &Rack) -> String {
     format!("?rack={name}&room={room}&row={row}")
 }
 
-fn tile(rack: &Rack, tally: &Tally) -> Markup {
+fn tile(rack: &Rack, tally: &Tally) -> Html {
     let status = tally.overall();
     let (class, word) = (status.class(), status.label());
     let nodes = tally.count(status);
@@ -152,7 +152,7 @@ fn top_unit<'a>(nodes: impl IntoIterator<Item = &'a RackedNode>) -> u8 {
 }
 
 /// Draws a rack from unit `top` down to 1. Nodes at the same unit, such as blades, share a slot.
-fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
+fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Html {
     let mut nodes: Vec<_> = rack.nodes.iter().collect();
     let omitted = keep_most_urgent(&mut nodes, DRAWN_NODES_MAX, |node| NodeStatus::of(node));
     let mut slots: BTreeMap<u8, Vec<&RackedNode>> = BTreeMap::new();
@@ -199,7 +199,7 @@ fn split_after_number(name: &str) -> (&str, &str) {
 }
 
 /// Draws a node. `endings` counts what follows the last number in the names of its rack.
-fn cell(node: &RackedNode, endings: &BTreeMap<&str, usize>) -> Markup {
+fn cell(node: &RackedNode, endings: &BTreeMap<&str, usize>) -> Html {
     // A cell shows only the end of a name, so a long ending that several nodes share would hide their numbers.
     let (start, ending) = split_after_number(node.name.as_str());
     let is_shared = ending.len() > ENDING_SHOWN_MAX && endings.get(ending).is_some_and(|nodes| *nodes > 1);

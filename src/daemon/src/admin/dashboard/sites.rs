@@ -1,7 +1,7 @@
 //! The dashboard's view of sites. Across a partition, a member cannot tell whether the others are down.
 
 use collective_api::{Check, Health, MemberStatus, SiteState, SiteStatus, Status};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{self, Tone, number};
 
@@ -37,7 +37,7 @@ pub(super) fn explains(status: &Status, check: &Health) -> bool {
     }
 }
 
-pub(super) fn table(sites: &[SiteStatus]) -> Markup {
+pub(super) fn table(sites: &[SiteStatus]) -> Html {
     let mut sites = Vec::from_iter(sites);
     sites.sort_by_key(|site| site.state == SiteState::Connected);
     html! {

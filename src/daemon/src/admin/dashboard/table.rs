@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use collective_api::{Condition, Overview, Rack, RackedNode, severity_of_state};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::Instant;
 
 use super::columns::{self, AttributeCells, Column, POWER};
@@ -33,7 +33,7 @@ pub(super) struct Table {
     is_signed_in: bool,
     order: Order,
     /// How the filter was understood.
-    explanation: Markup,
+    explanation: Html,
     /// The nodes that match the filter, whatever their status is.
     tally: Tally,
     /// The number of nodes on all pages.
@@ -47,7 +47,7 @@ pub(super) struct Table {
 }
 
 /// Returns the field for the filter. The script does not replace it, so that a refresh does not disturb typing.
-pub(super) fn form(selection: &Selection, is_signed_in: bool) -> Markup {
+pub(super) fn form(selection: &Selection, is_signed_in: bool) -> Html {
     let placeholder = if is_signed_in {
         "Filter: noderange, location, address or text"
     } else {
@@ -70,7 +70,7 @@ pub(super) async fn draw(
     nodes: &Arc<Nodes>,
     selection: &Selection,
     deadline: Instant,
-) -> Option<Markup> {
+) -> Option<Html> {
     let is_signed_in = viewer.is_signed_in();
     let filter = match Filter::resolve(viewer, &nodes.overview, &selection.filter).await {
         Ok(filter) => filter,
@@ -130,13 +130,13 @@ impl Table {
         self.shown.iter().map(|(_, node)| node)
     }
 
-    pub(super) fn render(&self, cells: &AttributeCells, reasons: &Reasons) -> Markup {
+    pub(super) fn render(&self, cells: &AttributeCells, reasons: &Reasons) -> Html {
         let mut columns = Vec::new();
         for column in Column::permitted(self.is_signed_in) {
             let contents: Vec<_> =
                 self.shown.iter().map(|(rack, node)| content(column, Row { rack, node }, cells, reasons)).collect();
             // The sorted column stays, because its heading is the only sign of the order.
-            if column == self.order.column || contents.iter().any(|content| !content.0.is_empty()) {
+            if column == self.order.column || contents.iter().any(|content| !content.clone().into_string().is_empty()) {
                 columns.push((column, contents));
             }
         }
@@ -171,7 +171,7 @@ impl Table {
         format!("?filter={filter}&status={status}&sort={order}&page={page}")
     }
 
-    fn chips(&self) -> Markup {
+    fn chips(&self) -> Html {
         let current = &self.selection.status;
         html! {
             nav .chips aria-label="Status" {
@@ -193,7 +193,7 @@ impl Table {
     }
 
     /// Returns the heading of a column. It links to the order by that column, or to the reverse of the present one.
-    fn heading(&self, column: Column) -> Markup {
+    fn heading(&self, column: Column) -> Html {
         let is_sorted = self.order.column == column;
         let next = Order { column, is_descending: is_sorted && !self.order.is_descending };
         let direction = if self.order.is_descending { "descending" } else { "ascending" };
@@ -204,7 +204,7 @@ impl Table {
         }
     }
 
-    fn pager(&self) -> Markup {
+    fn pager(&self) -> Html {
         let skipped = (self.page - 1) * ROWS_PER_PAGE;
         let last = skipped + self.shown.len();
         let status = &self.selection.status;
@@ -222,7 +222,7 @@ fn without_nodes(rack: &Rack) -> Rack {
     Rack { room: rack.room.clone(), row: rack.row.clone(), name: rack.name.clone(), nodes: Vec::new() }
 }
 
-fn cell(column: Column, content: &Markup) -> Markup {
+fn cell(column: Column, content: &Html) -> Html {
     let is_name = matches!(column, Column::Manager | Column::Site);
     html! {
         @if column == Column::Node {
@@ -234,7 +234,7 @@ fn cell(column: Column, content: &Markup) -> Markup {
 }
 
 /// Returns what a column shows for a node, which may be nothing.
-fn content(column: Column, Row { rack, node }: Row<'_>, cells: &AttributeCells, reasons: &Reasons) -> Markup {
+fn content(column: Column, Row { rack, node }: Row<'_>, cells: &AttributeCells, reasons: &Reasons) -> Html {
     let is_unknown = node.condition == Condition::Unknown;
     match column {
         Column::Node => html! { a href={ "?node=" (node.name) } title=(node.name) { (node.name) } },
@@ -277,7 +277,7 @@ fn content(column: Column, Row { rack, node }: Row<'_>, cells: &AttributeCells, 
     }
 }
 
-fn status(node: &RackedNode, reason: &str) -> Markup {
+fn status(node: &RackedNode, reason: &str) -> Html {
     let status = NodeStatus::of(node);
     html! {
         span .state.(status.class()) { (status.label()) }
@@ -287,7 +287,7 @@ fn status(node: &RackedNode, reason: &str) -> Markup {
 }
 
 /// Formats a state. It is stale if no manager is known to poll the node.
-fn last_state(state: &str, node: &RackedNode) -> Markup {
+fn last_state(state: &str, node: &RackedNode) -> Html {
     let state = text::cut(state, LABEL_MAX);
     html! {
         @if node.manager.is_some() {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use collective_nodes::noderange;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// How many characters of a noderange are shown. Irregular names do not fold.
 const RANGE_CHARS_MAX: usize = 80;
@@ -39,7 +39,7 @@ impl Tone {
         }
     }
 
-    pub(super) fn icon(self) -> Markup {
+    pub(super) fn icon(self) -> Html {
         html! { i .icon.(self.class()) role="img" aria-label=(self.class()) {} }
     }
 }
@@ -72,12 +72,12 @@ pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// Lets a list wrap after its commas, so that its names stay whole.
-pub(super) fn breakable(list: &str) -> Markup {
+pub(super) fn breakable(list: &str) -> Html {
     html! { @for part in list.split_inclusive(',') { span .whole { (part) } } }
 }
 
 /// Formats a sentence so that it does not wrap at the hyphen in a name or a noderange.
-pub(super) fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Html {
     html! {
         @for (number, word) in text.split(' ').enumerate() {
             @if number > 0 { " " }
@@ -126,7 +126,7 @@ pub(super) fn escape_controls(page: String) -> String {
 }
 
 /// Draws a bar that is divided in proportion to the numbers. Each part has a CSS class.
-pub(super) fn bar(parts: &[(&str, usize)]) -> Markup {
+pub(super) fn bar(parts: &[(&str, usize)]) -> Html {
     const WIDTH: usize = 200;
     let total = parts.iter().map(|(_, number)| number).sum::<usize>().max(1);
     let mut end = 0;

@@ -2,7 +2,7 @@
 
 use collective_api::{Phase, STATE_UNKNOWN, SiteStatus, Standing, Status};
 use collective_types::count::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::deployments::{self, Group};
 use super::text::{self, Tone, number};
@@ -31,7 +31,7 @@ impl Tile {
     }
 }
 
-pub(super) fn all(status: &Status, nodes: Option<&Nodes>) -> Markup {
+pub(super) fn all(status: &Status, nodes: Option<&Nodes>) -> Html {
     let of_nodes = |tile: fn(&Status) -> Tile| match status.standing {
         // A partitioned site still knows its own nodes.
         Standing::Isolated if status.partitioned_site().is_none() => Tile::unknown("Unknown without quorum"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use collective_api::call::{self, Call};
 use collective_api::{ApiToken, ErrorCode, Overview, Refusal, Request, Response, internal};
 use collective_nodes::noderange;
-use maud::Markup;
+use maud::Html;
 use tokio::time::Instant;
 
 use super::Nodes;
@@ -41,8 +41,8 @@ impl Scope {
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     pub(super) nodes: Cache<Nodes>,
-    pub(super) activity: Cache<Markup>,
-    pub(super) discovered: Cache<Markup>,
+    pub(super) activity: Cache<Html>,
+    pub(super) discovered: Cache<Html>,
     pub(super) attributes: Cache<AttributeCells>,
 }
 
@@ -138,7 +138,8 @@ mod tests {
     /// Returns the cached activity of a scope. If it has none, this text becomes its activity.
     async fn activity(caches: &Caches, scope: &Scope, text: &'static str) -> String {
         let load = async move { Some(maud::html! { (text) }) };
-        caches.of(scope).activity.get(Duration::from_secs(5), MAX_AGE, load).await.expect("a value").0.clone()
+        let cached = caches.of(scope).activity.get(Duration::from_secs(5), MAX_AGE, load).await.expect("a value");
+        Html::clone(&cached).into_string()
     }
 
     #[tokio::test(start_paused = true)]

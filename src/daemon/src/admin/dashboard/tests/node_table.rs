@@ -9,7 +9,7 @@ use crate::admin::dashboard::reasons::Reasons;
 use crate::admin::dashboard::table::Table;
 
 /// Renders the table for a filter that is no noderange.
-fn render_table(overview: &Overview, selection: &Selection, cells: &AttributeCells, is_signed_in: bool) -> Markup {
+fn render_table(overview: &Overview, selection: &Selection, cells: &AttributeCells, is_signed_in: bool) -> Html {
     let (filter, _) = Filter::of_words(overview, &selection.filter);
     Table::select(overview, selection.clone(), &filter, cells, is_signed_in).render(cells, &Reasons::new())
 }
