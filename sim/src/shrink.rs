@@ -208,7 +208,7 @@ mod tests {
         let scenario = Scenario { faults, ..Scenario::new("noise", 3) }.with_bug(PlantedBug::NoQuietStart);
         let (seed, rule) =
             (0..9).find_map(|seed| Some((seed, run(&scenario, seed, false).first?))).expect("a seed that fails");
-        let (shrunk, _) = shrink(&scenario, seed, rule, Duration::from_secs(600));
+        let (shrunk, _) = shrink(&scenario, seed, rule, Duration::from_mins(10));
         assert_eq!(run(&shrunk.scenario, seed, false).first, Some(rule), "it still fails");
         assert!(shrunk.scenario.faults.len() <= 3, "{:?}", shrunk.scenario.faults);
         assert!(shrunk.scenario.workload.window_ms < scenario.workload.window_ms);

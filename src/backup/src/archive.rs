@@ -32,7 +32,7 @@ use crate::{ANSWER_TIMEOUT, Ask, query};
 
 /// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times
 /// as long.
-pub const SAVED_WITHIN: Duration = Duration::from_secs(600);
+pub const SAVED_WITHIN: Duration = Duration::from_mins(10);
 /// The `schema` value of `backup.json`.
 const SCHEMA: &str = "collective.backup/1";
 const ABOUT: &str = "backup.json";

@@ -10,7 +10,7 @@ use std::ffi::c_long;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use libmimalloc_sys::{
-    mi_free, mi_any_heap_contains, mi_malloc_aligned, mi_option_allow_thp, mi_option_arena_reserve,
+    mi_any_heap_contains, mi_free, mi_malloc_aligned, mi_option_allow_thp, mi_option_arena_reserve,
     mi_option_purge_delay, mi_option_set_default, mi_option_t, mi_realloc_aligned,
 };
 use rustix::process::{Resource, getrlimit};

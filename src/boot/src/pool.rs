@@ -22,7 +22,7 @@ use crate::{Service, follow, lock, read};
 /// How many addresses a pool may have, and how many machines may wait for one.
 const ADDRESSES_MAX: u32 = 4_096;
 /// After this time, a reservation is renewed. After twice this time, the member no longer relies on it.
-const RENEW_AFTER: Duration = Duration::from_secs(600);
+const RENEW_AFTER: Duration = Duration::from_mins(10);
 /// For how long a pool counts as full after a machine got no address.
 const FULL_FOR: Duration = Duration::from_secs(300);
 const WORK_EVERY: Duration = Duration::from_millis(100);

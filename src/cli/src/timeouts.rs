@@ -9,7 +9,7 @@ pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const MANY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long an import or a large edit may take while it makes progress. The daemon ends one that stalls.
-pub(crate) const BULK_TIMEOUT: Duration = Duration::from_secs(3_600);
+pub(crate) const BULK_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// How long a search through all changes may take.
 pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);

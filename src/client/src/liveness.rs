@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use crate::Client;
 
-    const LIMIT: Duration = Duration::from_secs(600);
+    const LIMIT: Duration = Duration::from_mins(10);
 
     #[tokio::test]
     async fn a_hung_daemon_fails_a_read_with_exit_code_69_and_a_write_with_109() {

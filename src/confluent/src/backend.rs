@@ -15,7 +15,7 @@ use crate::turns::Turns;
 /// How long a request other than an action may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an action may take on all its nodes.
-const ACTION_TIMEOUT: Duration = Duration::from_secs(600);
+const ACTION_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The parts of one response, which are computed on demand. Each part has some entries of the response's list.
 pub type Responses = Box<dyn Iterator<Item = Response> + Send>;

@@ -34,8 +34,8 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a batch hook waits for more events after the first one.
 const GATHER: Duration = Duration::from_secs(1);
 /// How long a hook may wait for its turn after a node got its manager, and after another event.
-const NODE_WITHIN: Duration = Duration::from_secs(3_600);
-const OTHER_WITHIN: Duration = Duration::from_secs(600);
+const NODE_WITHIN: Duration = Duration::from_hours(1);
+const OTHER_WITHIN: Duration = Duration::from_mins(10);
 /// The minimum remaining lease time when a hook starts. A hook is ended 400 ms before its deadline, and the fastest
 /// profile renews leases every 167 ms, so one that starts with less could end before the next renewal.
 const LEFT_MIN: Duration = Duration::from_millis(600);

@@ -24,7 +24,7 @@ use super::monitoring::Monitors;
 /// How often to check for consoles to open.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How long one request keeps a console open. Another one follows.
-const CONSOLE_WITHIN: Duration = Duration::from_secs(86_400);
+const CONSOLE_WITHIN: Duration = Duration::from_hours(24);
 
 struct Recorder {
     requests: mpsc::Sender<PendingRequest>,

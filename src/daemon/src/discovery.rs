@@ -14,7 +14,7 @@ use collective_types::time::{Instant, millis};
 
 /// How many sightings a member keeps, and for how long.
 const SIGHTINGS_MAX: usize = 10_000;
-const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
+const KEPT_FOR: Duration = Duration::from_hours(24);
 /// The burst size of events for new sightings. After a burst, the limit is one event per interval.
 const EVENTS_MAX: u32 = 500;
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);

@@ -415,7 +415,7 @@ impl EventLoop {
                 Some(event) = self.net_events.recv() => self.on_net(event),
                 Some(event) = self.gossip_events.recv() => self.on_gossip(event),
                 () = tokio::time::sleep_until(self.wake) => {
-                    self.wake = tokio::time::Instant::now() + Duration::from_secs(3_600);
+                    self.wake = tokio::time::Instant::now() + Duration::from_hours(1);
                     self.handle(Event::Wake);
                 }
                 () = sleep_until_some(self.auto_join.due), if !stopping => self.join_through_seeds(),

@@ -15,7 +15,7 @@ use super::managed_nodes::CurrentSession;
 use super::monitoring::ANSWER_WITHIN;
 
 const PERIOD_HOURS: u64 = 14 * 24;
-const CHECK_EVERY: Duration = Duration::from_secs(600);
+const CHECK_EVERY: Duration = Duration::from_mins(10);
 
 /// Starts the renewal task, which ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<PendingRequest>, session: CurrentSession) {

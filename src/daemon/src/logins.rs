@@ -37,9 +37,9 @@ const URGENT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// could fail at once.
 const CONSOLE_TRUSTED_FOR: Duration = Duration::from_secs(5);
 /// The delay before the only automatic retry. It is longer than the period in which BMCs usually count failed logins.
-const RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
+const RETRY_AFTER: Duration = Duration::from_mins(30);
 /// Credentials that no invocation has used for this long are forgotten.
-const FORGET_AFTER: Duration = Duration::from_secs(24 * 3_600);
+const FORGET_AFTER: Duration = Duration::from_hours(24);
 
 /// The state of the credentials that this member has used. It is never printed: the keys contain passwords.
 #[derive(Default, derive_more::Debug)]

@@ -19,7 +19,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// The timeout of queries to this member.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The time limit of a request to poll nodes. Each poll also has the timeout of its action.
-const POLL_TIMEOUT: Duration = Duration::from_secs(3_600);
+const POLL_TIMEOUT: Duration = Duration::from_hours(1);
 /// The maximum number of nodes in one request, and of outstanding polls per monitor.
 const NODES_A_REQUEST: usize = 100;
 const ASKED_MAX: usize = 800;

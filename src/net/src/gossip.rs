@@ -34,7 +34,7 @@ pub use transport::{Outgoing, PeerTransport};
 pub use wire::MESSAGE_BYTES_MAX;
 
 /// How long the record of an absent member is kept, and the tombstone of a deleted key.
-const GRACE: Duration = Duration::from_secs(15 * 60);
+const GRACE: Duration = Duration::from_mins(15);
 /// The first and the longest pause between two attempts to reach absent members.
 const REJOIN_FIRST: Duration = Duration::from_secs(5);
 const REJOIN_MAX: Duration = Duration::from_secs(10);

@@ -178,7 +178,7 @@ mod tests {
         assert!(!bucket.take(start + Duration::from_millis(19)));
         assert!(bucket.take(start + Duration::from_millis(20)));
         assert!(!bucket.take(start + Duration::from_millis(20)));
-        let later = start + Duration::from_secs(3600);
+        let later = start + Duration::from_hours(1);
         assert_eq!((0..100).filter(|_| bucket.take(later)).count(), 50, "an hour saves no more than a second");
     }
 

@@ -52,7 +52,7 @@ pub struct HistoryLimits {
 
 impl Default for HistoryLimits {
     fn default() -> Self {
-        Self { bytes: 256 << 20, age: Duration::from_secs(400 * 86_400) }
+        Self { bytes: 256 << 20, age: Duration::from_hours(400 * 24) }
     }
 }
 

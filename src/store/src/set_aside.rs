@@ -16,7 +16,7 @@ use super::record_files::CHECKSUMS;
 use super::{StoreError, history};
 
 /// How long they are kept after they were last written.
-const KEPT_FOR: Duration = Duration::from_secs(7 * 86_400);
+const KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 /// The substrings that identify the names of such files.
 const DAMAGED: &str = ".redb.damaged-";
 const MARKS: [&str; 2] = [DAMAGED, ".redb.replaced-"];

@@ -36,7 +36,7 @@ pub const MEMBERS_MAX: usize = 1_000;
 /// The maximum number of removed members that a roster remembers. The oldest are forgotten first.
 pub const REMOVED_MAX: usize = 4_000;
 /// How long a used invitation is remembered after it expires. No member's clock is wrong by more. I6.
-const CONSUMED_KEPT: Duration = Duration::from_secs(24 * 3_600);
+const CONSUMED_KEPT: Duration = Duration::from_hours(24);
 
 /// The version of a roster: the recovery generation first, then the epoch.
 #[derive(

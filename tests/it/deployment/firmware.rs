@@ -335,7 +335,7 @@ fn staged_firmware_is_sent_once_and_is_protected_while_a_boot_flashes_it() {
     let member = &start_member();
     let servers = rack(member, 1);
     servers[0].board().vendor = Vendor::Dell;
-    servers[0].board().flash_time = Duration::from_secs(3_600);
+    servers[0].board().flash_time = Duration::from_hours(1);
     ok(member, "attrib n1 firmware.BIOS=2.0");
     for _ in 0..2 {
         let answer = member.run(&["firmware", "n1", "update", "http://images.invalid/version-2.0"]);
@@ -448,7 +448,7 @@ fn only_fencing_interrupts_an_update_even_if_its_manager_has_died() {
     let mut member = start_member();
     let _service = Service::start(&member);
     let servers = rack(&member, 1);
-    servers[0].board().flash_time = Duration::from_secs(3_600);
+    servers[0].board().flash_time = Duration::from_hours(1);
     let id = detach(&member, &format!("firmware n1 update {}", firmware_file(&member, "2.0")));
     wait_until("the BMC has the file", PATIENCE, || files(&servers) == [1]);
     let is_protected = |member: &TestMember| {

@@ -350,7 +350,7 @@ fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
                 members[first].json(&["status"])["time"].as_str().and_then(|time| humantime::parse_rfc3339(time).ok());
             let offset =
                 SystemTime::now().duration_since(now.expect("a time")).unwrap_or_else(|ahead| ahead.duration());
-            assert!(offset > Duration::from_secs(364 * 86_400), "the clock is off by {offset:?}");
+            assert!(offset > Duration::from_hours(364 * 24), "the clock is off by {offset:?}");
             if numbers.len() == 3 {
                 let lost = manager(&members[first], name).expect("a manager");
                 let (lost, rest): (Vec<usize>, Vec<usize>) =

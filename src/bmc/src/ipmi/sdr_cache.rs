@@ -10,7 +10,7 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 
 /// The maximum age of the cache. Some firmware changes records without updating the repository's timestamp.
-const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+const AGE_MAX: Duration = Duration::from_hours(24);
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The last line. A file that was cut short by a crash lacks it.
 const END: &str = "kept\n";

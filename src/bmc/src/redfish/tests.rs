@@ -30,8 +30,8 @@ const TIMEOUTS: Timeouts = Timeouts {
     answer: Duration::from_secs(5),
     recovery: Duration::from_millis(300),
     machine: Duration::from_millis(300),
-    reading: Duration::from_secs(3_600),
-    extras: Duration::from_secs(3_600),
+    reading: Duration::from_hours(1),
+    extras: Duration::from_hours(1),
     pause: Duration::from_millis(10),
 };
 

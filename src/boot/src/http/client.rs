@@ -13,7 +13,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// How long a service may be silent before a response or during a download.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// After an upload, the service hashes and syncs the whole file before it answers.
-const VERIFY_WITHIN: Duration = Duration::from_secs(600);
+const VERIFY_WITHIN: Duration = Duration::from_mins(10);
 /// The rate at which a slow service hashes a file.
 const VERIFIED_BYTES_PER_SECOND: u64 = 50_000_000;
 const TEXT_BYTES_MAX: u64 = 4 << 20;

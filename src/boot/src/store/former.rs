@@ -16,7 +16,7 @@ use super::{Store, hash_in};
 const OWNER: &str = "collective";
 /// The directory of the files of former collectives. The modification time of each is when it was moved there.
 const FORMER: &str = "former";
-const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
+const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 
 /// The files that a collective uses.
 #[derive(Debug)]
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use crate::hash;
 
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
 
     /// Cleans up on a day, for a collective that uses these files.
     fn clean_up(store: &Store, collective: &str, files: &[&ProfileFile], day: u32) {

@@ -14,7 +14,7 @@ use super::{Store, hash};
 use crate::lock;
 
 /// How often each file is verified in the background, and at which rate.
-const INTERVAL: Duration = Duration::from_secs(86_400);
+const INTERVAL: Duration = Duration::from_hours(24);
 const BYTES_PER_SECOND: f64 = 64e6;
 
 /// The last successful verification of a file. Requests hold its lock while they verify, so that only one does.

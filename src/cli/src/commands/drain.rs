@@ -13,7 +13,7 @@ use crate::prompts::is_interactive;
 use crate::timeouts::EPOCH_TIMEOUT;
 
 /// How long a member may take to be drained, and how often this is checked. Actions may take long.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(10);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 /// After this time, nodes that have not moved may be stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(3);

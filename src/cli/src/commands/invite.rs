@@ -12,7 +12,7 @@ use crate::render::Form;
 use crate::timeouts::EPOCH_TIMEOUT;
 
 /// The longest validity of an invitation.
-const TTL_MAX: Duration = Duration::from_secs(86_400);
+const TTL_MAX: Duration = Duration::from_hours(24);
 
 /// The arguments of `collective invite`.
 #[derive(Debug, Args)]

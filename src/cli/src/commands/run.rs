@@ -44,7 +44,7 @@ use crate::text::{Text, shown};
 use crate::versions::suggest_releases;
 
 /// How long the command may take. Each action has a deadline of its own.
-pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const RUN_TIMEOUT: Duration = Duration::from_mins(10);
 /// The time within which connecting fails if no daemon is running.
 const ANSWERS_AT_ONCE: Duration = Duration::from_millis(100);
 /// The name that marks an error line in the list of actions.

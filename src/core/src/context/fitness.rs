@@ -22,7 +22,7 @@ const REPAIRED_AFTER: Duration = Duration::from_secs(10);
 const BACKOFF: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 4;
 /// A fault that begins this soon after a repair is a recurrence.
-const RECURS_WITHIN: Duration = Duration::from_secs(3_600);
+const RECURS_WITHIN: Duration = Duration::from_hours(1);
 
 /// The condition of this member, and the history that determines it.
 #[derive(Debug, Default)]

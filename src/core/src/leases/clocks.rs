@@ -23,9 +23,9 @@ use collective_types::time::{Instant, Now, WallTime};
 use crate::context::Context;
 
 /// How far the logical clock advances before it is stored again.
-const STORE_EVERY: Duration = Duration::from_secs(10 * 60);
+const STORE_EVERY: Duration = Duration::from_mins(10);
 /// How far it skips beyond the stored time. The margin covers the leases that it had granted, and a disk that stalls.
-const SKIP: Duration = Duration::from_secs(60 * 60);
+const SKIP: Duration = Duration::from_hours(1);
 /// For retention, wall clocks agree if they differ by at most this much, and a larger step of one is a jump.
 pub(crate) const CLOCK_TOLERANCE_MS: u64 = 600_000;
 

@@ -66,7 +66,7 @@ impl Ownership {
     /// hint, since the voters decide.
     fn available_until(&self, cx: &Context, peers: &Peers, leases: &Leases, id: MemberId) -> Option<Instant> {
         let now = cx.now.boot;
-        let until_further_notice = now + Duration::from_secs(3_600);
+        let until_further_notice = now + Duration::from_hours(1);
         if id == cx.me {
             return leases.has_any_seat().then_some(until_further_notice);
         }

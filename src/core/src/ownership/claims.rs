@@ -39,7 +39,7 @@ const CLAIMS_OF_ONE: usize = 100;
 /// would add to the load of busy members.
 const RECORDED_WITHIN: u32 = 8;
 /// How long hooks may wait for their turn and run after this member took over nodes.
-const HOOKS_WITHIN: Duration = Duration::from_secs(2 * 3_600);
+const HOOKS_WITHIN: Duration = Duration::from_hours(2);
 
 /// The state of this member's claim on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

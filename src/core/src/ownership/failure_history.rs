@@ -22,7 +22,7 @@ use crate::ownership::Ownership;
 const BACKOFF: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 4;
 /// How long a failure stays in the history. Until then, no automatic move takes a healthy service to that member.
-const EXPIRES_AFTER: Duration = Duration::from_secs(3_600);
+const EXPIRES_AFTER: Duration = Duration::from_hours(1);
 
 /// The failures of a node's services on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

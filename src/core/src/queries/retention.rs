@@ -11,7 +11,7 @@ use crate::view::CoreView;
 
 /// How long the clock of a sole member must have run without a jump. A start counts as one, because a member cannot
 /// tell downtime from a wrong clock.
-const SOLE_MEMBER_WAITS: Duration = Duration::from_secs(86_400);
+const SOLE_MEMBER_WAITS: Duration = Duration::from_hours(24);
 
 impl CoreView<'_> {
     /// Returns whether the wall clock is reliable enough to delete records by their age.

@@ -5,7 +5,7 @@ use collective_db::LogicalTime;
 use super::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// The time that the previous run has stored. It is years ahead of the wall clock.
 const STORED: LogicalTime = LogicalTime(1 << 60);
 

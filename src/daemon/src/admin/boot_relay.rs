@@ -18,7 +18,7 @@ use super::routes::answer;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const STATUS_WITHIN: Duration = Duration::from_secs(10);
-const TRANSFER_WITHIN: Duration = Duration::from_secs(3_600);
+const TRANSFER_WITHIN: Duration = Duration::from_hours(1);
 
 /// `GET /v1/boot-services/{address}/status[?node=NAME]`.
 pub(super) async fn status(

@@ -24,7 +24,7 @@ use crate::clock;
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 /// The longest time that a client may specify.
-const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
+const DEADLINE_MAX: Duration = Duration::from_hours(1);
 /// How long the lookup of a user's name may take. The system may have to ask a directory server, which may be gone.
 const NAME_WITHIN: Duration = Duration::from_secs(1);
 /// The timeout for looking up a user's groups. There is no fallback for them.

@@ -20,9 +20,9 @@ use crate::monitoring::ANSWER_WITHIN;
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The delay doubles up to this. If the BMC rejects both passwords, it doubles from here on, so that the account is not
 /// locked.
-const LONG_DELAY: Duration = Duration::from_secs(30 * 60);
+const LONG_DELAY: Duration = Duration::from_mins(30);
 /// How long one round of attempts may take.
-const ROUND_WITHIN: Duration = Duration::from_secs(600);
+const ROUND_WITHIN: Duration = Duration::from_mins(10);
 
 /// When each node was last tried, and how long to wait after that.
 type Attempts = BTreeMap<NodeName, (Instant, Duration)>;

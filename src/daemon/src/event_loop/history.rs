@@ -18,7 +18,7 @@ use crate::handler::PendingRequest;
 /// How often a member checks for missing history.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum backoff while no other member has the missing history, or the disk keeps filling up.
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// How long another member may take for one part.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 

@@ -14,7 +14,7 @@ use super::{CHECK_INTERVAL, Records, pace};
 use crate::event_loop::maintenance::{LoopHandle, MemberState};
 use crate::persist::decode_history;
 
-const RETRY_AFTER: Duration = Duration::from_secs(600);
+const RETRY_AFTER: Duration = Duration::from_mins(10);
 /// The pause between two snapshots, which the event loop encodes.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(20);
 

@@ -18,7 +18,7 @@ use crate::event_loop::maintenance::LoopHandle;
 /// The pause after a pass is this many times as long as the pass, within these limits.
 const PAUSE_FACTOR: u32 = 200;
 const PAUSE_MIN: Duration = Duration::from_secs(20);
-const PAUSE_MAX: Duration = Duration::from_secs(86_400);
+const PAUSE_MAX: Duration = Duration::from_hours(24);
 
 pub(super) async fn run(records: Arc<Records>) {
     loop {

@@ -122,7 +122,7 @@ impl Admission {
             generations.pop_first();
         }
         // The first heartbeat of a record may be any honest count, up to that of a busy member after a year.
-        if record.heartbeat > HEARTBEATS_PER_SECOND * Duration::from_secs(365 * 86_400).as_secs() {
+        if record.heartbeat > HEARTBEATS_PER_SECOND * Duration::from_hours(365 * 24).as_secs() {
             return false;
         }
         generations.insert(record.generation, (record.heartbeat, now));

@@ -20,10 +20,10 @@ use crate::jobs::withdrawals::Marks;
 /// The attribute that replaces all of the following limits.
 const TIMEOUT: &str = "deployment.timeout";
 /// How long a deployment waits for a node that somebody else reboots.
-const WAIT_WITHIN: Duration = Duration::from_secs(24 * 3_600);
+const WAIT_WITHIN: Duration = Duration::from_hours(24);
 /// How long a node may take from power-on to its network boot, and from there to a running OS.
-const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
-const INSTALL_WITHIN: Duration = Duration::from_secs(2 * 3_600);
+const BOOT_WITHIN: Duration = Duration::from_mins(30);
+const INSTALL_WITHIN: Duration = Duration::from_hours(2);
 
 /// A power action that has started or restarted a node.
 #[derive(Clone, Debug)]

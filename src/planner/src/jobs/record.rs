@@ -507,7 +507,7 @@ impl JobName {
         let mut rest = list.as_str();
         let mut puts = Vec::new();
         while !rest.is_empty() {
-            let end = (0..=PIECE_BYTES.min(rest.len())).rfind(|end| rest.is_char_boundary(*end)).unwrap_or_default();
+            let end = rest.floor_char_boundary(PIECE_BYTES);
             puts.push(self.put(&format!("{NODES}{}", puts.len()), Some(rest[..end].to_owned())));
             rest = &rest[end..];
         }

@@ -15,8 +15,8 @@ use crate::jobs::record::{Target, one_line};
 
 const MEDIA: &str = "virtual-media";
 /// How long a node may take to shut down, and to boot, unless the job says otherwise.
-const SHUTDOWN_WITHIN: Duration = Duration::from_secs(3 * 60);
-pub(crate) const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
+const SHUTDOWN_WITHIN: Duration = Duration::from_mins(3);
+pub(crate) const BOOT_WITHIN: Duration = Duration::from_mins(30);
 
 /// One step for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

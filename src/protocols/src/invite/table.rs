@@ -25,9 +25,9 @@ use zeroize::Zeroizing;
 use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify};
 
 /// How long an invitation is open by default.
-pub const TTL_DEFAULT: Duration = Duration::from_secs(3_600);
+pub const TTL_DEFAULT: Duration = Duration::from_hours(1);
 /// The longest time an invitation may be open.
-pub const TTL_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub const TTL_MAX: Duration = Duration::from_hours(24);
 /// The shortest time an invitation may be open.
 pub const TTL_MIN: Duration = Duration::from_secs(1);
 /// Number of wrong proofs after which an invitation is locked out ("burnt").
@@ -38,7 +38,7 @@ pub const USES_MAX: u32 = 1_000;
 pub const INVITES_MAX: usize = 1_000;
 
 /// How long a finished invitation is remembered after its expiry, so that its holder can learn why it no longer works.
-const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
+const REMEMBERED: Duration = Duration::from_hours(24);
 
 /// The durable record of an invitation. It contains nothing that would let anyone join.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -8,7 +8,7 @@ use crate::CommandError;
 use crate::redfish::auth::cache_file;
 
 /// For how long a resource that has timed out gets only a short timeout.
-const HANG_REMEMBERED: Duration = Duration::from_secs(3_600);
+const HANG_REMEMBERED: Duration = Duration::from_hours(1);
 /// The cache file with the path of that document.
 const HANGING: &str = "hanging";
 

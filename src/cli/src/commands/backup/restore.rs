@@ -25,7 +25,7 @@ use crate::timeouts::MANY_TIMEOUT;
 
 /// How long restoring nodes and groups may take. The time grows with the database, so this is the most that the daemon
 /// allows.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
+const RESTORE_TIMEOUT: Duration = Duration::from_hours(1);
 /// The note about data that must be restored separately after all servers were lost.
 const NOT_IN_A_BACKUP: &str =
     "not restored: the member list, and local files in /etc/collective such as hooks.d and actions.d";

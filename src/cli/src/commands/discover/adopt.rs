@@ -23,7 +23,7 @@ use crate::timeouts::MANY_TIMEOUT;
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);
 /// How long a BMC may take to move to its final address: the duration of two temporary DHCP leases.
 const MOVED_WITHIN: Duration = Duration::from_secs(120);
-const INVENTORY_TIMEOUT: Duration = Duration::from_secs(600);
+const INVENTORY_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -39,7 +39,7 @@ use crate::commands::export::node_template::render_here;
 use crate::context::{Context, Failure, refuse};
 
 /// How long a boot may take, unless `--timeout` says otherwise. Emulating another architecture is slow.
-const BOOT_WITHIN: Duration = Duration::from_secs(15 * 60);
+const BOOT_WITHIN: Duration = Duration::from_mins(15);
 /// The default memory of the VM in addition to its image, and the minimum with which an OS boots.
 const SPARE_MIB: u64 = 1_536;
 const SPARE_MIB_MIN: u64 = 256;

@@ -25,7 +25,7 @@ use crate::core::jobs::Driver;
 use crate::event::RequestId;
 
 /// How long a driver waits for an action before it asks the manager about it.
-const ACTION_TIMEOUT: Duration = Duration::from_secs(3_600);
+const ACTION_TIMEOUT: Duration = Duration::from_hours(1);
 /// How long a clearance, a withdrawal or the arming of nodes may take. A former driver must not arm nodes much later.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 

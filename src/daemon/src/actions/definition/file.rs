@@ -17,7 +17,7 @@ use crate::actions::template::Template;
 use crate::actions::{TIMEOUT, permissions, script};
 
 /// The longest timeout that a definition may set.
-const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 /// The maximum size of a definition in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 

@@ -8,7 +8,7 @@ use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, Tag};
 
 /// How long before the end a certificate is reported at most, like an API token.
-const WARN_BEFORE_MAX: Duration = Duration::from_secs(14 * 86_400);
+const WARN_BEFORE_MAX: Duration = Duration::from_hours(14 * 24);
 
 pub(super) struct Validity {
     begins: SystemTime,
@@ -81,7 +81,7 @@ fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<SystemTime> {
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     #[test]
     fn a_certificate_is_reported_in_the_last_fifth_of_its_lifetime_but_for_at_most_two_weeks() {

@@ -17,7 +17,7 @@ use super::text::{self, Tone, node_count, number};
 use super::viewer::{Scope, Viewer};
 
 /// How far the page looks back.
-const SINCE: Duration = Duration::from_secs(24 * 3_600);
+const SINCE: Duration = Duration::from_hours(24);
 const LINES_SHOWN: usize = 12;
 /// How many lines each member reads.
 const LINES_READ: usize = 2_000;

@@ -159,7 +159,7 @@ async fn a_record_that_a_peer_supplies_is_not_rebuilt() {
     member.write(2, 2);
     let records = Arc::clone(&member.disk.records);
     tokio::spawn(async move {
-        records.backfill_rounds.pause(Duration::from_secs(3_600)).await;
+        records.backfill_rounds.pause(Duration::from_hours(1)).await;
         let _round = records.backfill_rounds.begin();
         records.audit_log.reader().store_copies(&[original(2)]).expect("writable");
     });

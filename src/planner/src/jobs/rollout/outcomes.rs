@@ -19,7 +19,7 @@ const PATIENCE_LEASES: (u32, u32) = (2, 60);
 /// How many newly failed units a job remembers.
 const BROKEN_UNITS_MAX: usize = 128;
 /// How long a step waits for another action on its node. No action may run longer.
-const BUSY_WITHIN: Duration = Duration::from_secs(3_600);
+const BUSY_WITHIN: Duration = Duration::from_hours(1);
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A shutdown that fails sooner than this was rejected. One that fails later has waited for the OS.
 const SHUTDOWN_WAITS: Duration = Duration::from_secs(45);
@@ -29,7 +29,7 @@ pub(crate) const RESET_WITHIN: Duration = Duration::from_secs(20);
 /// The same for a BMC that reports boot progress. Some never update it, so the wait ends anyway.
 const BOOT_PROGRESS_WITHIN: Duration = Duration::from_secs(120);
 /// After this time, a node that shows no new boot was probably not rebooted by a step whose outcome is unknown.
-const DOUBT_ENDS_AFTER: Duration = Duration::from_secs(15 * 60);
+const DOUBT_ENDS_AFTER: Duration = Duration::from_mins(15);
 
 /// What a poll has found of a node that is not up yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -424,7 +424,7 @@ fn an_attached_job_needs_its_client() {
 #[test]
 fn a_submission_that_arrives_hours_late_starts_nothing() {
     let mut job = Harness::new(1, paced("power", "off", 1));
-    job.now.wall = job.now.wall.plus(Duration::from_secs(3_600));
+    job.now.wall = job.now.wall.plus(Duration::from_hours(1));
     job.fail_over();
     assert_eq!(job.tasks(), NONE);
     assert_eq!(job.status.state(), JobState::Paused);

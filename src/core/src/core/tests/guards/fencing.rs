@@ -217,7 +217,7 @@ fn the_hooks_of_a_failover_are_extended_for_two_hours() {
     let mut core = manager(voters(3));
     for extensions in [1, 0] {
         core.cx.out.take();
-        core.pass(Duration::from_secs(3_600));
+        core.pass(Duration::from_hours(1));
         core.granted_by(&[1, 2]);
         update_claim(&mut core);
         assert_eq!(deadlines(&mut core).len(), extensions);

@@ -89,7 +89,7 @@ fn set_disk_full(core: &mut Core, is_full: bool) {
 
 /// Returns the time until the next work on the data, apart from the periodic check of the roots.
 pub(super) fn data_due_in(core: &mut Core) -> Option<Duration> {
-    let never = core.cx.now.boot + Duration::from_secs(3_600);
+    let never = core.cx.now.boot + Duration::from_hours(1);
     core.data.comparisons.watch_at = never;
     core.data.next_due(&core.cx).filter(|due| *due < never).map(|due| due.since(core.cx.now.boot))
 }

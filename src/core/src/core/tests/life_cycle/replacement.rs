@@ -59,7 +59,7 @@ fn a_member_with_an_old_disk_does_not_invite_its_own_replacement() {
     let Core { cx, peers, leases, data, membership, .. } = &mut lone.core;
     leases.on_old_disk(cx);
     let name = cx.name_of(cx.me);
-    let terms = InviteTerms { name, role: Role::Voter, ttl: Duration::from_secs(600), uses: 1 };
+    let terms = InviteTerms { name, role: Role::Voter, ttl: Duration::from_mins(10), uses: 1 };
     membership.invite(cx, (peers, leases, data), (RequestId(1), lone.now.boot), terms, &[0; 40]);
     lone.handle(Event::Wake);
     assert_eq!(lone.last_outcome(), Err(ErrorCode::Exists));

@@ -19,7 +19,7 @@ impl Harness {
     fn reboot_silently(&mut self, node: usize) {
         self.succeed(node);
         self.succeed(node);
-        self.after(Duration::from_secs(3_600));
+        self.after(Duration::from_hours(1));
         self.poll(node, BootState::Unseen, Duration::from_secs(1));
     }
 }

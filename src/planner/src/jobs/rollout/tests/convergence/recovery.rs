@@ -48,7 +48,7 @@ fn a_verification_ends_early_if_the_bmc_stays_silent_or_shows_a_wrong_file() {
 fn a_cancelled_job_gives_bios_settings_the_whole_boot_timeout() {
     let mut job = Harness::verifying(APPLY);
     job.order(JobOrder::Cancel);
-    job.after(Duration::from_secs(29 * 60));
+    job.after(Duration::from_mins(29));
     assert_eq!(job.exit_with(1), ["0 verification"]);
     job.after(Duration::from_secs(60));
     assert_eq!(job.exit_with(1), NONE);
