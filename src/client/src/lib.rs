@@ -54,7 +54,7 @@ use std::time::Duration;
 use bytes::Bytes;
 /// The requests and responses of the API.
 pub use collective_api as api;
-use collective_api::{CONSOLE_ACTION, ErrorCode, Overrides, Request, Response};
+use collective_api::{CONSOLE_ACTION, ErrorCode, Overrides, Refused, Request, Response};
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
@@ -339,8 +339,24 @@ impl Client {
             self.daemon_version = version_in(answer.headers());
             let response = unless_silent(probe, self.read_answer(answer, nodes)).await??;
             self.connection = Some(Connection { idle_since: Instant::now(), ..connection });
-            return Ok(response);
+            return Ok(self.with_version_hint(response));
         }
+    }
+
+    /// Names the versions if a daemon of another release finds a request invalid, since it may just not know it.
+    fn with_version_hint(&self, mut response: Response) -> Response {
+        if let Response::Error(Refused { error }) = &mut response
+            && error.code == ErrorCode::Usage
+            && let Some(ClientError::Version { daemon }) = self.version_error()
+        {
+            let client = env!("CARGO_PKG_VERSION");
+            let versions = format!(
+                "the daemon (version {daemon}) may not know this request of version {client}; install the same version of both"
+            );
+            error.hint =
+                if error.hint.is_empty() { versions } else { format!("{versions}; otherwise: {}", error.hint) };
+        }
+        response
     }
 
     /// Sends one message. If the connection has ended before anything was sent, this opens a new one.

@@ -137,16 +137,17 @@ hint: specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET
 }
 
 /// Sends `answer` to every client on a socket, and then closes the connection or holds it open.
-fn other_program(dir: &tempfile::TempDir, answer: &'static [u8], hold: bool) -> PathBuf {
+fn other_program(dir: &tempfile::TempDir, answer: &[u8], hold: bool) -> PathBuf {
     use std::io::{Read, Write};
     let path = dir.path().join("other.sock");
     let listener = std::os::unix::net::UnixListener::bind(&path).expect("free");
+    let answer = answer.to_vec();
     std::thread::spawn(move || {
         for client in listener.incoming() {
             let Ok(mut client) = client else { return };
             let mut some = [0; 4096];
             let _ = client.read(&mut some);
-            let _ = client.write_all(answer);
+            let _ = client.write_all(&answer);
             if hold {
                 // Wait until the client closes the connection.
                 let _ = client.read(&mut some);
@@ -154,6 +155,26 @@ fn other_program(dir: &tempfile::TempDir, answer: &'static [u8], hold: bool) -> 
         }
     });
     path
+}
+
+#[test]
+fn only_an_invalid_request_to_another_release_gets_a_hint_about_versions() {
+    let cases = [
+        ("0.10.0", ErrorCode::Usage, true),
+        ("0.10.0", ErrorCode::NotFound, false),
+        (env!("CARGO_PKG_VERSION"), ErrorCode::Usage, false),
+    ];
+    for (version, code, names_versions) in cases {
+        let body = serde_json::to_string(&Response::from(Refusal::new(code, "no", "ask otherwise"))).expect("JSON");
+        let head =
+            format!("HTTP/1.1 400 Bad Request\r\nserver: collective/{version}\r\ncontent-length: {}", body.len());
+        let dir = tempfile::tempdir().expect("writable");
+        let path = other_program(&dir, format!("{head}\r\n\r\n{body}").as_bytes(), true);
+
+        let error = Call::new("collective node export -s").with(&path.to_string_lossy()).run().error(code.exit());
+        assert_eq!(error.contains("(version 0.10.0) may not know this request"), names_versions, "{error}");
+        assert!(error.contains("ask otherwise"), "{error}");
+    }
 }
 
 #[test]
