@@ -332,9 +332,9 @@ impl<'a> AddressIndex<'a> {
         Self::sorted(all.filter(|usage| is_wanted(&usage.address)).collect())
     }
 
-    /// Indexes only the addresses of BMCs.
-    pub fn of_bmcs(reader: &AddressReader<'a, impl Source>) -> Self {
-        Self::sorted(reader.source.nodes().filter_map(|node| reader.bmc_of(node)).collect())
+    /// Indexes only the BMCs of these nodes.
+    pub fn of_bmcs(reader: &AddressReader<'a, impl Source>, nodes: &[&'a NodeName]) -> Self {
+        Self::sorted(nodes.iter().filter_map(|node| reader.bmc_of(node)).collect())
     }
 
     fn sorted(mut usages: Vec<Usage<'a>>) -> Self {

@@ -53,11 +53,18 @@ impl AddressCache {
     }
 
     /// Returns those of these nodes that may share an address with another node.
-    pub(crate) fn possible_sharers<'a>(&self, values: &Values, nodes: &'a [NodeName]) -> Vec<&'a NodeName> {
+    pub(crate) fn possible_sharers<'a>(
+        &self,
+        values: &Values,
+        nodes: impl IntoIterator<Item = &'a NodeName>,
+    ) -> Vec<&'a NodeName> {
         let mut entries = lock(&self.0);
         entries.update(values);
         let is_shared = |hash: &u64| entries.shared.contains(hash);
-        nodes.iter().filter(|node| entries.nodes.get(node).is_some_and(|hashes| hashes.iter().any(is_shared))).collect()
+        nodes
+            .into_iter()
+            .filter(|node| entries.nodes.get(node).is_some_and(|hashes| hashes.iter().any(is_shared)))
+            .collect()
     }
 
     /// Returns all duplicates, ordered by address and port.

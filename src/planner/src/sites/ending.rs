@@ -75,10 +75,11 @@ impl Planner {
     pub(crate) fn refuse_new_duplicates(&self, site: &SiteName, change: &Change) -> Result<(), Refusal> {
         // The proposal itself refuses changes that cannot be made at all.
         let Some(after) = self.roster_after(site, change) else { return Ok(()) };
+        let sharers = self.addresses.possible_sharers(&self.values, self.values.nodes());
         let old_placement = RosterPlacement::new(&self.roster, &self.values);
         let new_placement = RosterPlacement::new(&after, &self.values);
-        let old = AddressIndex::of_bmcs(&AddressReader::new(&self.values, &old_placement));
-        let new = AddressIndex::of_bmcs(&AddressReader::new(&self.values, &new_placement));
+        let old = AddressIndex::of_bmcs(&AddressReader::new(&self.values, &old_placement), &sharers);
+        let new = AddressIndex::of_bmcs(&AddressReader::new(&self.values, &new_placement), &sharers);
 
         // Both have the same uses in the same order, and differ only in the networks.
         for (before, usage) in old.usages().iter().zip(new.usages()) {
