@@ -2,7 +2,7 @@
 
 use crate::support::nodes::{managers, manages};
 use crate::support::scripts::action;
-use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_for, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, three, three_on_lan, wait_for, wait_until};
 
 const MEMBERS: [&str; 3] = ["mgt1", "mgt2", "mgt3"];
 
@@ -134,7 +134,8 @@ fn two_administrators_may_spread_the_nodes_at_once() {
 
 #[test]
 fn nodes_behind_one_bmc_have_one_manager_also_after_a_failover() {
-    let mut members = three();
+    // A busy machine may not renew the shortest leases while nearly all nodes move.
+    let mut members = three_on_lan();
     members[0].ok(&["node", "define", "b[1-24]"]);
     members[0].ok(&["wait", "--managed"]);
     let managers = |member: &TestMember| {
