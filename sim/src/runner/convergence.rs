@@ -11,6 +11,7 @@ use collective_types::quorum::majority;
 
 use super::admin::is_in_site;
 use super::fates::{self, Loss, Shown};
+use super::run::Run;
 use super::{GRACE, Platform, Runner, View, WITHIN, damage};
 use crate::check::{Rule, unconverged};
 use crate::fault::{Fault, Kind, MS, SECOND, standstill};
@@ -53,10 +54,12 @@ impl<P: Platform> Runner<P> {
         self.lock().note(None, Seen::Calm);
         let healed = self.lock().time();
         let healthy = self.lock().healthy();
-        let end = healed + scenario.expect.converge_ms * MS;
+        // The crash of a `join-crash` waits for its join, which may come during the recovery.
+        let deadline = |state: &Run| healed.max(state.faults_changed) + scenario.expect.converge_ms * MS;
         let mut since = None;
         let mut had_core = false;
         let (core, is_required, obstacle) = loop {
+            let end = deadline(&self.lock());
             let left = end.saturating_sub(self.lock().time());
             self.sleep(Duration::from_nanos(left.min(COMPARED_EVERY))).await;
             self.look_after_processes();
@@ -84,7 +87,7 @@ impl<P: Platform> Runner<P> {
             let now = state.time();
             let may_still_recover = core.is_empty() && healthy.iter().any(|at| state.held[*at].set_back.is_some());
             since = if obstacle.is_none() && !may_still_recover { since.or(Some(now)) } else { None };
-            if now >= end || since.is_some_and(|since| now >= since + STABLE_FOR) {
+            if now >= deadline(&state) || since.is_some_and(|since| now >= since + STABLE_FOR) {
                 break (core, is_required, obstacle);
             }
         };

@@ -7,7 +7,7 @@ use collective_protocols::invite::JoinAnswer;
 use tokio::sync::mpsc;
 
 use super::run::Run;
-use super::{Platform, Runner};
+use super::{Platform, Runner, View};
 
 /// How long a host stays down after such a crash.
 const HOST_DOWN: Duration = Duration::from_secs(3);
@@ -23,16 +23,26 @@ impl<P: Platform> Runner<P> {
         let runner = self.clone();
         tokio::spawn(async move {
             while let Some((host, delay)) = crashes.recv().await {
-                let runner = runner.clone();
-                tokio::spawn(async move {
-                    runner.sleep(delay).await;
-                    runner.lock().count("join disturbed");
-                    runner.bring_down(host);
-                    runner.sleep(HOST_DOWN).await;
-                    runner.bring_up(&[host]);
-                });
+                tokio::spawn(runner.clone().crash_host(host, delay));
             }
         });
+    }
+
+    /// Crashes a host and restarts it. A join may have waited for quorum, so this can follow all other faults.
+    pub(super) async fn crash_host(self, host: usize, delay: Duration) {
+        self.sleep(delay).await;
+        self.lock().count("join disturbed");
+        self.note_fault_change();
+        self.bring_down(host);
+
+        self.sleep(HOST_DOWN).await;
+        self.note_fault_change();
+        self.bring_up(&[host]);
+    }
+
+    fn note_fault_change(&self) {
+        let mut state = self.lock();
+        state.faults_changed = state.time();
     }
 }
 

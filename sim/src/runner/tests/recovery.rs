@@ -1,5 +1,7 @@
 //! Tests which members must recover at the end of a run, as "Recovery under permanent faults" in the manual says.
 
+use std::time::Duration;
+
 use collective_api::ErrorCode;
 
 use super::stub::{Stub, stub, under};
@@ -84,6 +86,23 @@ async fn a_recovery_counts_once_it_has_lasted_five_seconds() {
             runner.lock().diverged = vec![1];
         };
         assert_eq!(tokio::join!(runner.converge(&scenario), diverge).0.is_some(), has_recovered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_limit_begins_again_after_the_late_crash_of_an_inviter() {
+    // The crash lasts from 20 s to 23 s.
+    for (has_crashed, equal_at, has_recovered) in [(false, 40, false), (true, 52, true), (true, 54, false)] {
+        let (runner, scenario) = Stub { diverged: vec![1], ..stub("") }.into_runner();
+        if has_crashed {
+            tokio::spawn(runner.clone().crash_host(0, Duration::from_secs(20)));
+        }
+        let become_equal = async {
+            runner.sleep(Duration::from_secs(equal_at)).await;
+            runner.lock().diverged.clear();
+        };
+        let recovery = tokio::join!(runner.converge(&scenario), become_equal).0;
+        assert_eq!(recovery.is_some(), has_recovered, "{has_crashed} {equal_at}");
     }
 }
 
