@@ -297,15 +297,24 @@ mod tests {
 
     #[test]
     fn the_trace_of_a_clean_run_passes_the_offline_check() {
-        for (name, seed) in [("split-minority", 1), ("random", 3), ("cold-start", 2)] {
-            let options = Options { trace: true, ..Options::default() };
-            let report = run_with(&find(name).expect("a scenario"), seed, &options);
-            let (head, lines) = report.trace.expect("a trace was asked for");
-            let text = trace::write(&head, &lines).expect("JSON");
-            let (head, lines) = trace::read(&text).expect("what was written");
-            let audit = audit(&head, &lines);
-            assert_eq!(audit.violations, [], "{name}");
-            assert!(["act", "grant", "roster", "acknowledged"].iter().all(|what| audit.premises[what] > 5));
-        }
+        assert_trace_passes("split-minority", 1);
+        assert_trace_passes("cold-start", 2);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn heavy_the_trace_of_random_faults_passes_the_offline_check() {
+        assert_trace_passes("random", 3);
+    }
+
+    fn assert_trace_passes(name: &str, seed: u64) {
+        let options = Options { trace: true, ..Options::default() };
+        let report = run_with(&find(name).expect("a scenario"), seed, &options);
+        let (head, lines) = report.trace.expect("a trace was asked for");
+        let text = trace::write(&head, &lines).expect("JSON");
+        let (head, lines) = trace::read(&text).expect("what was written");
+        let audit = audit(&head, &lines);
+        assert_eq!(audit.violations, [], "{name}");
+        assert!(["act", "grant", "roster", "acknowledged"].iter().all(|what| audit.premises[what] > 5));
     }
 }

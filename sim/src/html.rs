@@ -318,15 +318,26 @@ mod tests {
         assert_eq!(escape("<x>&{{data}}"), "&lt;x&gt;&amp;&#123;&#123;data}}");
     }
 
-    #[test]
-    fn a_page_stays_small_and_fetches_nothing() {
-        let scenario = find("random").expect("in the library");
+    /// Runs a built-in scenario, and returns its page and its length in virtual seconds.
+    fn page_of(name: &str) -> (String, f64) {
+        let scenario = find(name).expect("in the library");
         let report = run_with(&scenario, 1, &Options { trace: true, ..Options::default() });
         let (head, lines) = report.trace.as_ref().expect("a trace was asked for");
-        let page = page(&report, head, lines);
+        (page(&report, head, lines), report.virtual_s)
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn heavy_the_page_of_random_faults_stays_small() {
+        let (page, virtual_s) = page_of("random");
         let fixed = PAGE.len() + STYLE.len() + SCRIPT.len();
-        let an_hour = fixed as f64 + (page.len() - fixed) as f64 * 3_600.0 / report.virtual_s;
+        let an_hour = fixed as f64 + (page.len() - fixed) as f64 * 3_600.0 / virtual_s;
         assert!(an_hour < 1e6, "{an_hour:.0} bytes a virtual hour");
+    }
+
+    #[test]
+    fn a_page_fetches_nothing() {
+        let (page, _) = page_of("leader-killed");
         for outside in ["http://", "https://", "src=", "@import", "url(http"] {
             let found = page.replace("http://www.w3.org/2000/svg", "").contains(outside);
             assert!(!found, "the page names {outside}");

@@ -190,7 +190,8 @@ mod tests {
 
     /// Two voters forget their grants while the holder is partitioned, among many harmless faults.
     #[test]
-    fn a_failure_among_many_faults_shrinks_to_those_that_matter() {
+    #[ignore = "second tier"]
+    fn heavy_a_failure_among_many_faults_shrinks_to_those_that_matter() {
         let fault = |at, length, kind| Fault::new(at, length, kind);
         let mut faults = vec![
             fault(2_000, 6_000, Kind::Isolate(0)),

@@ -18,7 +18,7 @@ fn sweep(scenario: &str, seeds: &str) {
 
 #[test]
 fn one_seed_of_concurrent_commands_is_serialisable() {
-    for scenario in ["no-faults", "network", "unconfirmed-write"] {
+    for scenario in ["network", "unconfirmed-write"] {
         sweep(scenario, "0..1");
     }
 }

@@ -104,7 +104,8 @@ fn shrinking_writes_a_case_to_stdout() {
     let scenario = scratch.file("forgetful.toml", FORGETFUL);
     let found = (0..4).find(|seed| sim(&["run", &scenario, "--seed", &seed.to_string()]).status.code() == Some(2));
     let seed = found.expect("a seed that fails").to_string();
-    let shrunk = sim(&["shrink", &scenario, "--seed", &seed]);
+    // The case must fail however far the shrinking has got.
+    let shrunk = sim(&["shrink", &scenario, "--seed", &seed, "--budget", "1s"]);
     let case = scratch.file("case.toml", &String::from_utf8_lossy(&shrunk.stdout));
     let replayed = sim(&["replay", &case]);
     assert_eq!(replayed.status.code(), Some(2), "{}", text(&replayed));
@@ -150,7 +151,7 @@ fn each_outcome_has_its_exit_code() {
     let (never, printed) =
         run("never.toml", "[[fault]]\nat = \"1s\"\nfor = \"1s\"\ncrash = \"m0\"\n[expect]\nconverge = \"100ms\"\n");
     assert_eq!(never, Some(4), "{printed}");
-    let budget = sim(&["sweep", "--seeds", "0..100000", "--budget", "1s"]);
+    let budget = sim(&["sweep", &scratch.path("clean.toml"), "--seeds", "0..100000", "--budget", "1s"]);
     assert_eq!(budget.status.code(), Some(7), "{}", text(&budget));
     assert_eq!(sim(&["selftest", "R6-quiet-start"]).status.code(), Some(0));
     let seen = sim(&["coverage", "split-minority", "--seeds", "0..2"]);
