@@ -29,7 +29,7 @@ from network import Failure, Lab, Member, run, stop, until
 
 NODES = range(int(os.environ.get("NODES", "1000")))
 NODE_NETWORK, SWITCH = "10.88.64.0/18", "10.88.0.250"
-# The ratio in docs/performance.md, with a tenth for the variation between runs.
+# The usual ratio, with a tenth for the variation between runs.
 RATIO_MAX = 1.7
 KILLED: list[Member] = []
 
