@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::support::lab::Lab;
 use crate::support::nodes::{define_nodes, managers, taken_over};
 use crate::support::test_member::{PATIENCE, TestMember, settle, wait_until};
-use crate::support::watch::{ActingWatch, Write, Writer};
+use crate::support::watch::{ActingWatch, Write, Writer, longest_gap};
 
 /// The time limit for an isolated member to lose quorum. T of the `lan` profile is 2 s.
 const LOCK_DOWN: Duration = Duration::from_secs(3);
@@ -118,10 +118,11 @@ fn the_others_go_on_writing_when_the_leader_is_killed() {
     let writes = writers.map(Writer::finish);
     for writes in &writes {
         assert!(writes.iter().all(Write::accepted), "{:?}", writes.iter().find(|write| !write.accepted()));
-        // The scenario `leader-killed` limits the delay of a write, in simulated time.
         let is_before_failover = |write: &Write| write.asked > killed && write.answered < moment + taken;
         assert!(writes.iter().any(is_before_failover), "writes waited for the failover: {writes:?}");
     }
+    let gaps = [0, 1].map(|writer| longest_gap(&writes[writer], moment));
+    assert!(gaps.iter().all(|gap| *gap <= Duration::from_secs(1)), "gaps {gaps:?}");
     assert!(taken <= FAILOVER_WITHIN, "taken over after {taken:?}");
 
     // The old leader returns without data loss, and no node moves because of it (S13).

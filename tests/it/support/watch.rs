@@ -89,6 +89,15 @@ impl Writer {
     }
 }
 
+/// Returns the longest time without an accepted write after `since`.
+pub(crate) fn longest_gap(writes: &[Write], since: Instant) -> Duration {
+    let accepted = writes.iter().filter(|write| write.accepted()).map(|write| write.answered);
+    let moments: Vec<_> = std::iter::once(since).chain(accepted.filter(|moment| *moment > since)).collect();
+    let last = writes.last().map_or(since, |write| write.answered);
+    let ends = moments.iter().skip(1).copied().chain([last]);
+    moments.iter().zip(ends).map(|(from, to)| to.saturating_duration_since(*from)).max().unwrap_or_default()
+}
+
 /// A node for which a member acts, and the fencing token.
 type Acting = (String, String);
 
