@@ -6,4 +6,4 @@
   roles:
     - role: collective
       vars:
-        collective_package: collective_0.11.0-1_amd64.deb
+        collective_package: collective_0.12.0-1_amd64.deb

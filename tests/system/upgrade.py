@@ -5,7 +5,7 @@ usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/system/upg
 
 OLD contains the programs of the last release. Every acknowledged change must survive, also a downgrade, its backup
 must restore, and joining, the repair of audit logs and complete backups must work in both directions. UNSUPPORTED
-contains the programs of release 0.9. Its members must be refused with upgrade advice, and their data must survive when they are upgraded.
+contains the programs of release 0.10. Its members must be refused with upgrade advice, and their data must survive when they are upgraded.
 """
 
 import gzip
@@ -310,7 +310,7 @@ def check_skipped_release(members: list[Member], spare: Member, programs: Path) 
     # A majority of this release works without the last member.
     second.stop()
     second.start(NEW)
-    wait_until("the third member is refused", lambda: "mgt3 runs release 0.9" in second.run("check").stdout)
+    wait_until("the third member is refused", lambda: "mgt3 runs release 0.10" in second.run("check").stdout)
     wait_until("writes work", lambda: second.run("attrib n1 custom.new=kept").returncode == 0)
 
     for member in members:

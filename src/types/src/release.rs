@@ -1,7 +1,7 @@
 //! Recognizes the releases that cannot work together with this one. A member works with the previous release.
 
 /// The oldest release whose members may be linked or admitted, as its major and minor number.
-const OLDEST: (u32, u32) = (0, 10);
+const OLDEST: (u32, u32) = (0, 11);
 
 /// Returns whether a member that runs this release may be linked or admitted. A later release decides that itself.
 pub fn is_supported(software: &str) -> bool {
@@ -30,10 +30,10 @@ mod tests {
 
     #[test]
     fn only_releases_before_the_previous_one_are_refused() {
-        for software in ["0.1.0", "0.3.1-rc1", "0.5.0", "0.9.0", "0.9.12"] {
+        for software in ["0.1.0", "0.3.1-rc1", "0.5.0", "0.9.0", "0.10.0", "0.10.12"] {
             assert!(incompatibility("mgt2", software).is_some(), "{software}");
         }
-        for software in ["0.10.0", "0.10.0-rc1", env!("CARGO_PKG_VERSION"), "0.31.0", "1.0.3"] {
+        for software in ["0.11.0", "0.11.0-rc1", env!("CARGO_PKG_VERSION"), "0.31.0", "1.0.3"] {
             assert_eq!(incompatibility("mgt2", software), None);
         }
     }

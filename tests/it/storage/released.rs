@@ -16,7 +16,7 @@ const PASSWORD: &str = "secret.hardwaremanagementpassword";
 fn releases() -> Vec<PathBuf> {
     let found = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")).expect("the fixtures");
     let releases: Vec<_> = found.map(|entry| entry.expect("an entry").path()).collect();
-    assert!(releases.len() >= 11, "{releases:?}");
+    assert!(releases.len() >= 12, "{releases:?}");
     releases
 }
 

@@ -65,8 +65,8 @@ fn link(lone: &mut Lone, software: &str) {
 /// Returns a member with the node n1, and the nonvoting member mgt2, whose release is too old.
 fn with_refused_member() -> Lone {
     let mut lone = Lone::start();
-    assert_eq!(join(&mut lone, "0.10.0"), None);
-    link(&mut lone, "0.9.0");
+    assert_eq!(join(&mut lone, "0.11.0"), None);
+    link(&mut lone, "0.10.0");
     lone.define("n1");
     lone.finish_saves();
     lone
@@ -81,14 +81,14 @@ fn version_skew(lone: &Lone) -> Vec<String> {
 fn the_timing_changes_although_a_member_is_away() {
     let mut lone = Lone::start();
     assert_eq!(set_timing(&mut lone, "moon"), Some(ErrorCode::Usage));
-    assert_eq!(join(&mut lone, "0.10.0"), None);
+    assert_eq!(join(&mut lone, "0.11.0"), None);
     assert_eq!(set_timing(&mut lone, "wan"), None);
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
 }
 
 #[test]
-fn a_release_before_0_10_cannot_join() {
-    for software in ["0.1.0", "0.5.0", "0.9.3"] {
+fn a_release_before_0_11_cannot_join() {
+    for software in ["0.1.0", "0.5.0", "0.10.3"] {
         let mut lone = Lone::start();
         assert_eq!(join(&mut lone, software), Some(76));
         assert_eq!(lone.core.view().roster().len(), 1);
@@ -96,15 +96,15 @@ fn a_release_before_0_10_cannot_join() {
 }
 
 #[test]
-fn a_release_before_0_10_is_not_linked_until_it_is_upgraded() {
+fn a_release_before_0_11_is_not_linked_until_it_is_upgraded() {
     let mut lone = with_refused_member();
     assert!(lone.core.cx.links.is_empty());
-    let advice = "mgt2 runs release 0.9.0, which is older than 0.10; upgrade through each release, or stop all members \
+    let advice = "mgt2 runs release 0.10.0, which is older than 0.11; upgrade through each release, or stop all members \
                   and upgrade them together";
     assert_eq!(version_skew(&lone), [advice]);
     assert_eq!(lone.core.view().incompatible_majority(), None, "it has no vote");
 
-    link(&mut lone, "0.10.0");
+    link(&mut lone, "0.11.0");
     assert_eq!(lone.core.cx.links.len(), 1);
     assert!(version_skew(&lone).is_empty());
 }
@@ -115,12 +115,12 @@ fn the_messages_and_gossip_of_a_refused_member_are_ignored() {
     let newer = lone.core.view().roster().next(&Change::SetTiming { timing: Timing::WAN }, WallTime(1_000_000));
     let message = Message::Epoch(Box::new(EpochMessage::Decided { roster: newer.expect("a valid change") }));
     lone.handle(Event::Received { peer: OTHER_KEY, message: message.clone() });
-    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: Facts { software: "0.9.0".into(), ..Facts::default() } });
+    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: Facts { software: "0.10.0".into(), ..Facts::default() } });
     lone.finish_saves();
     assert_ne!(lone.core.view().roster().timing, Timing::WAN);
     assert!(lone.core.peers.facts.is_empty());
 
-    link(&mut lone, "0.10.0");
+    link(&mut lone, "0.11.0");
     lone.handle(Event::Received { peer: OTHER_KEY, message });
     lone.finish_saves();
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
