@@ -13,6 +13,7 @@ pub mod manager_record;
 pub mod media;
 pub mod memory;
 pub mod name;
+pub mod note;
 pub mod person;
 pub mod planted;
 pub mod power;
