@@ -33,7 +33,7 @@ impl Bench {
             None => request(line),
         };
         match self.send(ADMIN, request) {
-            Ok(Response::Done(done)) => done.notes,
+            Ok(Response::Done(done)) => done.notes.lines(),
             other => panic!("{line}: {other:?}"),
         }
     }

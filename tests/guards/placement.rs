@@ -63,7 +63,7 @@ fn an_assignment_explains_why_its_member_does_not_take_the_nodes_now() {
         ("set n1 collective.manager=m6", &["m6 is a witness"]),
         ("set n1,n3 collective.manager=m4", &["m4 cannot manage n3:"]),
     ] {
-        let mut notes = planned(&planner, line).notes;
+        let mut notes = planned(&planner, line).notes.lines();
         notes.retain(|note| !note.starts_with("to undo"));
         assert_notes(&notes, expected);
     }
@@ -84,7 +84,7 @@ fn a_repeated_assignment_reaches_a_partitioned_site_only_through_the_group() {
     partition_sites(&mut planner);
     let repeated = planned(&planner, &format!("preview {assign}"));
     assert_notes(&repeated.changes, &["rack2: assigned to m5 again"]);
-    assert_notes(&repeated.notes, &["m5 is at the unreachable site north", "may not be in effect at"]);
+    assert_notes(&repeated.notes.lines(), &["m5 is at the unreachable site north", "may not be in effect at"]);
     assert_notes(&planned(&planner, "preview set-group rack2 collective.manager=m4").changes, &["collective.manager"]);
 }
 
@@ -105,7 +105,7 @@ fn a_drain_names_exactly_the_nodes_that_no_other_member_can_take() {
         ("m5", true, &["north"]),
     ] {
         let line = format!("drain {}", json!({"member": member, "drain": drain}));
-        assert_notes(&planned(&planner, &line).notes, expected);
+        assert_notes(&planned(&planner, &line).notes.lines(), expected);
     }
 }
 
@@ -161,7 +161,7 @@ fn rename_m2(bench: &Bench) -> (Documents, Vec<String>) {
             drop(documents.durable(&change.id));
         }
     }
-    (documents, write.response.notes)
+    (documents, write.response.notes.lines())
 }
 
 #[test]

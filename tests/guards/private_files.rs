@@ -37,7 +37,7 @@ pub(super) fn send_as_undo(bench: &mut Bench, user: &str, line: &str) -> String 
     }
     let response = bench.replies.remove(0);
     let Response::Done(done) = response else { panic!("{user}: {line}: {response:?}") };
-    done.notes.join("\n")
+    done.notes.lines().join("\n")
 }
 
 /// Stores the overlay `site` without private files, and sends each request as its user. `undo` marks a step of an undo.

@@ -44,7 +44,7 @@ impl Bench {
         let mut inventory = Box::new(collective_inventory::parse(format, &dump.to_string()).expect("a dump"));
         inventory.replace = Replace::All;
         match self.send(ADMIN, Request::from(internal::ImportParsed { inventory, dry_run: false })) {
-            Ok(Response::Done(done)) => done.notes.join("\n"),
+            Ok(Response::Done(done)) => done.notes.lines().join("\n"),
             other => panic!("{other:?}"),
         }
     }

@@ -95,7 +95,7 @@ fn a_policy_that_cannot_work_is_accepted_with_a_note() {
     ] {
         planner.voter_pool = pool(members);
         let done = planned(&planner, &format!("voters {}", json!({"ideal": ideal, "replace_after_ms": after_ms})));
-        assert_notes(&done.notes, expected);
+        assert_notes(&done.notes.lines(), expected);
         assert_eq!(done.message.contains("is replaced after 5 s"), ideal > 0 && after_ms > 0, "{}", done.message);
     }
 }

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::*;
+use crate::Notes;
 
 /// Attributes of nodes or of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -187,7 +188,8 @@ pub struct UndoPlan {
     /// What would be done, in one sentence.
     pub message: String,
     /// Notes for users: what stays as it is, and why.
-    pub notes: Vec<String>,
+    #[serde(flatten)]
+    pub notes: Notes,
     /// The requests to send to a member, in this order.
     pub requests: Vec<Request>,
     /// The header `collective-precondition` for the first request, which then fails if the node or group has changed.

@@ -13,7 +13,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::openapi::describe_requests;
-use crate::{ErrorCode, Refusal, Request, WARNING_PREFIX};
+use crate::{ErrorCode, Note, Notes, Refusal, Request, Subject};
 
 /// The maximum number of different unknown keys in a request.
 const UNKNOWN_KEYS_MAX: usize = 100;
@@ -120,7 +120,7 @@ fn entries(json: &[u8]) -> BTreeMap<Key<'_>, &RawValue> {
 /// The search for the unknown keys of one request.
 struct Search<'a> {
     request: &'a Request,
-    warnings: &'a mut BTreeSet<String>,
+    warnings: &'a mut BTreeSet<Note>,
 }
 
 impl Search<'_> {
@@ -174,7 +174,9 @@ impl Search<'_> {
             let message = format!("`{name}` does not support the {what} {shown:?}; nothing was done");
             return Err(Refusal::new(ErrorCode::Usage, message, hint));
         }
-        self.warnings.insert(format!("{WARNING_PREFIX}`{name}` ignores the unknown {what} {shown:?}"));
+        self.warnings.insert(
+            Note::warning(format!("`{name}` ignores the unknown {what} {shown:?}")).about(Subject::IgnoredInput),
+        );
         if self.warnings.len() > UNKNOWN_KEYS_MAX {
             let message = format!("the request has more than {UNKNOWN_KEYS_MAX} unknown keys; nothing was done");
             return Err(Refusal::new(ErrorCode::Usage, message, "the valid keys are in /v1/openapi.json"));
@@ -189,7 +191,7 @@ impl Request {
     ///
     /// # Errors
     /// A refusal if the request has an effect, and an ignored key means something elsewhere in the API or is a typo.
-    pub fn check_keys(&self, json: &[u8], parameters: &[String]) -> Result<Vec<String>, Refusal> {
+    pub fn check_keys(&self, json: &[u8], parameters: &[String]) -> Result<Notes, Refusal> {
         let mut warnings = BTreeSet::new();
         let mut search = Search { request: self, warnings: &mut warnings };
         search.in_body(json)?;

@@ -16,6 +16,7 @@ pub use collective_nodes::identity::Key;
 pub use collective_nodes::secrets::TokenText;
 pub use collective_types::identity::Actor;
 pub use collective_types::name::{AttributeName, GroupName, MemberName, NodeName, SiteName};
+pub use collective_types::note::{Level, Note, Notes, Subject};
 pub use collective_types::roster::{Role, Timing};
 pub use collective_types::subnet::Subnet;
 pub use collective_types::url::UrlParts;

@@ -5,7 +5,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::{ErrorCode, Refusal, Request, WARNING_PREFIX};
+use crate::{ErrorCode, Level, Refusal, Request};
 
 /// The environment variable that stands for `--yes` after a mistyped exclusion. Confluent's commands lack that option.
 pub const ACCEPT_EXCLUSIONS: &str = "COLLECTIVE_ACCEPT_EXCLUSIONS";
@@ -115,8 +115,9 @@ pub(crate) fn describe_keys(name: &str, properties: &mut Map<String, Value>) {
 ///
 /// # Errors
 /// The refusal of the change, which names the first such term.
-pub fn refuse_mistyped_exclusion<'a>(notes: impl IntoIterator<Item = &'a String>) -> Result<(), Refusal> {
-    let Some(cause) = notes.into_iter().find_map(|note| note.strip_prefix(WARNING_PREFIX)) else { return Ok(()) };
+pub fn refuse_mistyped_exclusion<'a>(notes: impl IntoIterator<Item = &'a Note>) -> Result<(), Refusal> {
+    let Some(slip) = notes.into_iter().find(|note| note.level == Level::Warning) else { return Ok(()) };
+    let cause = slip.sentence();
     let hint = format!(
         "correct the exclusion, or accept it with --yes, with {ACCEPT_EXCLUSIONS}=1, or in the API with \"yes\": true"
     );

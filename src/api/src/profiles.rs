@@ -9,6 +9,7 @@ use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::Note;
 use crate::responses::schema;
 
 /// The template that every profile has: the iPXE script.
@@ -137,13 +138,13 @@ impl OsProfile {
 }
 
 /// Returns the warning of a command that brings back an older overlay of an image, or an older named overlay.
-pub fn older_overlay_warning(older: &OsProfile) -> String {
+pub fn older_overlay_warning(older: &OsProfile) -> Note {
     let what = if older.is_overlay() {
         format!("the earlier files of the overlay {} return", older.name)
     } else {
         "the overlay of that version returns with it".to_owned()
     };
-    format!("{}{what}, including any secret that was replaced since", crate::WARNING_PREFIX)
+    Note::warning(format!("{what}, including any secret that was replaced since"))
 }
 
 /// Returns the names in a value of [`OVERLAYS`], each once.

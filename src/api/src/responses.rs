@@ -15,6 +15,7 @@ pub use self::members::*;
 pub use self::nodes::*;
 pub use self::status::*;
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
+use crate::{Note, Notes};
 
 /// The fencing token of a read-only action on a member without quorum. It is lower than any manager's token.
 pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
@@ -63,9 +64,6 @@ schema!(LogSchema, "collective.log/1");
 schema!(RunSchema, "collective.run/1");
 schema!(DoneSchema, "collective.done/1");
 
-/// The beginning of a note that warns, for example about a duplicate address.
-pub const WARNING_PREFIX: &str = "warning: ";
-
 /// A change that was made, or would be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Done {
@@ -74,8 +72,8 @@ pub struct Done {
     /// The change, in one sentence.
     pub message: String,
     /// Notes for users, for stderr.
-    #[serde(default)]
-    pub notes: Vec<String>,
+    #[serde(flatten)]
+    pub notes: Notes,
     /// What changed or would change, one line each.
     #[serde(default)]
     pub changes: Vec<String>,
@@ -94,8 +92,8 @@ pub struct Done {
 }
 
 impl Done {
-    /// Returns the notes that begin with [`WARNING_PREFIX`].
-    pub fn warnings(&self) -> impl Iterator<Item = &String> {
-        self.notes.iter().filter(|note| note.starts_with(WARNING_PREFIX))
+    /// Returns the notes that call the change a probable mistake.
+    pub fn warnings(&self) -> impl Iterator<Item = &Note> {
+        self.notes.warnings()
     }
 }

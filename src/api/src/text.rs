@@ -8,7 +8,7 @@ use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::{MemberName, SiteName, natural_cmp};
 
-use crate::{Deployment, StrandedNodes};
+use crate::{Deployment, Note, StrandedNodes, Subject};
 
 /// Folds names into one noderange, in natural order: `mgt[1-2],x`.
 pub fn fold_for_people<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
@@ -70,22 +70,25 @@ pub fn quoted(text: &str) -> String {
 }
 
 /// Returns the note with the command that undoes a change.
-pub fn undo_note(change: &str) -> String {
-    format!("to undo it: collective attrib undo --change {change}")
+pub fn undo_note(change: &str) -> Note {
+    Note::info("to undo it").with_command(format!("collective attrib undo --change {change}")).about(Subject::Undo)
 }
 
 /// Returns the warning that some nodes of a noderange would be reinstalled at their next network boot.
-pub fn armed_note(deployments: &[Deployment], noderange: &str) -> Option<String> {
+pub fn armed_note(deployments: &[Deployment], noderange: &str) -> Option<Note> {
     let armed = fold_for_people(deployments.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
     if armed.is_empty() {
         return None;
     }
-    Some(format!(
-        "! a deployment is armed on {}: the next network boot starts an installer, which erases the disk; \
-         to disarm: collective deploy {} --cancel",
-        shortened(&armed),
-        shell_word(noderange)
-    ))
+    Some(
+        Note::caution(format!(
+            "a deployment is armed on {}: the next network boot starts an installer, which erases the disk; to \
+                 disarm",
+            shortened(&armed)
+        ))
+        .with_command(format!("collective deploy {} --cancel", shell_word(noderange)))
+        .about(Subject::ArmedInstaller),
+    )
 }
 
 /// Returns the note on nodes that would have no manager.

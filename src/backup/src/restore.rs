@@ -9,7 +9,7 @@ mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Import, Refusal, Request, Status, call};
+use collective_api::{Import, Notes, Refusal, Request, Status, call};
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::restore::{is_revision_record, profile_of};
 use collective_nodes::noderange::exclusions::{self, Unmatched};
@@ -46,7 +46,7 @@ pub struct RestorePlan {
     /// These restore the settings and the internal records of nodes.
     pub settings: Vec<Request>,
     /// Notes and warnings about names that have changed since the backup.
-    pub notes: Vec<String>,
+    pub notes: Notes,
 }
 
 impl Backup {
@@ -77,7 +77,7 @@ impl Backup {
         let mut selection = self.select(noderange)?;
         if here.collective == self.about.collective {
             // The same collective has newer restrictions, and knows best which sites it has.
-            plan.notes = renamed::follow_renames(ask, &self.about.renames, &mut selection)?;
+            plan.notes = renamed::follow_renames(ask, &self.about.renames, &mut selection)?.into();
         } else {
             // Another collective needs the restrictions before it gets any profile.
             let restrictions = self.restrictions(&selection, dry_run);

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use collective_api::{ErrorCode, Refusal, Status};
+use collective_api::{ErrorCode, Note, Notes, Refusal, Status};
 use collective_types::count::count;
 
 use crate::directory::{Directory, create_private, make_dir, sync_dir};
@@ -108,7 +108,7 @@ impl Previous {
     }
 
     /// Sets the backup aside if that is needed, and returns a warning about that.
-    pub fn set_aside(&self, directory: &Directory) -> io::Result<Option<String>> {
+    pub fn set_aside(&self, directory: &Directory) -> io::Result<Option<Note>> {
         let Some(reason) = &self.to_keep else { return Ok(None) };
         let manifest = directory.path.join(MANIFEST);
         let collective = self.manifest.as_ref().map_or("unknown", |manifest| &manifest.collective);
@@ -133,7 +133,10 @@ impl Previous {
         sync_dir(&directory.path)?;
 
         let (shown, target) = (directory.path.display(), target.display());
-        Ok(Some(format!("! {shown} had {}; it is kept in {target} until you delete it", reason.describe())))
+        Ok(Some(Note::caution(format!(
+            "{shown} had {}; it is kept in {target} until you delete it",
+            reason.describe()
+        ))))
     }
 }
 
@@ -157,7 +160,7 @@ fn has_same_content(left: &Path, right: &Path) -> bool {
 ///
 /// # Errors
 /// If the file cannot be examined or kept. It must not be replaced then.
-pub fn keep_file(file: &Path, new: &Outline) -> Result<Option<String>, Refusal> {
+pub fn keep_file(file: &Path, new: &Outline) -> Result<Option<Note>, Refusal> {
     let shown = file.display();
     let failed = |message| Refusal::new(ErrorCode::Failure, message, "nothing was written; choose another name");
     // A user who cannot read a file may still be able to replace it.
@@ -184,21 +187,21 @@ pub fn keep_file(file: &Path, new: &Outline) -> Result<Option<String>, Refusal> 
     let target = free_name(Path::new(&name), |taken| has_same_content(taken, file));
     link_or_copy(&original, &target)
         .map_err(|error| failed(format!("cannot keep {shown}, {what}, as {}: {error}", target.display())))?;
-    Ok(Some(format!("! {shown} had {what}; it is kept as {}", target.display())))
+    Ok(Some(Note::caution(format!("{shown} had {what}; it is kept as {}", target.display()))))
 }
 
 /// Returns a line for each backup that was set aside in a directory.
-pub fn list(directory: &Path) -> Vec<String> {
+pub fn list(directory: &Path) -> Notes {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut lines = Vec::new();
+    let mut lines = Notes::new();
     for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
         let Ok(manifest) = Manifest::read(&entry.path()) else { continue };
-        lines.push(format!(
-            "! an earlier backup with {} and {} was set aside in {}",
+        lines.push(Note::caution(format!(
+            "an earlier backup with {} and {} was set aside in {}",
             count(manifest.nodes, "node"),
             count(manifest.boot_files.len(), "boot file"),
             entry.path().display()
-        ));
+        )));
     }
     lines.sort();
     lines

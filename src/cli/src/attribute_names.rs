@@ -11,7 +11,7 @@ pub(crate) fn expand_short_names(cx: &mut Context<'_, '_>, words: &mut [String])
     for word in words {
         let name = assigned_name(word);
         let Some(full) = schema::by_last_word(name) else { continue };
-        cx.note(&format!("{name} is short for {full}"))?;
+        cx.note(format!("{name} is short for {full}"))?;
         *word = format!("{full}{}", &word[name.len()..]);
     }
     Ok(())

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, WARNING_PREFIX};
+use collective_api::{ErrorCode, Note, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, Subject};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError, NodeSink};
@@ -173,9 +173,9 @@ pub(super) struct Context<'a, 'io> {
     pub(super) destination: Destination,
     session: Option<Session>,
     /// The warnings and notes that were printed ahead of a response, which may repeat them.
-    printed: BTreeSet<String>,
+    printed: BTreeSet<Note>,
     /// Those of them that the user had seen when confirming the command.
-    accepted: BTreeSet<String>,
+    accepted: BTreeSet<Note>,
     exclusions: Exclusions,
 }
 
@@ -414,7 +414,9 @@ impl<'a, 'io> Context<'a, 'io> {
     ) -> Result<Option<C::Output>, Failure> {
         match self.call_within(call, limit) {
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Ok(None),
-            Err(Failure::Refused(refusal)) => self.warn(&format!("! cannot read {what}: {refusal}")).map(|()| None),
+            Err(Failure::Refused(refusal)) => {
+                self.note(Note::caution(format!("cannot read {what}: {refusal}"))).map(|()| None)
+            }
             answer => answer.map(Some),
         }
     }
@@ -540,25 +542,31 @@ impl<'a, 'io> Context<'a, 'io> {
         self.print_text(text)
     }
 
-    /// Prints a note to stderr. `--quiet` hides it, unless it is marked as a warning.
-    pub(super) fn note(&mut self, line: &str) -> Result<(), Failure> {
-        if line.starts_with(WARNING_PREFIX) {
-            return self.warn(line);
+    /// Prints a note to stderr. `--quiet` hides it, unless its level is that of a warning.
+    pub(super) fn note(&mut self, note: impl Into<Note>) -> Result<(), Failure> {
+        let note = note.into();
+        if note.is_essential() {
+            return self.warn(note);
         }
-        if !self.quiet && !self.printed.contains(line) {
-            let line = self.hint(line);
-            writeln!(self.io.stderr, "{}", shown(&line))?;
+        if self.quiet || self.printed.contains(&note) {
+            return Ok(());
+        }
+        self.print_note(&note)
+    }
+
+    /// Prints a note of any level to stderr, even with `--quiet`. It is printed once, also if a response repeats it.
+    pub(super) fn warn(&mut self, note: impl Into<Note>) -> Result<(), Failure> {
+        let note = note.into();
+        if self.printed.insert(note.clone()) {
+            self.print_note(&note)?;
         }
         Ok(())
     }
 
-    /// Prints a warning to stderr, even with `--quiet`. It is printed once, also if a response repeats it as a note.
-    pub(super) fn warn(&mut self, line: &str) -> Result<(), Failure> {
-        if self.printed.insert(line.to_owned()) {
-            let line = self.hint(line);
-            writeln!(self.io.stderr, "{}", shown(&line))?;
-        }
-        Ok(())
+    fn print_note(&mut self, note: &Note) -> Result<(), Failure> {
+        let line = note.to_string();
+        let line = if note.subject == Subject::OtherHost { line } else { self.hint(&line) };
+        Ok(writeln!(self.io.stderr, "{}", shown(&line))?)
     }
 
     /// Records that the user has confirmed the command after all warnings so far, so that none is asked about again.
@@ -567,7 +575,7 @@ impl<'a, 'io> Context<'a, 'io> {
     }
 
     /// Returns whether the user has confirmed the command after this warning.
-    pub(super) fn is_accepted(&self, warning: &str) -> bool {
+    pub(super) fn is_accepted(&self, warning: &Note) -> bool {
         self.accepted.contains(warning)
     }
 
@@ -581,7 +589,7 @@ impl<'a, 'io> Context<'a, 'io> {
             status => status.and_then(|it| Self::unreachable_sites_in(&it)).unwrap_or_else(|| "no quorum".to_owned()),
         };
         if !(self.quiet && self.typed.iter().any(|word| word == "--stale")) {
-            writeln!(self.io.stderr, "! STALE: {cause}{since}; {what}")?;
+            self.print_note(&Note::caution(format!("STALE: {cause}{since}; {what}")))?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use collective_api::call::Call;
-use collective_api::{ErrorCode, MemberStatus, call};
+use collective_api::{ErrorCode, MemberStatus, Note, call};
 use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
@@ -43,10 +43,10 @@ pub(crate) fn query_members<C: Call + Clone>(
             Ok(answer) => answers.push(answer),
             // A permission error applies to all members alike.
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
-                cx.note(&format!("cannot query the members: {}", refusal.message))?;
+                cx.note(format!("cannot query the members: {}", refusal.message))?;
                 break;
             }
-            Err(Failure::Refused(_)) => cx.note(&format!("{member} did not respond; {missing}"))?,
+            Err(Failure::Refused(_)) => cx.note(format!("{member} did not respond; {missing}"))?,
             Err(failure) => return Err(failure),
         }
     }
@@ -79,7 +79,7 @@ pub(crate) fn even_votes(cx: &mut Context<'_, '_>, without: Option<String>) -> O
 
 /// Warns after a change of members if the number of votes is even.
 pub(crate) fn note_even_votes(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-    even_votes(cx, None).map_or(Ok(()), |warning| cx.note(&format!("! {warning}")))
+    even_votes(cx, None).map_or(Ok(()), |warning| cx.note(Note::caution(warning)))
 }
 
 /// Waits until this member's roster reflects a change to another member. It stores the new roster only after a majority
@@ -97,10 +97,12 @@ pub(crate) fn await_roster(
         && found.members.iter().any(|member| member.name.as_str() == name && is_old(member))
     {
         if Instant::now() >= until {
-            cx.note(&format!(
-                "! the change was committed, but this member still shows the old state of {name}; check again: \
-                 collective status"
-            ))?;
+            cx.note(
+                Note::notice(format!(
+                    "the change was committed, but this member still shows the old state of {name}; check again"
+                ))
+                .with_command("collective status"),
+            )?;
             return Ok(false);
         }
         std::thread::sleep(STORED_INTERVAL);

@@ -107,7 +107,7 @@ fn note_selection(cx: &mut Context<'_, '_>, name: &str, verb: &str, is_action: b
         skipped = format!("; skipped, because not a machine: {}", shortened(&names));
         found = only_machines(found);
     }
-    cx.note(&format!("{name} {verb} {}{skipped}", counted(&found)))
+    cx.note(format!("{name} {verb} {}{skipped}", counted(&found)))
 }
 
 /// Prints which nodes a noderange selects if it looks like an assignment, as it does when the nodes were left out.
@@ -119,7 +119,7 @@ pub(crate) fn note_condition(cx: &mut Context<'_, '_>, noderange: &str) -> Resul
     }
     let request = call::Expand { expression: noderange.to_owned(), stale: true };
     let Some(found) = cx.call_in_advance(request)? else { return Ok(()) };
-    cx.note(&format!("{noderange} is the noderange, not an assignment, and selects {}", counted(&found)))
+    cx.note(format!("{noderange} is the noderange, not an assignment, and selects {}", counted(&found)))
 }
 
 /// Returns the number of nodes, and their names if those are short.

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, Note};
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 use tempfile::NamedTempFile;
@@ -39,7 +39,7 @@ pub(crate) fn missing_folder(file: &Path) -> String {
 /// Writes a file, following a symbolic link. `mode` is the mode of a new file, and [`PRIVATE`] marks the content as
 /// secret. Returns a note for the user if an existing file could not keep its owner or group, or if other users can
 /// read a secret.
-pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<Option<String>> {
+pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<Option<Note>> {
     if is_device(path) {
         File::options().write(true).open(path)?.write_all(content)?;
         return Ok(None);
@@ -65,10 +65,7 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
                 return overwrite(file, content).map(|()| None);
             }
             let lost = if keeps_owner { "group" } else { "owner" };
-            note = Some(format!(
-                "the {lost} of {} has changed: you do not have permission to preserve it",
-                path.display()
-            ));
+            note = Some(Note::info(format!("the {lost} of {} has changed: you do not have permission to preserve it", path.display())));
         }
         if !exposes_secrets(&old, mode) {
             copy_permissions(&target, &old, new.as_file(), keeps_group)?;
@@ -155,12 +152,12 @@ fn refusal(path: &Path, exposure: Exposure) -> Failure {
 }
 
 /// Returns a warning if other users can read a file or directory that was created as a private one.
-pub(crate) fn exposure_warning(path: &Path) -> Option<String> {
+pub(crate) fn exposure_warning(path: &Path) -> Option<Note> {
     Exposure::of(path).map(|exposure| warning(path, exposure))
 }
 
-fn warning(path: &Path, exposure: Exposure) -> String {
-    format!("! other users can read {}: {exposure}; {}", path.display(), exposure.remedy())
+fn warning(path: &Path, exposure: Exposure) -> Note {
+    Note::caution(format!("other users can read {}: {exposure}; {}", path.display(), exposure.remedy()))
 }
 
 /// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, MachineStatus, STATE_AWAITED, STATE_NO_PING, STATE_UNKNOWN};
+use collective_api::{ErrorCode, MachineStatus, Note, STATE_AWAITED, STATE_NO_PING, STATE_UNKNOWN};
 use collective_nodes::schema::nearest;
 
 use crate::context::{Context, Failure, refuse};
@@ -36,7 +36,7 @@ pub(crate) fn check(
 }
 
 /// Returns the warning for a state that is neither usual for the monitor nor one of those that nodes are in.
-fn warning(monitor: &str, state: &str, mut states: BTreeSet<&str>) -> Option<String> {
+fn warning(monitor: &str, state: &str, mut states: BTreeSet<&str>) -> Option<Note> {
     let usual = STATES.iter().find(|(name, _)| *name == monitor).map(|(_, states)| *states);
     states.extend(usual.unwrap_or_default());
     states.insert(STATE_UNKNOWN);
@@ -44,10 +44,10 @@ fn warning(monitor: &str, state: &str, mut states: BTreeSet<&str>) -> Option<Str
         return None;
     }
     if let Some(meant) = nearest(state, states.iter().copied()) {
-        return Some(format!("! no node has the {monitor} state {state:?}; did you mean {meant}?"));
+        return Some(Note::notice(format!("no node has the {monitor} state {state:?}; did you mean {meant}?")));
     }
     usual.map(|usual| {
-        format!("! no node has the {monitor} state {state:?}; the states are {}, unknown", usual.join(", "))
+        Note::notice(format!("no node has the {monitor} state {state:?}; the states are {}, unknown", usual.join(", ")))
     })
 }
 
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn only_an_impossible_state_filter_gets_a_warning() {
         let ending = |monitor, state| {
-            let text = warning(monitor, state, BTreeSet::from(["degraded"]))?;
+            let text = warning(monitor, state, BTreeSet::from(["degraded"]))?.text;
             Some(text.split_once("; ")?.1.to_owned())
         };
         assert_eq!(ending("health", "critcal").as_deref(), Some("did you mean critical?"));

@@ -27,7 +27,7 @@ pub(crate) fn without_unreachable(cx: &mut Context<'_, '_>, range: String) -> Re
         return Ok(range);
     }
     // `--quiet` does not suppress this, because nothing else tells which nodes are unchanged.
-    writeln!(cx.io.stderr, "! left out because of a partition: {}", fold_for_people(skipped.into_iter()))?;
+    cx.note(Note::caution(format!("left out because of a partition: {}", fold_for_people(skipped.into_iter()))))?;
     Ok(noderange::fold(kept))
 }
 

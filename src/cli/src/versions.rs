@@ -61,7 +61,7 @@ pub(crate) fn suggest_releases(cx: &mut Context<'_, '_>, job: &JobReport) -> Res
         return Ok(());
     };
     for VersionStatus { name, version, .. } in found.versions {
-        cx.note(&format!(
+        cx.note(format!(
             "other or new nodes do not get {name}@{version} yet; to release it: collective os release {name}"
         ))?;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Import, Refusal, Request, WARNING_PREFIX, internal};
+use collective_api::{ErrorCode, Import, Note, Refusal, Request, internal};
 use collective_inventory::{Inventory, InventoryError, InventoryProblem, Rename, Replace};
 use collective_nodes::attributes::Owner;
 use collective_nodes::secrets::passwords::{self, Salt};
@@ -31,17 +31,19 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     inventory.leave_circles(&stored.values).map_err(refuse)?;
     inventory.find_groups(&stored.values);
     let removed = inventory.remove_visible_secrets(&stored.values);
-    inventory.warnings.retain(|warning| kinds.secret_names.get(warning).is_none_or(|name| !removed.contains(name)));
+    inventory
+        .warnings
+        .retain(|warning| kinds.secret_names.get(&warning.text).is_none_or(|name| !removed.contains(name)));
     // A restore brings back the BMC addresses and secrets, too.
     let moved =
         if inventory.replace == Replace::Nothing { inventory.moved_identities(&stored.values) } else { Vec::new() };
     if let Some(Rename { from, to, key }) = moved.first() {
         let others =
             if moved.len() > 1 { format!(" (and {} more nodes likewise)", moved.len() - 1) } else { String::new() };
-        inventory.warnings.push(format!(
-            "{WARNING_PREFIX}{to} gets the {key} of {from}{others}, but keeps its own BMC address and secrets; if the \
-             machines were renumbered, use `collective node rename` first"
-        ));
+        inventory.warnings.push(Note::warning(format!(
+            "{to} gets the {key} of {from}{others}, but keeps its own BMC address and secrets; if the machines \
+                 were renumbered, use `collective node rename` first"
+        )));
     }
     if inventory.replace == Replace::Nothing && inventory.pruning.is_none() && !inventory.is_check {
         inventory.note_differences(&stored.values);
@@ -136,7 +138,7 @@ mod tests {
         };
         hash_passwords(&mut inventory, stored, &salt, rounds).expect("hashes");
         let hashes = inventory.assignments.iter().map(|(owner, values)| (owner.to_string(), values[0].1.clone()));
-        (hashes.collect(), inventory.warnings)
+        (hashes.collect(), inventory.warnings.lines())
     }
 
     #[test]

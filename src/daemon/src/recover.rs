@@ -166,7 +166,7 @@ impl Recovery {
                  invite {invited}"
             ),
         ];
-        Done { message, notes, ..Done::default() }
+        Done { message, notes: notes.into(), ..Done::default() }
     }
 }
 

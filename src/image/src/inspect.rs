@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use collective_types::note::{Note, Notes};
+
 use crate::architecture::Elf;
 use crate::drivers::Modules;
 use crate::kernel::{self, Kernel};
@@ -47,7 +49,7 @@ pub(crate) struct System {
     pub(crate) record: Record,
     /// The modes that differ from those in the source.
     pub(crate) modes: Vec<Mode>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Notes,
 }
 
 impl System {
@@ -92,7 +94,7 @@ impl System {
             unpacked_bytes: survey.bytes,
             ..record
         };
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         if kernels.len() > 1 && options.kernel.is_none() {
             notes
                 .push(format!("the image also has the kernels {}; --kernel selects one", listed(&record.kernels[1..])));
@@ -200,8 +202,8 @@ fn missing_for_disk(root: &Root) -> Vec<String> {
     missing.into_iter().map(str::to_owned).collect()
 }
 
-fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Vec<String> {
-    let mut notes = Vec::new();
+fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Notes {
+    let mut notes = Notes::new();
     if !record.missing_for_disk.is_empty() {
         let packages = record.missing_for_disk.join(", ");
         notes.push(format!("the image runs only from memory; --disk needs these packages in it: {packages}"));
@@ -210,20 +212,20 @@ fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Vec<String
         notes.push(format!("these units are masked in the image, and stay so: {}", listed(&record.masked_units)));
     }
     if !record.has_ssh_service() {
-        notes.push("! the image has neither ssh.service nor sshd.service, so an overlay must add one".to_owned());
+        notes.push(Note::caution("the image has neither ssh.service nor sshd.service, so an overlay must add one"));
     }
     let main = root.find(["etc/ssh/sshd_config", "usr/etc/ssh/sshd_config"]).and_then(|it| fs::read_to_string(it).ok());
     if let Some(setting) = lockout_setting(&(root.drop_ins(&["etc/ssh/sshd_config.d"]) + &main.unwrap_or_default())) {
-        notes.push(format!("! {setting} of the image's sshd keeps the members from logging in"));
+        notes.push(Note::caution(format!("{setting} of the image's sshd keeps the members from logging in")));
     }
     if let Selinux::Lacks(what) = selinux {
-        notes.push(format!("! SELinux will be permissive, because the image lacks {what}"));
+        notes.push(Note::caution(format!("SELinux will be permissive, because the image lacks {what}")));
     }
     notes
 }
 
-fn notes_on_files(root: &Root, survey: &Survey) -> Vec<String> {
-    let mut notes = Vec::new();
+fn notes_on_files(root: &Root, survey: &Survey) -> Notes {
+    let mut notes = Notes::new();
     let excluded = excludes::patterns(root);
     if !excluded.is_empty() {
         notes.push(format!("left out, as /{} asks: {}", excludes::LIST, listed(&excluded)));
@@ -231,7 +233,10 @@ fn notes_on_files(root: &Root, survey: &Survey) -> Vec<String> {
     // systemd-tmpfiles restores the ACLs of the journal.
     let with_acls: Vec<_> = survey.with_acls.iter().filter(|path| !path.starts_with("/var/log/journal")).collect();
     if !with_acls.is_empty() {
-        notes.push(format!("! an image has no ACLs, so only the modes of these files apply: {}", listed(with_acls)));
+        notes.push(Note::notice(format!(
+            "an image has no ACLs, so only the modes of these files apply: {}",
+            listed(with_acls)
+        )));
     }
     notes
 }

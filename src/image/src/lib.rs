@@ -23,6 +23,7 @@ mod tests;
 mod unpack;
 mod work_dir;
 
+use collective_types::note::Notes;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -82,7 +83,7 @@ pub struct Image {
     /// The template of its GRUB script, for Secure Boot.
     pub grub_script: String,
     /// Notes for the user.
-    pub notes: Vec<String>,
+    pub notes: Notes,
     _work_dir: WorkDir,
 }
 

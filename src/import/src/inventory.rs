@@ -67,7 +67,7 @@ pub struct Inventory {
     /// The name of its file, under which the scope is remembered.
     pub file: Option<String>,
     /// Notes for the user, such as what was left out and why.
-    pub warnings: Vec<String>,
+    pub warnings: Notes,
     /// Whether the format has no attributes of groups, as in a table. Then a value that a node already has, from its
     /// groups or an expression, is not written.
     pub is_flat: bool,

@@ -291,7 +291,7 @@ mod tests {
             let options = head.find('{').map(|at| serde_json::from_str(&head[at..]).expect("options"));
             let found = read_bytes(file.as_bytes(), &options.unwrap_or_else(Reading::default)).map(|plan| {
                 let guesses = plan.columns.iter().filter(|it| it.is_guess).map(|it| format!("guess {}", it.name));
-                shown(&plan).into_iter().chain(guesses).chain(plan.warnings.clone()).collect::<Vec<_>>().join("\n")
+                shown(&plan).into_iter().chain(guesses).chain(plan.warnings.lines()).collect::<Vec<_>>().join("\n")
             });
             let found = found.unwrap_or_else(|error| format!("refused: {error}"));
             let holds = |line: &str| line.strip_prefix("not ").map_or(found.contains(line), |it| !found.contains(it));

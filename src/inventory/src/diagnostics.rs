@@ -1,9 +1,10 @@
 //! Collects the diagnostics of an import. Identical messages are merged, and list the locations to which they apply.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use collective_types::name::{AttributeName, natural_cmp};
+use collective_types::note::{Note, Notes, Subject};
 
 /// Maximum number of locations that are listed for one diagnostic. The others are counted.
 const PLACES_MAX: usize = 5;
@@ -30,8 +31,6 @@ pub(super) enum Severity {
 pub struct WarningKinds {
     /// Whether an entry is invalid, so that a strict import would be refused.
     pub has_invalid_entries: bool,
-    /// The warnings about defaults of the other system, which must not be cut from a list.
-    pub lost_defaults: BTreeSet<String>,
     /// The warnings that only say under which name a secret is stored, each with that name.
     pub secret_names: BTreeMap<String, AttributeName>,
 }
@@ -128,8 +127,7 @@ impl Findings {
         let mut kinds = WarningKinds::default();
         for finding in &self.found {
             match &finding.weight {
-                Severity::Note => {}
-                Severity::LostDefault => drop(kinds.lost_defaults.insert(finding.to_string())),
+                Severity::Note | Severity::LostDefault => {}
                 Severity::SecretName(name) => drop(kinds.secret_names.insert(finding.to_string(), name.clone())),
                 Severity::Misfit | Severity::Dropped => kinds.has_invalid_entries = true,
             }
@@ -138,12 +136,21 @@ impl Findings {
     }
 
     /// Returns all diagnostics as text.
-    pub(super) fn into_warnings(self) -> Vec<String> {
-        let mut warnings: Vec<String> = self.found.iter().map(Finding::to_string).collect();
+    pub(super) fn into_warnings(self) -> Notes {
+        let mut warnings: Notes = self.found.iter().map(Finding::to_note).collect();
         if self.untold > 0 {
             warnings.push(format!("and {} more similar warnings", self.untold));
         }
         warnings
+    }
+}
+
+impl Finding {
+    fn to_note(&self) -> Note {
+        if self.weight == Severity::LostDefault {
+            return Note::notice(self.to_string()).about(Subject::ForeignDefault);
+        }
+        Note::info(self.to_string())
     }
 }
 

@@ -239,7 +239,7 @@ mod testing {
     /// Returns the warnings of an inventory that can be imported.
     #[track_caller]
     pub(super) fn warnings_of(text: &str) -> Vec<String> {
-        plan_of(text.as_bytes()).expect("an inventory").warnings
+        plan_of(text.as_bytes()).expect("an inventory").warnings.lines()
     }
 
     /// Returns why an inventory is refused.

@@ -88,7 +88,7 @@ fn a_further_row_describes_a_nic_only_if_it_names_one() {
     let found = read(&table("eth1"), json!({}));
     assert!(values(&found).ends_with("net.eth1.hwaddr=02:00:00:00:00:02 net.hwaddr=02:00:00:00:00:01"), "{found:?}");
     assert!(!format!("{found:?}").contains("adapter eth1"), "nothing is skipped: {found:?}");
-    assert!(read(&table("spare"), json!({})).warnings.concat().contains("n1 appears twice"));
+    assert!(read(&table("spare"), json!({})).warnings.lines().concat().contains("n1 appears twice"));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn exactly_the_warewulf_settings_without_effect_are_reported() {
         ("a: {b: {c: {d: {e: {f: {g: 1}}}}}}", "a.b.c.d.e.f"),
     ];
     let reported = rows.map(|(settings, _)| {
-        let warnings = warewulf(settings).warnings;
+        let warnings = warewulf(settings).warnings.lines();
         warnings.iter().find_map(|it| Some(it.split_once("without effect: ")?.1.to_owned())).unwrap_or_default()
     });
     assert_eq!(reported, rows.map(|(_, expected)| expected));
@@ -166,7 +166,7 @@ fn an_unusable_value_of_confluent_is_left_out_with_a_warning() {
     ] {
         let found = read(document, json!({"format": "confluent"}));
         assert_eq!(values(&found), "");
-        assert!(found.warnings.concat().contains(attribute), "{found:?}");
+        assert!(found.warnings.lines().concat().contains(attribute), "{found:?}");
     }
 }
 

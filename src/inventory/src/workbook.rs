@@ -191,8 +191,8 @@ mod tests {
                 "node web2 [web]: location.rack=r1 location.u=8",
             ]
         );
-        assert!(plan.warnings[1].starts_with("sheet Racks, row 6, Name: skipped: \"Old Printer\""), "{plan:?}");
-        assert_eq!(plan.warnings[0], "sheet Notes: skipped: it contains no table");
+        assert!(plan.warnings[1].text.starts_with("sheet Racks, row 6, Name: skipped: \"Old Printer\""), "{plan:?}");
+        assert_eq!(plan.warnings[0].text, "sheet Notes: skipped: it contains no table");
     }
 
     #[test]
@@ -216,11 +216,11 @@ mod tests {
                 "merged with the one above: {nodes:?}"
             );
             assert!(nodes[2].ends_with("location.rack=R8"), "{nodes:?}");
-            assert!(plan.warnings[1].starts_with(
+            assert!(plan.warnings[1].text.starts_with(
                 "sheet Racks, row 6, Row: skipped: the spreadsheet converted this value to the date \
                          2024-02-01"
             ));
-            assert!(plan.warnings[0].starts_with("sheet Old: skipped: the sheet is hidden"), "{plan:?}");
+            assert!(plan.warnings[0].text.starts_with("sheet Old: skipped: the sheet is hidden"), "{plan:?}");
         }
     }
 

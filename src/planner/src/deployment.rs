@@ -27,7 +27,7 @@ pub(crate) mod version_rules;
 use std::collections::BTreeSet;
 
 use collective_api::operation::DeployMode;
-use collective_api::{DeploymentState, OsProfile, Phase, ProfileKind, WARNING_PREFIX};
+use collective_api::{DeploymentState, Note, OsProfile, Phase, ProfileKind};
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, LEASE_PREFIX, TRUSTED_HOST_KEY,
 };
@@ -301,7 +301,7 @@ fn why_withdrawn(source: &impl Source, node: &NodeName, record: &DeploymentRecor
 /// arm it again.
 ///
 /// Returns a warning about the nodes whose machine or disks change.
-pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) -> Option<String> {
+pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) -> Option<Note> {
     let is_relevant = |put: &&Put| {
         [PENDING_PROFILE, LOCK, GROUPS, NODERANGE].contains(&&*put.attribute) || Consent::depends_on(&put.attribute)
     };
@@ -340,7 +340,7 @@ pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) -> Optio
     puts.extend(removals);
     (!changed.is_empty()).then(|| {
         let nodes = some_of(&changed);
-        format!("{WARNING_PREFIX}this cancels the armed deployment of {nodes}, which was for another machine or disk")
+        Note::warning(format!("this cancels the armed deployment of {nodes}, which was for another machine or disk"))
     })
 }
 

@@ -458,7 +458,7 @@ fn lacks_extras() -> Refusal {
 
 /// Returns the label of a change and the command that undoes it; `None` if it cannot be undone. If it changes several
 /// nodes or groups, a note tells the user.
-fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(String, String)> {
+fn undo_of(puts: &[Put], change: &str, notes: &mut Notes) -> Option<(String, String)> {
     let is_undoable = |put: &&Put| {
         put.entity != Entity::Settings && (&*put.attribute == PRESENT || !schema::is_internal(&put.attribute))
     };
@@ -468,7 +468,7 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(Strin
     let renamed = renamed.map(|put| as_typed(&put.entity));
     if touched.any(|other| other != first) {
         notes.push(match &renamed {
-            Some(name) => format!("to undo it: collective attrib undo {name} --change {change}"),
+            Some(name) => undo_note(change).with_command(format!("collective attrib undo {name} --change {change}")),
             None => undo_note(change),
         });
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::change_line::{self, ChangeLine};
 use collective_api::internal::Internal;
 use collective_api::{
-    ErrorCode, Refusal, Request, Response, StateChange, Target, Wait, internal, refuse_mistyped_exclusion,
+    ErrorCode, Note, Notes, Refusal, Request, Response, StateChange, Target, Wait, internal, refuse_mistyped_exclusion,
 };
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, Put, Values};
@@ -50,7 +50,7 @@ pub(crate) struct PlannedWrite {
     /// Internal values that are stored even if the command reports that nothing has changed.
     pub(crate) unreported: Vec<Put>,
     pub(crate) message: String,
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Notes,
     /// What its preview lists, beside the attributes that change.
     pub(crate) changes: Vec<String>,
     /// The response to send in place of the message.
@@ -117,7 +117,7 @@ impl Planner {
     }
 
     /// Refuses the likely mistakes in a write that its sender has not accepted, and returns the notes on the others.
-    fn check_typed(&self, request: &Request, dry_run: bool) -> Result<Vec<String>, Refusal> {
+    fn check_typed(&self, request: &Request, dry_run: bool) -> Result<Notes, Refusal> {
         let assignments = parse_all(request.assignments())?;
         if !self.requester.as_ref().is_some_and(|by| by.accepts_plain_secrets) {
             refuse_plain_secrets(&assignments)?;
@@ -128,7 +128,9 @@ impl Planner {
         if !dry_run && !self.requester.as_ref().is_some_and(|by| by.accepts_exclusions) {
             refuse_mistyped_exclusion(&exclusions)?;
         }
-        Ok([notes_on_letter_case(&self.values, &assignments), exclusions].concat())
+        let mut notes = Notes::from(notes_on_letter_case(&self.values, &assignments));
+        notes.extend(exclusions);
+        Ok(notes)
     }
 
     /// Adjusts the values that Collective maintains itself: the states of deployments, the placement of waiting nodes,
@@ -142,10 +144,10 @@ impl Planner {
         if plan.is_from_past {
             let nodes = boot::keep_deployments(self.boot_data(), &mut plan.puts);
             if !nodes.is_empty() {
-                plan.notes.push(format!(
-                    "! the deployment of {} was not restarted; to start it: collective deploy",
-                    some_of(&nodes)
-                ));
+                plan.notes.push(
+                    Note::caution(format!("the deployment of {} was not restarted; to start it", some_of(&nodes)))
+                        .with_command("collective deploy"),
+                );
             }
         }
         self.keep_nodes_waiting(plan, source)?;
@@ -342,11 +344,11 @@ impl Planner {
     }
 
     /// Converts attribute changes to puts. Also returns notes on what is unusual about them.
-    pub(crate) fn puts_of(&self, changes: Vec<attributes::Change>) -> Result<(Vec<Put>, Vec<String>), Refusal> {
-        let mut notes = Vec::new();
+    pub(crate) fn puts_of(&self, changes: Vec<attributes::Change>) -> Result<(Vec<Put>, Notes), Refusal> {
+        let mut notes = Notes::new();
         if changes.iter().any(|(_, attribute, _)| [MANAGER, schema::CANDIDATES].contains(&&**attribute)) {
             let members = self.roster.members().map(|member| member.name.clone()).collect();
-            notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+            notes.extend(attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?);
         }
         notes.extend(attributes::unusual_values(&changes));
         let mut puts: Vec<_> = changes

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use collective_api::{ErrorCode, Refusal, Response, WARNING_PREFIX, answers};
+use collective_api::{ErrorCode, Note, Refusal, Response, answers};
 use collective_db::internal_keys::{AUDIT_LOG_DAYS, AUDIT_LOG_MIB, HISTORY_DAYS};
 use collective_db::retention::Retention;
 use collective_db::{Put, Values};
@@ -59,7 +59,7 @@ impl Planner {
             *current = wanted;
         }
         if is_reduced {
-            plan.notes.push(format!("{WARNING_PREFIX}all members permanently delete the records beyond the new limit"));
+            plan.notes.push(Note::warning("all members permanently delete the records beyond the new limit"));
         }
         plan.message = answer_for(retention).to_string();
         Ok(plan)

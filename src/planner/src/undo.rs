@@ -45,13 +45,13 @@ struct Restoration {
 
 impl Restoration {
     /// Returns the refusal for an undo that would restore nothing.
-    fn nothing_left(&self, entity: &Entity, notes: &[String]) -> Refusal {
+    fn nothing_left(&self, entity: &Entity, notes: &Notes) -> Refusal {
         let (why, hint) = match (&self.overwritten[..], self.gone_groups.first()) {
             ([], Some(group)) => (
                 format!("{group} was removed"),
                 format!("restore the group first: collective attrib undo --group {group}"),
             ),
-            ([], None) => (notes.join("; "), history_of(entity)),
+            ([], None) => (notes.lines().join("; "), history_of(entity)),
             (names, _) => (format!("{} was changed again later", names.join(", ")), history_of(entity)),
         };
         Refusal::new(ErrorCode::BadData, format!("nothing is left to undo: {why}"), hint)
@@ -396,7 +396,7 @@ impl Undo<'_> {
         entity: &Entity,
         moved: &[&MovedNode],
         back: &mut Restoration,
-        notes: &mut Vec<String>,
+        notes: &mut Notes,
     ) -> Vec<Request> {
         let Entity::Group(group) = entity else { return Vec::new() };
         let (mut into, mut out, mut gone, mut overwritten) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());

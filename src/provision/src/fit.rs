@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, OsProfile, Refusal};
+use collective_api::{ErrorCode, Note, OsProfile, Refusal};
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay, appends_to, is_reserved, is_warewulf_template};
 use collective_image::{Record, account_names, lockout_setting};
@@ -44,7 +44,10 @@ pub struct Findings {
 pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<Record>, Refusal> {
     let Some(file) = profile.files.get(RECORD_FILE) else { return Ok(None) };
     let Some(stored) = fetch_small(session, file)? else {
-        session.note(&format!("! {} is not checked, because no reachable boot service has its record", profile.name));
+        session.note(Note::caution(format!(
+            "{} is not checked, because no reachable boot service has its record",
+            profile.name
+        )));
         return Ok(None);
     };
     let record = serde_json::from_slice(&stored);
@@ -220,9 +223,9 @@ fn is_read_early(path: &str) -> bool {
 
 /// Prints warnings, up to a limit.
 pub fn print_warnings(session: &mut dyn Session, warnings: &[String]) {
-    warnings.iter().take(PRINTED_MAX).for_each(|warning| session.note(&format!("! {warning}")));
+    warnings.iter().take(PRINTED_MAX).for_each(|warning| session.note(Note::caution(warning)));
     if warnings.len() > PRINTED_MAX {
-        session.note(&format!("! and {} more warnings", warnings.len() - PRINTED_MAX));
+        session.note(Note::caution(format!("and {} more warnings", warnings.len() - PRINTED_MAX)));
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use collective_api::revision::Revision;
 use collective_api::{
-    ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, Refusal, Target, call, overlay_names, stored_name,
+    ErrorCode, Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, Refusal, Target, call, overlay_names, stored_name,
 };
 use collective_boot::overlay::{NAMED_MAX, Overlay};
 use collective_nodes::attributes::EVERYTHING;
@@ -87,7 +87,9 @@ impl Layers {
         let mut overlay = match fetch(session, profile)? {
             Some(overlay) => overlay,
             None if self.skips_lost => {
-                session.note(&format!("! not checked together with the overlay of {name}, which no boot service has"));
+                session.note(Note::caution(format!(
+                    "not checked together with the overlay of {name}, which no boot service has"
+                )));
                 Overlay::default()
             }
             None => return Err(lost(profile)),
@@ -102,7 +104,8 @@ impl Layers {
             if !self.skips_lost || refusal.code != ErrorCode::BadData {
                 return Err(refusal);
             }
-            session.note(&format!("! not checked together with the overlay of {name}: {}", refusal.message));
+            session
+                .note(Note::caution(format!("not checked together with the overlay of {name}: {}", refusal.message)));
             overlay = Overlay::default();
         }
         self.loaded.insert(name.to_owned(), overlay);

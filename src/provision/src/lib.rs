@@ -21,7 +21,7 @@ mod tests;
 pub mod worker;
 
 use collective_api::call::{self, Call};
-use collective_api::{Refusal, Request, Response};
+use collective_api::{Note, Refusal, Request, Response};
 use collective_types::name::NodeName;
 
 /// The connection of one user to a member.
@@ -30,7 +30,7 @@ pub trait Session {
     fn send(&mut self, request: Request) -> Result<Response, Refusal>;
 
     /// Passes a note or a warning to the user.
-    fn note(&mut self, line: &str);
+    fn note(&mut self, note: Note);
 
     /// Returns the relay to the boot services; none if they are reached directly.
     fn relay(&self) -> Option<Box<dyn services::Relay>>;

@@ -6,8 +6,8 @@ use collective_api::operation::DeployMode;
 use collective_api::revision::{Channel, Revision, VersionState, VersionStatus};
 use collective_api::text::shortened;
 use collective_api::{
-    ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, Request, call, is_same_system,
-    overlay_names, stored_name,
+    ErrorCode, IMAGE_FILE, JobDeployment, Note, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, Request, call,
+    is_same_system, overlay_names, stored_name,
 };
 use collective_boot::overlay::Overlay;
 use collective_image::{Architecture, Record};
@@ -280,7 +280,9 @@ pub fn check_image(session: &mut dyn Session, name: &str, record: &Record, overl
     // These nodes cannot boot the image anyway, so they must not block the new version for the other nodes.
     if others.len() < nodes.len() && stored_architecture(session, name)? == Some(architecture) {
         let others = shortened(&fold(others));
-        session.note(&format!("! {others} cannot boot it: the image is for {architecture}; check id.architecture"));
+        session.note(Note::caution(format!(
+            "{others} cannot boot it: the image is for {architecture}; check id.architecture"
+        )));
         return Ok(());
     }
     require_architecture(session, &nodes, record, "nothing was changed")

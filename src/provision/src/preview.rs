@@ -6,7 +6,8 @@ use std::sync::Arc;
 use collective_api::revision::Revision;
 use collective_api::text::{fold_for_people, shortened};
 use collective_api::{
-    BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OVERLAYS, OsProfile, ProfileKind, Refusal, call, overlay_names,
+    BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, Note, OVERLAYS, OsProfile, ProfileKind, Refusal, call,
+    overlay_names,
 };
 use collective_boot::hosts::{Host, hosts};
 use collective_boot::overlay::{self, Inventory, Overlay, TRUSTED_NODES, Target, uses_inventory};
@@ -129,7 +130,10 @@ impl Preview {
             let nodes = match session.nodes_of(noderange) {
                 Err(refusal) if matches!(refusal.code, ErrorCode::NotFound | ErrorCode::BadData) => {
                     let why = refusal.message.lines().next().unwrap_or_default();
-                    session.note(&format!("! {}: {TRUSTED_NODES}: it trusts no node, because {why}", node.node));
+                    session.note(Note::caution(format!(
+                        "{}: {TRUSTED_NODES}: it trusts no node, because {why}",
+                        node.node
+                    )));
                     Vec::new()
                 }
                 nodes => nodes?,
@@ -244,7 +248,9 @@ pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -
         let broken: Vec<_> = all.nodes.extract_if(.., is_broken).collect();
         if !broken.is_empty() {
             let nodes = shortened(&fold_for_people(broken.iter().map(|node| node.node.as_str())));
-            session.note(&format!("! not checked for {nodes}, whose {OVERLAYS} names something that is no overlay"));
+            session.note(Note::caution(format!(
+                "not checked for {nodes}, whose {OVERLAYS} names something that is no overlay"
+            )));
         }
         // For an image's own overlay, the caller does this check against its version of the image.
         let record = if image == name { None } else { load_record(session, &all.profile)? };
@@ -280,7 +286,9 @@ pub(crate) fn check_templates(session: &mut dyn Session, preview: &Preview, cons
     }
     if errors.is_empty() && !omitted.is_empty() {
         let nodes = shortened(&fold_for_people(omitted.iter().map(String::as_str)));
-        session.note(&format!("! the overlay's list of nodes leaves out {nodes}, whose attributes break its template"));
+        session.note(Note::caution(format!(
+            "the overlay's list of nodes leaves out {nodes}, whose attributes break its template"
+        )));
     }
     let Some((node, error)) = errors.first() else { return Ok(()) };
     let same = fold_for_people(errors.iter().filter(|(_, other)| other == error).map(|(node, _)| node.as_str()));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::DeployMode;
 use collective_api::text::{fold_for_people, shell_word, shortened};
-use collective_api::{BOOT_SCRIPT, ErrorCode, NodeSettings, Refusal, Target, call};
+use collective_api::{BOOT_SCRIPT, ErrorCode, NodeSettings, Note, Refusal, Target, call};
 use collective_boot::overlay::mount_obstacle;
 use collective_boot::settings::{
     Attributes, ENCRYPTION, encryption_obstacle, needed_modules, needed_programs, unapplied,
@@ -281,7 +281,7 @@ fn unused_secrets(session: &mut dyn Session, noderange: &str) -> BTreeMap<String
     let request = call::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
     let mut found = BTreeMap::new();
     let nodes = session.call(request).map(|answer| answer.nodes).unwrap_or_else(|refusal| {
-        session.note(&format!("! not checked whether the nodes have secrets without effect: {refusal}"));
+        session.note(Note::caution(format!("not checked whether the nodes have secrets without effect: {refusal}")));
         Vec::new()
     });
     for node in nodes {

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use collective_api::operation::DeployMode;
 use collective_api::{
     AttributeValue, Attributes, BOOT_SCRIPT, BootSettings, BootVersion, Done, EntityAttributes, ErrorCode, IMAGE_FILE,
-    NodeSettings, Nodes, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, ProfileFile, ProfileKind, ProfileSettings,
-    ProfileVersion, Profiles, Refusal, Request, Response, VersionRole, call, stored_name,
+    NodeSettings, Nodes, Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, ProfileFile, ProfileKind,
+    ProfileSettings, ProfileVersion, Profiles, Refusal, Request, Response, VersionRole, call, stored_name,
 };
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay};
@@ -219,8 +219,8 @@ impl Session for Bench {
         })
     }
 
-    fn note(&mut self, line: &str) {
-        self.notes.push(line.to_owned());
+    fn note(&mut self, note: Note) {
+        self.notes.push(note.to_string());
     }
 
     fn relay(&self) -> Option<Box<dyn Relay>> {

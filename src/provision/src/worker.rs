@@ -11,7 +11,7 @@
 
 use std::io::{self, Write};
 
-use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_api::{ErrorCode, Note, Notes, Refusal, Request, Response};
 use serde::{Deserialize, Serialize};
 
 use crate::Session;
@@ -24,19 +24,19 @@ pub enum Message {
     /// It needs the response to this request.
     Query(Box<Request>),
     /// The checks have passed with these notes, or have failed.
-    Verdict(Result<Vec<String>, Refusal>),
+    Verdict(Result<Notes, Refusal>),
 }
 
 /// Does the work of the process, which must exit afterwards.
 pub fn run() -> io::Result<()> {
     let preflight: Preflight = serde_json::from_str(&read_line()?)?;
-    let mut session = PipeSession { notes: Vec::new() };
+    let mut session = PipeSession { notes: Notes::new() };
     let verdict = preflight.run(&mut session).map(|()| session.notes);
     write_line(&Message::Verdict(verdict))
 }
 
 struct PipeSession {
-    notes: Vec<String>,
+    notes: Notes,
 }
 
 impl Session for PipeSession {
@@ -46,8 +46,8 @@ impl Session for PipeSession {
         response.map_err(|error| Refusal::new(ErrorCode::Internal, format!("cannot query the daemon: {error}"), ""))
     }
 
-    fn note(&mut self, line: &str) {
-        self.notes.push(line.to_owned());
+    fn note(&mut self, note: Note) {
+        self.notes.push(note);
     }
 
     fn relay(&self) -> Option<Box<dyn Relay>> {

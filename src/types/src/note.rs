@@ -56,12 +56,16 @@ pub enum Subject {
     ArmedInstaller,
     /// An exclusion in a noderange.
     Exclusion,
+    /// A default of another system, which an import does not carry over.
+    ForeignDefault,
     /// A key or parameter of the request that has no effect.
     IgnoredInput,
     /// A step to take on another host. Its commands are not meant for the member that answered.
     OtherHost,
     /// How to undo the change.
     Undo,
+    /// The versions that a deployment gives its nodes.
+    Version,
     /// Anything else.
     #[serde(other)]
     General,

@@ -103,7 +103,7 @@ fn only_a_deployed_node_keeps_its_profile_and_host_key() {
     bench.prepare(&["cancel n2"]);
     let table = "node,deployment.profile,deployment.state,pubkeys.ssh\nn[1-2],live,failed,ssh-ed25519 BBBB\n";
 
-    let notes = bench.import(ADMIN, table, json!({})).expect("valid").notes.concat();
+    let notes = bench.import(ADMIN, table, json!({})).expect("valid").notes.lines().concat();
 
     let values =
         |name| [PROFILE, "deployment.state", "pubkeys.ssh"].map(|it| bench.value(name, it).unwrap_or_default());

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::relayed_output;
 use crate::call::unexpected_response;
-use crate::{Done, Refusal, WARNING_PREFIX};
+use crate::{Done, Notes, Refusal};
 
 /// How much of the audit log a member has, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -36,11 +36,11 @@ impl AuditCoverage {
         }
     }
 
-    fn notes(self) -> Vec<String> {
+    fn notes(self) -> Notes {
         match self {
-            Self::Damaged => vec![format!("{WARNING_PREFIX}damaged records are missing")],
-            Self::Incomplete => vec!["earlier records are still being copied".to_owned()],
-            Self::Whole => Vec::new(),
+            Self::Damaged => [Note::warning("damaged records are missing")].into(),
+            Self::Incomplete => ["earlier records are still being copied"].into(),
+            Self::Whole => Notes::new(),
         }
     }
 }

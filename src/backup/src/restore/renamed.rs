@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::fold_for_people;
-use collective_api::{ErrorCode, Refusal, Renames, Target, WARNING_PREFIX, call};
+use collective_api::{ErrorCode, Notes, Refusal, Renames, Target, call};
 use collective_nodes::attributes::NODERANGE;
 use collective_types::name::GroupName;
 
@@ -50,18 +50,19 @@ fn is_dynamic(ask: &mut Ask<'_>, group: &str) -> Result<bool, Refusal> {
 ///
 /// Those may stem from an earlier restore, or be unrelated. The IDs of two collectives cannot tell, so the restore must
 /// not overwrite them.
-pub(super) fn warn_of_duplicates(ask: &mut Ask<'_>, selection: &Selection) -> Result<Vec<String>, Refusal> {
+pub(super) fn warn_of_duplicates(ask: &mut Ask<'_>, selection: &Selection) -> Result<Notes, Refusal> {
     let now = query(ask, call::Renames, MANY_TIMEOUT)?;
     let mut names = renamed_away(selection.nodes.iter().map(|node| &node.name), &now.nodes);
     names.extend(renamed_away(selection.groups.keys(), &now.groups));
     if names.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Notes::new());
     }
-    Ok(vec![format!(
-        "{WARNING_PREFIX}renamed in this collective, and also restored under the former name, because the backup is \
-         from another collective: {}",
+    Ok([Note::warning(format!(
+        "renamed in this collective, and also restored under the former name, because the backup is from \
+                 another collective: {}",
         fold_for_people(names)
-    )])
+    ))]
+    .into())
 }
 
 /// Returns those of the names that a node or group has given up by a rename, and that none has now.

@@ -47,7 +47,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
             if let Request::ShareAction(call::ShareAction { action, .. }) = &request
                 && known.actions.iter().any(|known| known.action == *action && known.shared.is_none())
             {
-                cx.note(&format!("{action} overrides the existing action of the same name"))?;
+                cx.note(format!("{action} overrides the existing action of the same name"))?;
             }
             cx.change(&request, WRITE_TIMEOUT)
         }
@@ -79,7 +79,7 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
                 hint,
             ));
         }
-        cx.note(&format!("{action} is defined in the local file {}", path.display()))?;
+        cx.note(format!("{action} is defined in the local file {}", path.display()))?;
         cx.read_definition(&path)?
     } else if let Some(text) = known.ok_or_else(|| missing(format!("action {action} not found")))?.shared {
         check_permission(
@@ -89,7 +89,7 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
         text
     } else {
         let text = sources.shipped.remove(action).ok_or_else(|| missing(format!("action {action} not found")))?;
-        cx.note(&format!(
+        cx.note(format!(
             "{action} is built in; to customize it, save this output as {file}, then run: collective action add \
              {file}"
         ))?;

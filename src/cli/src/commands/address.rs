@@ -53,10 +53,10 @@ fn report_missing(cx: &mut Context<'_, '_>, name: &str) -> Result<(), Failure> {
         std::thread::sleep(FOUND_INTERVAL);
     };
     if is_found {
-        cx.note(&format!("{name} is reachable"))?;
+        cx.note(format!("{name} is reachable"))?;
     }
     for missing in missing {
-        cx.note(&if missing == name {
+        cx.note(if missing == name {
             format!("{name} is not reachable yet; for the last error: collective member list {name} -o wide")
         } else {
             format!(

@@ -240,7 +240,7 @@ fn meant_otherwise(
             // `n1 rack 4`, with a forgotten =, is a valid read of custom.4.
             if let Some(guess) = guesses.iter().find(|guess| is_unset(&found, guess)) {
                 let word = guess.trim_start_matches("custom.");
-                cx.note(&format!(
+                cx.note(format!(
                     "nothing was set: without =, {word} is an attribute to read; to set one, write NAME=VALUE"
                 ))?;
             }

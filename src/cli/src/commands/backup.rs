@@ -9,7 +9,7 @@ mod source;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use collective_api::{ErrorCode, SavedDocuments, call};
+use collective_api::{ErrorCode, Note, SavedDocuments, call};
 use collective_backup::{Backup, BackupOptions, Outline, save, set_aside};
 use collective_types::count::count;
 
@@ -62,10 +62,12 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
 
     if SUBCOMMAND_WORDS.iter().any(|word| args.file.as_os_str() == *word) {
         let path = args.file.display();
-        cx.warn(&format!(
-            "! `backup` has no subcommands, so this wrote a backup named {path}; to see what a backup would restore: \
-             collective restore FILE --dry-run"
-        ))?;
+        cx.note(
+            Note::caution(format!(
+                "`backup` has no subcommands, so this wrote a backup named {path}; to see what a backup would restore"
+            ))
+            .with_command("collective restore FILE --dry-run"),
+        )?;
     }
     if saved.stale {
         cx.note_stale(saved.stale_for_ms, "the backup may lack recent writes of other members")?;
@@ -109,13 +111,13 @@ fn write_archive(
     if is_stdout {
         let written = cx.io.stdout.write_all(&bytes).and_then(|()| cx.io.stdout.flush());
         written.map_err(|error| refuse(ErrorCode::Failure, format!("cannot write the backup: {error}"), ""))?;
-        cx.note(&format!("backed up {things}, with their history"))?;
+        cx.note(format!("backed up {things}, with their history"))?;
     } else {
         let path = file.display();
         refuse_replacement(cx, file, &bytes)?;
         let outline = Outline::of(std::io::Cursor::new(&bytes)).ok_or_else(call::unexpected_response)?;
         if let Some(warning) = set_aside::keep_file(file, &outline)? {
-            cx.warn(&warning)?;
+            cx.note(warning)?;
         }
 
         let written =
@@ -128,8 +130,8 @@ fn write_archive(
             };
             refuse(ErrorCode::Failure, format!("cannot write {path}: {error}"), hint)
         })?;
-        cx.note(&format!("backed up {things} to {path}, with their history"))?;
-        warning.iter().try_for_each(|warning| cx.warn(warning))?;
+        cx.note(format!("backed up {things} to {path}, with their history"))?;
+        warning.iter().try_for_each(|warning| cx.note(warning))?;
     }
     cx.note(NOT_IN_A_FILE)?;
     Ok((saved, bytes))

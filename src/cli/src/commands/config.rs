@@ -115,7 +115,7 @@ fn check_listeners(cx: &mut Context<'_, '_>, config: &Config) -> Result<(), Fail
     // This is not an error, because a configuration may be checked before its files are installed.
     for file in [&config.https_certificate, &config.https_key].into_iter().flatten() {
         if file.try_exists().is_ok_and(|exists| !exists) {
-            cx.note(&format!("! the daemon will not start until {} exists", file.display()))?;
+            cx.note(Note::notice(format!("the daemon will not start until {} exists", file.display())))?;
         }
     }
     Ok(())

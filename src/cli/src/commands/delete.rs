@@ -1,7 +1,7 @@
 //! `collective delete`: permanently removes members from the collective.
 
 use clap::Args;
-use collective_api::{Request, SiteStatus, call};
+use collective_api::{Note, Request, SiteStatus, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member};
 use crate::membership::{await_roster, even_votes, for_each_member};
@@ -32,12 +32,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
             if let Some(SiteStatus { name: site, .. }) = site
                 && let Some(status) = cx.call_or_warn(call::Status, ANSWER_TIMEOUT, "whether the site continues")?
             {
-                cx.note(&if status.sites.iter().any(|left| left.name == site) {
-                    format!(
-                        "site {site} continues without {name}; to add a member: collective site change {site} --members"
-                    )
+                cx.note(if status.sites.iter().any(|left| left.name == site) {
+                    Note::info(format!("site {site} continues without {name}; to add a member"))
+                        .with_command(format!("collective site change {site} --members"))
                 } else {
-                    format!("! site {site} has ended, and its nodes wait for it; to add it again: collective status")
+                    Note::caution(format!("site {site} has ended, and its nodes wait for it; to add it again"))
+                        .with_command("collective status")
                 })?;
             }
             await_roster(cx, name, |_| true)?;
@@ -48,7 +48,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
     // The members are still listed after a dry run, or if this member could not store the new roster.
     let is_listed = cx.call_optional(call::Members { expression: Some(names.clone()) }, ANSWER_TIMEOUT).is_some();
     if let Some(warning) = even_votes(cx, is_listed.then_some(names)) {
-        cx.note(&format!("! {when}{warning}"))?;
+        cx.note(Note::caution(format!("{when}{warning}")))?;
     }
     Ok(code)
 }

@@ -10,8 +10,8 @@ use clap::Args;
 use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS};
 use collective_api::revision::Channel;
 use collective_api::{
-    DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, OsProfile, Phase, Ran,
-    Request, Response, Target, call,
+    DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, Note, OsProfile, Phase,
+    Ran, Request, Response, Target, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
@@ -197,7 +197,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     // Without a prompt, the disks are listed after the member has accepted the deployment.
     let mut erases = None;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
-        run_options.warning = Some(erased_disks(cx, &machines, mode)?);
+        run_options.warning = Some(erased_disks(cx, &machines, mode)?.to_string());
     } else if mode != DeployMode::Boot {
         erases = Some(erased_disks(cx, &machines, mode)?);
     }
@@ -264,7 +264,7 @@ fn arm(
     options: &RunOptions,
     noderange: &str,
     profile: &str,
-    notes: &[String],
+    notes: &[Note],
 ) -> Result<Vec<NodeName>, Failure> {
     notes.iter().try_for_each(|note| cx.note(note))?;
     let agreed = confirm_arming(cx, options, noderange, profile)?;
@@ -282,7 +282,7 @@ fn arm(
 }
 
 /// Returns the line that names the disks which an installer erases on these nodes.
-fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<String, Failure> {
+fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<Note, Failure> {
     let is_wipe = mode == DeployMode::Wipe;
     let attribute = if is_wipe { WIPE_DISKS } else { STORAGE };
     let is_image = mode == DeployMode::Disk;
@@ -304,7 +304,7 @@ fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> 
     };
     let more = disks.len().checked_sub(DISKS_NAMED_MAX + 1).map(|more| format!("{} other disks", more + 1));
     let named: Vec<_> = disks.into_iter().take(DISKS_NAMED_MAX).map(describe).chain(more).collect();
-    Ok(format!("! {} erases {}", if is_wipe { "this" } else { "the installer" }, named.join("; ")))
+    Ok(Note::caution(format!("{} erases {}", if is_wipe { "this" } else { "the installer" }, named.join("; "))))
 }
 
 /// Names the nodes that did not reboot although their deployment was armed.
@@ -323,10 +323,10 @@ fn note_armed_failures(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failur
     if armed.is_empty() {
         return Ok(());
     }
-    cx.note(&format!(
-        "! nodes that did not reboot stay armed for their next network boot; to cancel: collective deploy {} --cancel",
-        shell_word(&armed)
-    ))
+    cx.note(
+        Note::caution("nodes that did not reboot stay armed for their next network boot; to cancel")
+            .with_command(format!("collective deploy {} --cancel", shell_word(&armed))),
+    )
 }
 
 fn fold(nodes: &[NodeName]) -> String {
@@ -428,7 +428,7 @@ fn follow(cx: &mut Context<'_, '_>, nodes: Option<&str>, mut expected: usize) ->
     let failed = found.nodes.iter().find(|node| node.phase() == Phase::Failed).map(|node| node.node.clone());
     print(cx, found)?;
     if let Some(node) = failed {
-        cx.note(&format!("for the end of a node's log: collective deploy {node} --log"))?;
+        cx.note(format!("for the end of a node's log: collective deploy {node} --log"))?;
     }
     Ok(u8::from(!are_all_done))
 }

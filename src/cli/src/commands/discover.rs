@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use collective_api::{Discovered, Done, ErrorCode, Request, Response, Sighting, SightingKind, call};
+use collective_api::{Discovered, Done, ErrorCode, Note, Request, Response, Sighting, SightingKind, call};
 use collective_inventory::hardware_address;
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -100,7 +100,7 @@ fn discovered(cx: &mut Context<'_, '_>) -> Result<Discovered, Failure> {
     let found = cx.call(call::Discover, MANY_TIMEOUT)?;
     if !found.unreachable.is_empty() {
         let members = fold_for_people(found.unreachable.iter().map(MemberName::as_str));
-        cx.note(&format!("! {members} did not respond; machines seen only there are missing"))?;
+        cx.note(Note::caution(format!("{members} did not respond; machines seen only there are missing")))?;
     }
     Ok(found)
 }
@@ -110,16 +110,16 @@ fn note_full_pools(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     let statuses = poll_servers(cx, &profiles).into_values().flatten();
     let networks: BTreeSet<_> = statuses.flat_map(|(_, status)| status.full_pools).collect();
     networks.iter().try_for_each(|network| {
-        cx.note(&format!(
-            "! the address pool of {network} is full; enlarge boot_pool, or adopt machines and wait for an hour"
-        ))
+        cx.note(Note::notice(format!(
+            "the address pool of {network} is full; enlarge boot_pool, or adopt machines and wait for an hour"
+        )))
     })
 }
 
 fn print(cx: &mut Context<'_, '_>, found: Discovered, if_none: &str) -> Result<u8, Failure> {
     note_full_pools(cx)?;
     if found.malformed > 0 {
-        cx.note(&format!("skipped: {}", count(found.malformed as usize, "malformed response")))?;
+        cx.note(format!("skipped: {}", count(found.malformed as usize, "malformed response")))?;
     }
     if found.machines.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
         cx.note(if_none)?;
@@ -128,7 +128,7 @@ fn print(cx: &mut Context<'_, '_>, found: Discovered, if_none: &str) -> Result<u
     let pending = found.machines.iter().filter_map(|machine| machine.pending_adoption()).count();
     cx.print(&Response::Discovered(found), Form::Plain)?;
     if pending > 0 {
-        cx.note(&format!("{} can be adopted: collective discover adopt", count(pending, "machine")))?;
+        cx.note(format!("{} can be adopted: collective discover adopt", count(pending, "machine")))?;
     }
     Ok(0)
 }

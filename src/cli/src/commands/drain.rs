@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{Check, Done, ErrorCode, MemberStatus, Request, Response, call};
+use collective_api::{Check, Done, ErrorCode, MemberStatus, Note, Request, Response, call};
 use collective_types::count::count;
 use collective_types::roster::Role;
 
@@ -83,7 +83,7 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
     loop {
         let running = if now { Vec::new() } else { running_on(cx, name)? };
         if running != reported && !running.is_empty() {
-            cx.note(&format!("waiting for {}", running.join(", ")))?;
+            cx.note(format!("waiting for {}", running.join(", ")))?;
         }
         let nodes = managed_by(cx, name)?;
         if running.is_empty() && nodes == 0 {
@@ -109,7 +109,7 @@ fn note_stuck_services(cx: &mut Context<'_, '_>) -> Result<bool, Failure> {
     let mut alerts = cx.call(call::Status, ANSWER_TIMEOUT)?.health;
     alerts.retain(|alert| alert.is(Check::ServiceStuck));
     for alert in &alerts {
-        cx.note(&format!("! {}. {}", alert.message, alert.hint))?;
+        cx.note(Note::notice(format!("{}. {}", alert.message, alert.hint)))?;
     }
     Ok(!alerts.is_empty())
 }

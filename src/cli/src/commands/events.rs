@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
-use collective_api::{ErrorCode, EventKind, Events, LoggedEvent, Refusal, Response, call};
+use collective_api::{ErrorCode, EventKind, Events, LoggedEvent, Note, Refusal, Response, call};
 use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, parse_time, refuse};
@@ -90,7 +90,7 @@ impl Reader {
             match self.read(cx) {
                 Err(Failure::Refused(refusal)) if is_temporary(&refusal) && Instant::now() < until => {
                     if !is_reported {
-                        cx.note(&format!("{}; retrying", refusal.message))?;
+                        cx.note(format!("{}; retrying", refusal.message))?;
                         is_reported = true;
                     }
                     pause(FOLLOW_INTERVAL)?;
@@ -108,7 +108,7 @@ impl Reader {
             let mut found = match (self.read_member(cx, &member), &member) {
                 // The events of the others are still shown.
                 (Err(Failure::Refused(refusal)), Some(name)) => {
-                    cx.note(&format!("{name}: {}", refusal.message))?;
+                    cx.note(format!("{name}: {}", refusal.message))?;
                     continue;
                 }
                 (found, _) => found?,
@@ -116,7 +116,7 @@ impl Reader {
             found.events.iter_mut().chain(found.gap.as_deref_mut()).for_each(|event| event.seen_by.clone_from(&member));
             if let Some(gap) = found.gap {
                 let prefix = member.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
-                writeln!(cx.io.stderr, "! {prefix}{}", gap.message)?;
+                writeln!(cx.io.stderr, "{}", Note::caution(format!("{prefix}{}", gap.message)))?;
                 all.gap = Some(gap);
             }
             if member.is_none() {

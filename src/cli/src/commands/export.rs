@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use collective_api::{ErrorCode, call};
+use collective_api::{ErrorCode, Notes, call};
 use collective_inventory::DumpKey;
 pub(crate) use collective_provision::templates::node as node_template;
 use collective_types::count::count;
@@ -126,7 +126,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
     let mut fleet = read_fleet(cx, args)?;
     if args.format == ExportFormat::Ansible {
         for name in ["all", "ungrouped"].into_iter().filter(|name| fleet.groups.remove(*name).is_some()) {
-            cx.note(&format!("skipped the group {name}: Ansible reserves this name"))?;
+            cx.note(format!("skipped the group {name}: Ansible reserves this name"))?;
         }
     }
     if args.format == ExportFormat::Confluent {
@@ -150,17 +150,17 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
             return Ok(0);
         };
         confirm_replacement(cx, path, text.as_bytes())?;
-        (path.as_path(), write_file(path, text.as_bytes(), args.mode()).map(Vec::from_iter))
+        (path.as_path(), write_file(path, text.as_bytes(), args.mode()).map(Notes::from_iter))
     };
     let notes = written.map_err(|error| cannot_write(path, &error))?;
     if args.format != ExportFormat::Csv && path.extension().is_some_and(|end| end.eq_ignore_ascii_case("csv")) {
-        cx.note(&format!("{} is not written as CSV despite its name; for CSV, add --format csv", path.display()))?;
+        cx.note(format!("{} is not written as CSV despite its name; for CSV, add --format csv", path.display()))?;
     }
     for note in notes {
         cx.note(&note)?;
     }
     let (nodes, groups) = (count(fleet.nodes.len(), "node"), count(fleet.groups.len(), "group"));
-    cx.note(&format!("exported {nodes} and {groups} to {}", path.display()))?;
+    cx.note(format!("exported {nodes} and {groups} to {}", path.display()))?;
     Ok(0)
 }
 
@@ -195,7 +195,7 @@ fn managers(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<BTreeMap<Stri
 
 /// Writes a folder for `confluentdbutil restore`, and returns notes about it. The folder needs a key even if there is
 /// no secret.
-fn write_dump(folder: &Path, fleet: &Fleet, password: Option<&str>, mode: u32) -> io::Result<Vec<String>> {
+fn write_dump(folder: &Path, fleet: &Fleet, password: Option<&str>, mode: u32) -> io::Result<Notes> {
     let random = || rand::generate::<[u8; 32]>(&SystemRandom::new()).map(rand::Random::expose);
     let (Ok(key), Ok(salt)) = (random(), random()) else {
         return Err(io::Error::other("the system's random number generator failed"));
@@ -205,7 +205,7 @@ fn write_dump(folder: &Path, fleet: &Fleet, password: Option<&str>, mode: u32) -
     let keys = password.map_or_else(|| key.to_file(), |password| key.to_protected_file(password, &salt));
     let files = [("keys.json", keys), ("globals.json", dump.globals), ("main.json", formats::pretty(&dump.main))];
     fs::create_dir_all(folder)?;
-    let mut notes = dump.notes;
+    let mut notes = Notes::from(dump.notes);
     for (name, text) in files {
         notes.extend(write_file(&folder.join(name), text.as_bytes(), mode)?);
     }

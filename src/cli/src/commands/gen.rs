@@ -77,7 +77,7 @@ fn create_links(cx: &mut Context<'_, '_>, dir: &Path) -> Result<(), Failure> {
         match std::os::unix::fs::symlink(&program, &link) {
             // Sites have their own programs with these names, and Confluent's `collate` works on our output too.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && aliases::PROGRAMS.contains(&name) => {
-                cx.note(&format!("skipped {}: it exists; to replace it, remove it first", link.display()))?;
+                cx.note(format!("skipped {}: it exists; to replace it, remove it first", link.display()))?;
             }
             created => created.map_err(|error| cannot_write(&link, &error))?,
         }

@@ -130,7 +130,7 @@ fn has_rejected_arguments(result: &ActionResult) -> bool {
 fn note_unread(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failure> {
     for result in &ran.results {
         for entry in entries(result).filter(|entry| entry.unread().is_some()) {
-            cx.note(&format!("{}: {}", result.node, entry.line))?;
+            cx.note(format!("{}: {}", result.node, entry.line))?;
         }
     }
     Ok(())

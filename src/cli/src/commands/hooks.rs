@@ -119,7 +119,7 @@ fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure
         Some(Ok(found)) => found,
         Some(Err(failure)) if cx.is_remote() => return Err(failure),
         Some(Err(Failure::Refused(refusal))) => {
-            cx.note(&format!("showing local files only, without shared hooks: {}", refusal.message))?;
+            cx.note(format!("showing local files only, without shared hooks: {}", refusal.message))?;
             Actions::default()
         }
         _ => Actions::default(),
@@ -137,7 +137,7 @@ fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure
         Ok(hooks) => hooks,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             if shared.is_empty() {
-                cx.note(&format!("no hooks: {} does not exist", directory.display()))?;
+                cx.note(format!("no hooks: {} does not exist", directory.display()))?;
             }
             Vec::new()
         }

@@ -51,15 +51,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &InviteArgs) -> Result<u8, Fai
     let request = call::Invite { name: member(&args.name)?, role, ttl_ms, uses: args.reusable };
     let invited = cx.call(request, EPOCH_TIMEOUT)?;
     if invited.replaced {
-        cx.note(&format!("the previous invitation for {} was revoked", invited.member))?;
+        cx.note(format!("the previous invitation for {} was revoked", invited.member))?;
     }
     if let Some(stale) = &invited.replaces {
-        cx.note(&format!("{stale} is already a member; the host that joins with this token will replace it"))?;
+        cx.note(format!("{stale} is already a member; the host that joins with this token will replace it"))?;
         let inherited = if role == Role::Voter { "role and drain state" } else { "drain state" };
-        cx.note(&format!("the replacement keeps the {inherited} of {stale}"))?;
-        cx.note(&format!("pending invitations that were created on {stale} are then revoked"))?;
+        cx.note(format!("the replacement keeps the {inherited} of {stale}"))?;
+        cx.note(format!("pending invitations that were created on {stale} are then revoked"))?;
     }
-    cx.note(&format!("the token expires at {}", invited.expires))?;
+    cx.note(format!("the token expires at {}", invited.expires))?;
     cx.print(&Response::Invited(invited), Form::Plain)?;
     Ok(0)
 }

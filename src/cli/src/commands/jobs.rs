@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use collective_api::{ErrorCode, JobOrder, JobReport, JobState, Response, StoredJobs, call};
+use collective_api::{ErrorCode, JobOrder, JobReport, JobState, Note, Response, StoredJobs, call};
 use collective_types::count::count;
 use collective_types::name::MemberName;
 use serde::Serialize;
@@ -162,7 +162,7 @@ fn show(cx: &mut Context<'_, '_>, job: Option<String>) -> Result<u8, Failure> {
     cx.print(&Response::Jobs(found), Form::Plain)?;
     job.iter().try_for_each(|job| suggest_releases(cx, job))?;
     if let Some(JobReport { reason: Some(reason), state, .. }) = job {
-        cx.note(&format!("! the job is {}: {reason}", state.word()))?;
+        cx.note(Note::notice(format!("the job is {}: {reason}", state.word())))?;
     }
     Ok(0)
 }
@@ -222,16 +222,17 @@ fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<
     };
     let has_failures = job.counts.failed + job.counts.unknown > 0;
     if order == JobOrder::Cancel && has_failures && job.spec.before.is_some() && job.spec.after.is_some() {
-        cx.note(&format!(
-            "! the job does not run --after on nodes that it may have damaged; to list them: collective jobs show {id}"
-        ))?;
+        cx.note(
+            Note::notice("the job does not run --after on nodes that it may have damaged; to list them")
+                .with_command(format!("collective jobs show {id}")),
+        )?;
     }
     if order == JobOrder::Cancel && job.state == JobState::Failed {
         cx.note("the job had already ended; it is closed now, and cannot be retried")?;
     } else if matches!(order, JobOrder::Pause | JobOrder::Cancel)
         && matches!(job.state, JobState::Done | JobState::Failed)
     {
-        cx.note(&format!("the job has already finished, so there is nothing to {}", order.word()))?;
+        cx.note(format!("the job has already finished, so there is nothing to {}", order.word()))?;
     }
     if matches!(cx.format, Format::Table | Format::Wide) {
         let counts = job.counts.words();
@@ -242,7 +243,7 @@ fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<
         })?;
         let has_failed_again = matches!(job.state, JobState::Failed | JobState::Paused);
         if matches!(order, JobOrder::Retry | JobOrder::RetryUnknown) && has_failed_again {
-            cx.note(&format!("the retry has not succeeded; for the causes: collective jobs show {id}"))?;
+            cx.note(format!("the retry has not succeeded; for the causes: collective jobs show {id}"))?;
         }
     } else {
         cx.print(&Response::Jobs(StoredJobs { jobs: vec![job], ..StoredJobs::default() }), Form::Plain)?;
@@ -262,7 +263,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let (alive, others): (Vec<_>, Vec<_>) = found.members.into_iter().partition(|member| member.is_alive());
     if !others.is_empty() {
         let names = fold_for_people(others.iter().map(|member| member.name.as_str()));
-        cx.note(&format!("! incomplete: no response from {names}"))?;
+        cx.note(Note::caution(format!("incomplete: no response from {names}")))?;
     }
     for member in alive {
         match cx.call(call::Running { member: member.name.clone() }, ANSWER_TIMEOUT) {
@@ -274,7 +275,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && !stored.is_empty() => break,
             // A permission error applies to all members.
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
-                cx.warn(&format!("! incomplete: {}: {}", member.name, refusal.message))?;
+                cx.note(Note::caution(format!("incomplete: {}: {}", member.name, refusal.message)))?;
             }
             Err(failure) => return Err(failure),
         }
@@ -305,7 +306,7 @@ fn print_overview(
         cx.note("no actions are running")?;
     }
     if finished > 0 {
-        cx.note(&format!("to see {}: collective jobs list", count(finished, "finished job")))?;
+        cx.note(format!("to see {}: collective jobs list", count(finished, "finished job")))?;
     }
     Ok(())
 }

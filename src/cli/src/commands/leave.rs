@@ -1,6 +1,6 @@
 //! `collective leave`: hands over this member's nodes and removes it from the collective.
 
-use collective_api::{Request, call};
+use collective_api::{Note, Request, Subject, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::membership::even_votes;
@@ -22,13 +22,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let site = status.sites.iter().find(|site| status.me.as_ref().is_some_and(|me| site.members.contains(me)));
     let code = cx.change(&Request::Leave, if site.is_some() { SITE_TIMEOUT } else { EPOCH_TIMEOUT })?;
     if let Some(site) = site.filter(|site| site.members.len() == 1) {
-        cx.note(&format!("! site {} has ended, and its nodes have no manager until it is added again", site.name))?;
+        cx.note(Note::caution(format!(
+            "site {} has ended, and its nodes have no manager until it is added again",
+            site.name
+        )))?;
     }
-    // A note would name this member's socket in the commands.
-    if let Some(warning) = warning
-        && !cx.quiet
-    {
-        writeln!(cx.io.stderr, "! {warning} (run this on a remaining member)")?;
+    if let Some(warning) = warning {
+        cx.note(Note::caution(format!("{warning} (run this on a remaining member)")).about(Subject::OtherHost))?;
     }
     Ok(code)
 }

@@ -8,7 +8,7 @@ mod table;
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{Check, ErrorCode, Log, LogFilter, LogLine, Outcome, Response, call};
+use collective_api::{Check, ErrorCode, Log, LogFilter, LogLine, Note, Notes, Outcome, Response, call};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::{MemberName, SiteName};
@@ -151,7 +151,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
 fn warn_about_damage(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     let health = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.health).unwrap_or_default();
     for finding in health.iter().filter(|finding| finding.is(Check::AuditLogDamaged)) {
-        cx.warn(&format!("! records are lost: {}", finding.message))?;
+        cx.note(Note::caution(format!("records are lost: {}", finding.message)))?;
     }
     Ok(())
 }
@@ -162,32 +162,40 @@ fn keep_latest<T>(items: &mut Vec<T>, limit: usize) -> usize {
 }
 
 /// Returns a note for each reason why the output may be incomplete, with a hint on how to see the rest.
-fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String> {
-    let mut notes = Vec::new();
+fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Notes {
+    let mut notes = Notes::new();
     let cut = &log.cut;
     let has_lines = !matches!(format, Format::Jsonl | Format::Names | Format::Fold);
     if cut.lines > 0 && has_lines {
-        notes.push(format!("! {} not shown; to see all: -n {}", count(cut.lines, "older line"), limit + cut.lines));
+        notes.push(Note::notice(format!(
+            "{} not shown; to see all: -n {}",
+            count(cut.lines, "older line"),
+            limit + cut.lines
+        )));
     }
     if cut.entries > 0 {
-        notes.push(format!("! older entries not shown: {}; to see all: -n {}", cut.entries, limit + cut.entries));
+        notes.push(Note::notice(format!(
+            "older entries not shown: {}; to see all: -n {}",
+            cut.entries,
+            limit + cut.entries
+        )));
     }
     if let Some(until) = cut.unread_until.as_deref().and_then(ms_of) {
         let (words, exact) = (clock.words(until), clock.exact(until));
-        notes.push(format!(
-            "! records up to {words} exceed the read limit; to see them, use --until {exact} or a larger -n"
-        ));
+        notes.push(Note::notice(format!(
+            "records up to {words} exceed the read limit; to see them, use --until {exact} or a larger -n"
+        )));
     }
     if let Some(until) = &cut.dropped_until {
         let why = "they are deleted after the retention period, at the size limit, or if they are damaged";
-        notes.push(format!("! records before {} may be missing: {why}", clock.words_for(until)));
+        notes.push(Note::caution(format!("records before {} may be missing: {why}", clock.words_for(until))));
     }
     let names = |members: &[MemberName]| fold_for_people(members.iter().map(MemberName::as_str));
     if !log.silent.is_empty() {
-        notes.push(format!(
-            "! incomplete: no response from {}; records stored only there are missing",
+        notes.push(Note::caution(format!(
+            "incomplete: no response from {}; records stored only there are missing",
             names(&log.silent)
-        ));
+        )));
     }
     notes
 }

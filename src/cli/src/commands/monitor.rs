@@ -165,7 +165,7 @@ fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> 
         }
     }
     for (action, ms) in oldest.into_iter().filter(|(action, _)| shown.contains(action)) {
-        cx.note(&format!("{action}: all nodes{of_all} polled within {}", age(ms)))?;
+        cx.note(format!("{action}: all nodes{of_all} polled within {}", age(ms)))?;
     }
     Ok(0)
 }

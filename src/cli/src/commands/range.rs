@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use collective_api::{ErrorCode, Nodes, Response, call};
+use collective_api::{ErrorCode, Nodes, Note, Response, call};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
@@ -88,7 +88,7 @@ fn known_nodes(cx: &mut Context<'_, '_>, expression: &str, stale: bool) -> Resul
         ));
     }
     if !unknown.is_empty() {
-        cx.note(&format!("! skipping names that are not nodes: {}", fold_for_people(unknown.into_iter())))?;
+        cx.note(Note::notice(format!("skipping names that are not nodes: {}", fold_for_people(unknown.into_iter()))))?;
     }
     Ok(known.into_iter().filter_map(|name| NodeName::new(name).ok()).collect())
 }

@@ -87,11 +87,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, F
     if let (Some(_), true) = (&failure, is_json) {
         // The document on stdout is the error.
         let moved = done.moves.iter().map(|moves| moves.nodes.len()).sum();
-        cx.note(&format!("{} moved before the error", count(moved, "node")))?;
+        cx.note(format!("{} moved before the error", count(moved, "node")))?;
     } else {
         for stayed in &done.stayed {
             let nodes = fold_for_people(stayed.nodes.iter().map(NodeName::as_str));
-            cx.note(&format!("{} did not move: {nodes}: {}", count(stayed.nodes.len(), "node"), stayed.reason))?;
+            cx.note(format!("{} did not move: {nodes}: {}", count(stayed.nodes.len(), "node"), stayed.reason))?;
         }
         if failure.is_none() || !done.moves.is_empty() {
             cx.print(&Response::Balance(done), Form::Plain)?;
@@ -109,7 +109,7 @@ fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     match cx.request(&Request::Converge, ANSWER_TIMEOUT) {
         // A slow member must not prevent the rebalance.
         Err(Failure::Refused(late)) if late.code == ErrorCode::TimedOut => {
-            cx.note(&format!("{}; the plan may not reflect the latest changes", late.message))
+            cx.note(format!("{}; the plan may not reflect the latest changes", late.message))
         }
         answer => answer.map(drop),
     }
@@ -209,7 +209,7 @@ impl Work {
             self.waiting = std::mem::take(&mut self.refused).into();
             let nodes = fold_for_people(self.waiting.iter().map(|(node, ..)| node.as_str()));
             self.progress.erase();
-            cx.note(&format!("waiting for actions on {nodes}"))?;
+            cx.note(format!("waiting for actions on {nodes}"))?;
         }
         Ok(!self.waiting.is_empty())
     }

@@ -49,7 +49,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Fai
     let reserved = [found.summary.reserved, running_changes(cx, noderange.clone())?].concat();
     if reserved.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
         let among = noderange.map(|nodes| format!(" of {nodes}")).unwrap_or_default();
-        cx.note(&format!("no nodes{among} are reserved; to reserve some: collective reserve NODES --for 2h REASON"))?;
+        cx.note(format!("no nodes{among} are reserved; to reserve some: collective reserve NODES --for 2h REASON"))?;
     }
     let summary = MachineSummary { reserved, ..MachineSummary::default() };
     cx.print(&Response::Machines(Machines { summary, ..found }), Form::Plain)?;

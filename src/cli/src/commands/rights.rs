@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use clap::{Args, Subcommand};
 use collective_api::{
-    ErrorCode, GrantedRight, Grantee, Person, Request, Response, Right, Rights, TOKEN_USER_PREFIX, call,
+    ErrorCode, GrantedRight, Grantee, Note, Person, Request, Response, Right, Rights, TOKEN_USER_PREFIX, call,
 };
 use collective_client::people::{Account, group_name, id_of};
 use collective_client::transport::ADMIN_SOCKET;
@@ -112,7 +112,7 @@ fn revoke(cx: &mut Context<'_, '_>, typed: Grantee, rights: Vec<Right>, nodes: O
     let mut names: BTreeSet<_> = grantees(cx)?.into_iter().filter(is_same).collect();
     let from = names.take(&typed).or_else(|| names.pop_first()).unwrap_or_else(|| by_name(typed));
     for other in names {
-        cx.note(&format!("{other} is the same account and keeps its rights: collective rights revoke '{other}'"))?;
+        cx.note(format!("{other} is the same account and keeps its rights: collective rights revoke '{other}'"))?;
     }
     cx.change(&Request::Revoke(call::Revoke { from, rights, nodes }), WRITE_TIMEOUT)
 }
@@ -153,21 +153,21 @@ fn unknown_actions(cx: &mut Context<'_, '_>, rights: &[Right]) -> Vec<String> {
 }
 
 /// Returns a note if this server does not know a group or user. Another server may.
-fn if_unknown(grantee: &Grantee) -> Option<String> {
+fn if_unknown(grantee: &Grantee) -> Option<Note> {
     let is_user = |name: &str| id_of(&Grantee::User(name.to_owned())).is_some();
     match grantee {
         _ if id_of(grantee).is_some() => None,
-        Grantee::User(name) => Some(format!("! granted, but this host has no user {name}")),
+        Grantee::User(name) => Some(Note::caution(format!("granted, but this host has no user {name}"))),
         Grantee::Group(name) => {
             let remedy = if is_user(name) {
                 format!("for the user, write user:{name}")
             } else {
                 "create it with groupadd".to_owned()
             };
-            Some(format!(
-                "! granted, but this host has no group {name}; {remedy}; to take it back: \
-                 collective rights revoke {name}"
-            ))
+            Some(
+                Note::caution(format!("granted, but this host has no group {name}; {remedy}; to take it back"))
+                    .with_command(format!("collective rights revoke {name}")),
+            )
         }
     }
 }
@@ -200,9 +200,7 @@ fn check(
     let user = person.user.clone();
     if *uid == 0 || socket.is_ok_and(|socket| socket.uid() == *uid || gids.contains(&socket.gid())) {
         let nodes = cx.call(call::Rights { person: None, right: None, nodes: None }, ANSWER_TIMEOUT)?.nodes;
-        cx.note(&format!(
-            "{user} is an administrator on this member (root, or in the group that owns {ADMIN_SOCKET})"
-        ))?;
+        cx.note(format!("{user} is an administrator on this member (root, or in the group that owns {ADMIN_SOCKET})"))?;
         let all = GrantedRight { to: Grantee::User(user), right: Right::All, noderange: None, nodes, problem: None };
         return print(cx, Rights { rights: vec![all], nodes, ..Rights::default() }, "");
     }

@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
 use collective_api::{
-    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Request, Response, call,
-    only_read,
+    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Note, Ran, Request, Response,
+    call, only_read,
 };
 use collective_nodes::noderange::exclusions::may_exclude_by_attribute;
 use collective_types::name::NodeName;
@@ -88,9 +88,6 @@ pub(crate) struct RunOptions {
     /// The line that says what is at stake, such as the disks that the command erases. It then asks even for one node.
     #[arg(skip)]
     pub(crate) warning: Option<String>,
-    /// A note that the command has printed, and that the preview of its job may repeat.
-    #[arg(skip)]
-    pub(crate) printed_note: Option<String>,
     #[arg(skip)]
     rollout: RolloutOptions,
     /// The operation of the command's job, if that is not just the action which the user confirms.
@@ -446,12 +443,10 @@ impl Run {
         if let Some(why) = &self.job_refusal
             && ran.results.iter().any(|result| result.token.is_some())
         {
-            // This is printed even with --quiet: a script relies on what a job guarantees.
-            writeln!(
-                cx.io.stderr,
-                "! this ran without a job, so no other member would have completed it after a failure: {}",
-                shown(why)
-            )?;
+            // A script relies on what a job guarantees.
+            cx.note(Note::caution(format!(
+                "this ran without a job, so no other member would have completed it after a failure: {why}"
+            )))?;
         }
         if ran.results.iter().any(ActionResult::is_without_quorum) {
             cx.note_stale(None, "this member queried the nodes directly, using attributes that may be out of date")?;
@@ -658,7 +653,7 @@ fn list_actions(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> 
         cx.print(&Response::Actions(actions), Form::Plain)?;
     }
     for (_, mistake) in &broken {
-        writeln!(cx.io.stderr, "! {mistake}")?;
+        cx.note(Note::caution(mistake.to_string()))?;
     }
     for result in &ran.results {
         if let Some(trouble) = trouble(result) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
-use collective_api::{Done, ErrorCode, LostSite, Request, SiteStatus, Status, call};
+use collective_api::{Done, ErrorCode, LostSite, Note, Request, SiteStatus, Status, call};
 use collective_nodes::noderange;
 use collective_types::name::{NodeName, SiteName};
 use serde::Serialize;
@@ -154,11 +154,11 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     cx.print_document(&Listed { schema: "collective.sites/1", sites: &sites, lost_sites: &lost_sites }, &text)?;
     for site in &sites {
         for revocation in &site.pending_revocations {
-            cx.note(&format!("! not yet in effect at {}: {revocation}", site.name))?;
+            cx.note(Note::notice(format!("not yet in effect at {}: {revocation}", site.name)))?;
         }
     }
     for site in &lost_sites {
-        cx.note(&format!("! site {} is lost; to add it again: {}", site.name, site.add_command()))?;
+        cx.note(Note::notice(format!("site {} is lost; to add it again", site.name)).with_command(site.add_command()))?;
     }
     Ok(0)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{Response, call};
+use collective_api::{Note, Response, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::polling::{is_transient, pause};
@@ -35,7 +35,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: StatusArgs) -> Result<u8, Fail
         match answer {
             Ok(response) => cx.print(&response, Form::Plain)?,
             // The command continues while the daemon restarts.
-            Err(Failure::Refused(refusal)) if is_transient(&refusal) => cx.note(&format!("! {}", refusal.message))?,
+            Err(Failure::Refused(refusal)) if is_transient(&refusal) => cx.note(Note::notice(refusal.message))?,
             Err(failure) => return Err(failure),
         }
         cx.io.stdout.flush()?;
@@ -50,7 +50,7 @@ fn status_with_machines(cx: &mut Context<'_, '_>) -> Result<Response, Failure> {
         match cx.call(call::Machines { nodes: None, each: false }, ANSWER_TIMEOUT) {
             Ok(found) => status.add_machines(found.summary),
             Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
-                cx.note(&format!("! node states and reservations are unavailable: {}", refusal.message))?;
+                cx.note(Note::notice(format!("node states and reservations are unavailable: {}", refusal.message)))?;
             }
             _ => {}
         }

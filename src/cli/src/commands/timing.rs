@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{ErrorCode, Request, call};
+use collective_api::{ErrorCode, Note, Request, call};
 use collective_config::Profile;
 use collective_types::roster::Timing;
 use humantime::format_duration;
@@ -87,10 +87,10 @@ fn change(cx: &mut Context<'_, '_>, profile: Profile, force: bool) -> Result<u8,
         && in_force != profile
     {
         if Instant::now() >= until {
-            cx.note(&format!(
-                "! the change was committed, but this member still shows {in_force}; check again: collective \
-                 timing"
-            ))?;
+            cx.note(
+                Note::notice(format!("the change was committed, but this member still shows {in_force}; check again"))
+                    .with_command("collective timing"),
+            )?;
             break;
         }
         std::thread::sleep(STORED_INTERVAL);
@@ -111,10 +111,12 @@ pub(crate) fn warn_if_differs(
     in_force: Option<Profile>,
 ) -> Result<(), Failure> {
     match in_force {
-        Some(in_force) if in_force != configured => cx.note(&format!(
-            "! {origin} sets profile {configured}, but the collective uses {in_force}; to change it: \
-             collective member timing {configured}"
-        )),
+        Some(in_force) if in_force != configured => cx.note(
+            Note::notice(format!(
+                "{origin} sets profile {configured}, but the collective uses {in_force}; to change it"
+            ))
+            .with_command(format!("collective member timing {configured}")),
+        ),
         _ => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use collective_api::{Endpoint, ErrorCode, Request, Response, Right, call};
+use collective_api::{Endpoint, ErrorCode, Note, Request, Response, Right, call};
 use collective_types::time::millis;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
@@ -57,7 +57,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: TokenAction) -> Result<u8, F
             let ability = if rights.is_empty() { "can only read, " } else { "" };
             let created = cx.call(call::CreateToken { name, rights, nodes, ttl_ms }, WRITE_TIMEOUT)?;
             cx.print_document(&created, &format!("{}\n", created.token.0))?;
-            cx.note(&format!(
+            cx.note(format!(
                 "the token {ability}expires in {} and cannot be shown again; to list the API endpoints: \
                  collective token hosts",
                 age(ttl_ms)
@@ -82,7 +82,7 @@ fn hosts(cx: &mut Context<'_, '_>, as_pem: bool, has_fingerprints: bool) -> Resu
             Ok(endpoint) => endpoints.push(endpoint),
             Err(Failure::Refused(refusal)) => {
                 has_bad_certificate |= refusal.code == ErrorCode::Configuration;
-                cx.note(&format!("{member} is not listed: {}", refusal.message))?;
+                cx.note(format!("{member} is not listed: {}", refusal.message))?;
             }
             Err(failure) => return Err(failure),
         }
@@ -108,10 +108,10 @@ fn hosts(cx: &mut Context<'_, '_>, as_pem: bool, has_fingerprints: bool) -> Resu
     }
     cx.print_document(&document, &text)?;
     if has_fingerprints && !as_pem {
-        cx.note(
-            "! clients with these fingerprints stop working when a certificate is renewed; if they trust its \
+        cx.note(Note::notice(
+            "clients with these fingerprints stop working when a certificate is renewed; if they trust its \
              certificate authority, use --no-fingerprints",
-        )?;
+        ))?;
     }
     Ok(0)
 }

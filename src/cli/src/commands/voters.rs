@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{Request, call};
+use collective_api::{Note, Request, call};
 use serde_json::{Map, json};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
@@ -37,8 +37,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
     };
     if loses_tolerance {
         cx.note(
-            "! all other members lose their votes, so the collective stops whenever its one voter is down. To tolerate \
-             a failure: collective voters --ideal 3",
+            Note::caution(
+                "all other members lose their votes, so the collective stops whenever its one voter is down. To \
+                 tolerate a failure",
+            )
+            .with_command("collective voters --ideal 3"),
         )?;
     }
     // The answer itself warns of an even number.

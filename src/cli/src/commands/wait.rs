@@ -92,15 +92,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failu
             Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
                 if refusal.code == ErrorCode::Unreachable && !std::mem::replace(&mut is_reported, true) {
                     let Refusal { message, hint, .. } = &refusal;
-                    cx.note(&format!("waiting for collectived: {message}"))?;
-                    cx.note(&format!("hint: {hint}"))?;
+                    cx.note(format!("waiting for collectived: {message}"))?;
+                    cx.note(format!("hint: {hint}"))?;
                 }
                 refusal.message
             }
             Err(failure) => return Err(failure),
         };
         if start.elapsed() >= REPORT_AFTER && !std::mem::replace(&mut is_reported, true) {
-            cx.note(&format!("waiting: {missing}"))?;
+            cx.note(format!("waiting: {missing}"))?;
         }
         if start.elapsed() + interval > limit {
             let message = format!("timed out after {}: {missing}", humantime::format_duration(limit));

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ACCEPT_EXCLUSIONS, ErrorCode, Refusal, Request, WARNING_PREFIX, call, refuse_mistyped_exclusion};
+use collective_api::{ACCEPT_EXCLUSIONS, ErrorCode, Note, Refusal, Request, Subject, call, refuse_mistyped_exclusion};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
@@ -28,7 +28,7 @@ pub(super) struct Exclusions {
 
 #[derive(Clone)]
 struct Slip {
-    warning: String,
+    warning: Note,
     /// None if it does not select the present nodes, but those of a backup.
     noderange: Option<String>,
 }
@@ -95,7 +95,7 @@ impl Context<'_, '_> {
         if !is_likely_slip {
             return self.note(text);
         }
-        let warning = format!("{WARNING_PREFIX}{text}");
+        let warning = Note::warning(text).about(Subject::Exclusion);
         self.warn(&warning)?;
         self.exclusions.slips.push(Slip { warning, noderange: None });
         Ok(())
@@ -113,7 +113,7 @@ impl Context<'_, '_> {
 
     /// Returns whether the daemon may go on after a likely slip, because the user has accepted its warning.
     pub(super) fn accepts_exclusions(&self) -> bool {
-        self.has_accepted_in_advance() || self.accepted.iter().any(|line| line.starts_with(WARNING_PREFIX))
+        self.has_accepted_in_advance() || self.accepted.iter().any(|note| note.level == Level::Warning)
     }
 
     /// Returns whether [`Self::confirm_exclusions`] would ask or fail.

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 
-use collective_api::{Refusal, Request, Response};
+use collective_api::{Note, Refusal, Request, Response};
 use collective_provision::Session;
 use collective_provision::services::Relay;
 
@@ -15,9 +15,9 @@ impl Session for Context<'_, '_> {
         Ok(self.request(&request, MANY_TIMEOUT)?)
     }
 
-    fn note(&mut self, line: &str) {
+    fn note(&mut self, note: Note) {
         // A closed stderr must not change the result of a check.
-        let _ = Context::note(self, line);
+        let _ = Context::note(self, note);
     }
 
     fn relay(&self) -> Option<Box<dyn Relay>> {

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn attributes_are_set_from_words_variables_files_and_prompts() {
-    let daemon = Daemon::start(|_| Response::Done(Done { notes: vec!["noted".to_owned()], ..Done::default() }));
+    let daemon = Daemon::start(|_| Response::Done(Done { notes: ["noted"].into(), ..Done::default() }));
     let socket = daemon.socket().to_string_lossy().into_owned();
     let call = |line: &str| Call::new(line).variable("COLLECTIVE_SOCKET", &socket);
 

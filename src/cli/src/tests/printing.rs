@@ -305,7 +305,7 @@ fn output_cannot_inject_lines_or_terminal_control_sequences() {
         }
         Request::Leave => Refusal::new(ErrorCode::Failure, forged, forged).into(),
         _ => Response::Done(Done {
-            notes: vec![forged.to_owned()],
+            notes: [forged].into(),
             changes: vec![forged.to_owned()],
             message: forged.to_owned(),
             ..Done::default()

@@ -361,7 +361,7 @@ fn names_that_differ_only_in_case_fail_for_members_and_warn_for_nodes() {
     lone.define("N[1-2]");
     lone.finish_saves();
     let Some(Response::Done(done)) = lone.replies.last() else { panic!("{:?}", lone.replies) };
-    assert_eq!(done.notes, ["N1 and n1 are different nodes: names are case-sensitive"]);
+    assert_eq!(done.notes.lines(), ["N1 and n1 are different nodes: names are case-sensitive"]);
 }
 
 #[test]

@@ -385,7 +385,7 @@ impl Membership {
             match pending.origin {
                 Origin::Request(id, message) if has_left => {
                     let note = "this member no longer manages nodes; its data remains readable with --stale";
-                    cx.reply(id, Response::Done(Done { message, notes: vec![note.into()], ..Done::default() }));
+                    cx.reply(id, Response::Done(Done { message, notes: [note].into(), ..Done::default() }));
                 }
                 origin => {
                     let refusal = leases.no_quorum(cx, peers);

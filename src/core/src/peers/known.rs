@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use collective_api::{Done, ErrorCode, Refusal, Response};
+use collective_api::{Done, ErrorCode, Notes, Refusal, Response};
 use collective_protocols::facts::{self, PeerRecord};
 use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
@@ -130,7 +130,7 @@ impl Peers {
         self.update_links(cx);
 
         // A working link is kept. The link to a silent member may be dead, so that member is dialed again.
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         let is_alive = matches!(self.state_of(id), Some(Liveness::Alive));
         match cx.links.get(&id) {
             Some(link) if is_alive => notes.push(format!(

@@ -22,7 +22,8 @@ use std::collections::BTreeSet;
 
 use collective_api::{
     DataSummary, Done, EventKind, Events, MemberStatus, Members, Needs, QuorumReport, Refusal, Response, Sees, Show,
-    Silent, SitePhase, SiteState, SiteStatus, Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
+    Silent, SitePhase, SiteState, SiteStatus, Standing, Status, Subject, View, ViewRow, ViewSummary, VoterReport,
+    Votes,
 };
 use collective_planner::rights::tokens::lifetimes;
 use collective_planner::sites::lost::lost_sites;
@@ -69,7 +70,7 @@ impl CoreView<'_> {
         let me = self.cx.name_of(self.cx.me);
         if self.stage() == Stage::Waiting {
             let message = format!("{me} is already initialized, and waits to join the collective of its seeds");
-            let notes = vec![self.waiting_hint().to_owned()];
+            let notes = [self.waiting_hint()].into();
             return Response::Done(Done { message, notes, ..Done::default() });
         }
         if self.stage() == Stage::Superseded {
@@ -77,7 +78,11 @@ impl CoreView<'_> {
         }
         if let Some(notice) = &self.cx.removed {
             let message = format!("{me} is already initialized, but is no longer a member of its collective");
-            return Response::Done(Done { message, notes: vec![notice.clone()], ..Done::default() });
+            return Response::Done(Done {
+                message,
+                notes: [Note::info(notice.clone()).about(Subject::OtherHost)].into(),
+                ..Done::default()
+            });
         }
         let others = self.cx.roster.len() - 1;
         let message = match others {

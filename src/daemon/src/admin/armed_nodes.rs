@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use collective_api::operation::Operation;
 use collective_api::text::armed_note;
-use collective_api::{Request, Response, call};
+use collective_api::{Note, Request, Response, call};
 use tokio::time::Instant;
 
 use super::api::Api;
@@ -25,7 +25,7 @@ pub(super) fn booted_by(request: &Request) -> Option<String> {
 }
 
 /// Returns the warning for the result of [`booted_by`], if one of these nodes is armed.
-pub(super) async fn warning(api: &Api, caller: &Caller, booted: Option<String>) -> Option<String> {
+pub(super) async fn warning(api: &Api, caller: &Caller, booted: Option<String>) -> Option<Note> {
     let noderange = booted?;
     let request = Request::Deployments(call::Deployments { nodes: Some(noderange.clone()) });
     match api.ask(request, &caller.until(Instant::now() + LOOKUP_WITHIN)).await.whole() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use collective_api::operation::{Operation, PowerCommand};
-use collective_api::{Done, Named, Refusal, Request, Response, call, only_read, refuse_mistyped_exclusion};
+use collective_api::{Done, Named, Notes, Refusal, Request, Response, call, only_read, refuse_mistyped_exclusion};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use super::caller::Caller;
 const GROUPS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns the warnings about the noderange of a request, or refuses the request.
-pub(super) async fn check(api: &Api, caller: &Caller, request: &Request) -> Result<Vec<String>, Refusal> {
+pub(super) async fn check(api: &Api, caller: &Caller, request: &Request) -> Result<Notes, Refusal> {
     let notes = notes_on(api, caller, request.previewed()).await?;
     if let Err(refusal) = refuse_mistyped_exclusion(&notes)
         && !may_pass_slips(caller, request)
@@ -32,22 +32,22 @@ fn may_pass_slips(caller: &Caller, request: &Request) -> bool {
     is_accepted || request.is_dry_run() || matches!(request, Request::PlanUndo { .. })
 }
 
-async fn notes_on(api: &Api, caller: &Caller, request: &Request) -> Result<Vec<String>, Refusal> {
-    let Some(nodes) = request.noderange() else { return Ok(Vec::new()) };
+async fn notes_on(api: &Api, caller: &Caller, request: &Request) -> Result<Notes, Refusal> {
+    let Some(nodes) = request.noderange() else { return Ok(Notes::new()) };
     if matches!(request.named(), Named::Range(_)) {
-        return Ok(Vec::new());
+        return Ok(Notes::new());
     }
     if may_exclude(nodes) {
         let for_change = may_exclude_by_attribute(nodes) && is_change(api, caller, request).await;
         return warnings(api, caller, nodes, for_change).await;
     }
     if !request.has_effect() && !matches!(request, Request::Expand { .. } | Request::ListNodes { .. }) {
-        return Ok(Vec::new());
+        return Ok(Notes::new());
     }
     Ok(warnings(api, &caller.until(Instant::now() + GROUPS_WITHIN), nodes, false).await.unwrap_or_default())
 }
 
-async fn warnings(api: &Api, caller: &Caller, nodes: &str, for_change: bool) -> Result<Vec<String>, Refusal> {
+async fn warnings(api: &Api, caller: &Caller, nodes: &str, for_change: bool) -> Result<Notes, Refusal> {
     let request = Request::CheckExclusions(call::CheckExclusions { nodes: nodes.to_owned(), for_change });
     Ok(Done::try_from(api.ask(request, caller).await.whole())?.notes)
 }

@@ -14,8 +14,8 @@ use axum::{Extension, Router, middleware};
 use bytes::Bytes;
 use collective_api::answers::{AuditFiles, AuditFilesResponse};
 use collective_api::{
-    ErrorCode, EventKind, LoggedEvent, Overrides, Refusal, Refused, Request, Response, Right, Standing, WARNING_PREFIX,
-    call,
+    ErrorCode, EventKind, LoggedEvent, Note, Notes, Overrides, Refusal, Refused, Request, Response, Right, Standing,
+    Subject, call,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_nodes::schema::nearest;
@@ -153,8 +153,8 @@ fn api_routes() -> Router<Api> {
                 _ => {}
             }
             let ignored = given.into_iter().filter(|name| !parameters.contains(&name.as_str()));
-            let mut warnings: Vec<_> =
-                ignored.map(|name| format!("{WARNING_PREFIX}{path} ignores the query parameter {name:?}")).collect();
+            let ignored = ignored.map(|name| Note::warning(format!("{path} ignores the query parameter {name:?}")));
+            let mut warnings: Notes = ignored.map(|warning| warning.about(Subject::IgnoredInput)).collect();
             match read_filter(filter).and_then(build) {
                 Ok(request) => {
                     warnings.extend(exclusions::check(&api, &caller, &request).await.unwrap_or_default());
@@ -332,7 +332,7 @@ pub(super) fn set_idempotency_key(request: &mut Request, headers: &HeaderMap) ->
 struct ParsedRequest {
     request: Request,
     overrides: Overrides,
-    warnings: Vec<String>,
+    warnings: Notes,
 }
 
 /// Reads a request within limits of size, time and memory.
@@ -503,7 +503,7 @@ fn is_for_audit_files(request: &Request) -> bool {
 }
 
 /// Like [`answer`], with warnings: among the notes of a response that has them, or else under the key `warnings`.
-fn answer_with_warnings(mut outcome: Answer, lists_audit_files: bool, mut warnings: Vec<String>) -> HttpResponse {
+fn answer_with_warnings(mut outcome: Answer, lists_audit_files: bool, mut warnings: Notes) -> HttpResponse {
     // Members send each other no named keys. These are decoded first, because a warning would pass for lost records.
     if lists_audit_files
         && let Answer::Whole(response) = &outcome
@@ -520,8 +520,8 @@ fn answer_with_warnings(mut outcome: Answer, lists_audit_files: bool, mut warnin
     with_warnings(answer(outcome), warnings)
 }
 
-/// Adds the key `warnings` to the JSON object in a response, unless there are none.
-pub(super) fn with_warnings(response: HttpResponse, warnings: Vec<String>) -> HttpResponse {
+/// Adds the keys `warnings` and `note_details` to the JSON object in a response, unless there are no warnings.
+pub(super) fn with_warnings(response: HttpResponse, warnings: Notes) -> HttpResponse {
     if warnings.is_empty() {
         return response;
     }
@@ -529,7 +529,8 @@ pub(super) fn with_warnings(response: HttpResponse, warnings: Vec<String>) -> Ht
         Body::from_stream(body.into_data_stream().enumerate().map(move |(index, piece)| match piece {
             Ok(first) if index == 0 => {
                 let mut first = first.to_vec();
-                insert_key(&mut first, "warnings", &warnings);
+                insert_key(&mut first, "note_details", &*warnings);
+                insert_key(&mut first, "warnings", &warnings.lines());
                 Ok(Bytes::from(first))
             }
             other => other,

@@ -38,7 +38,7 @@ impl EventLoop {
         let message = format!("{me} already has a key and certificate");
         Response::Done(Done {
             message,
-            notes: vec!["to replace them: collective gencert --rotate".into()],
+            notes: [Note::info("to replace them").with_command("collective gencert --rotate")].into(),
             ..Done::default()
         })
     }
@@ -293,7 +293,7 @@ fn joined(notes: Vec<String>) -> Response {
     Response::Done(Done {
         message: "Success".into(),
         changes: vec!["Certificate generated successfully".into()],
-        notes,
+        notes: notes.into(),
         ..Done::default()
     })
 }

@@ -52,7 +52,7 @@ async fn serve(delegate: &Delegate, request: Request) -> Result<Response, Refusa
     let is_repeated = matches!(request.previewed(), Request::SubmitJob { .. }) && dry_run.changed == Some(false);
     // The commands that build a version have printed its warnings before the upload.
     let has_notes = request.is_dry_run() || !matches!(preflight, Preflight::Version(_) | Preflight::OverlayForAll(_));
-    let notes = if is_repeated { Vec::new() } else { process::run(delegate, preflight).await? };
+    let notes = if is_repeated { Notes::new() } else { process::run(delegate, preflight).await? };
     let mut response =
         if request.is_dry_run() { Response::Done(dry_run) } else { delegate.pass_to_core(request).await };
     if has_notes && let Response::Done(done) = &mut response {

@@ -66,7 +66,7 @@ pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result
     let message = format!("recovered this member with {nodes} nodes");
     let mut done = match recovery.map(|recovery| (recovery.done(), recovery.lost.is_empty())) {
         Some((done, false)) => Done { message: format!("{message}; {}", done.message), ..done },
-        _ => Done { message, notes: vec!["now start collectived on this member".to_owned()], ..Done::default() },
+        _ => Done { message, notes: ["now start collectived on this member"].into(), ..Done::default() },
     };
     done.notes.extend(aside.map(|aside| format!("the damaged database was saved as {}", aside.display())));
     Ok(Some(done))

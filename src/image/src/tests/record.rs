@@ -61,7 +61,7 @@ fn selecting_a_kernel_or_architecture_succeeds_or_explains_why_not() {
     }
     let dir = workplace();
     change(&dir, "printf 'kernel/%s.ko\\n' squashfs overlay loop >usr/lib/modules/6.9/modules.builtin");
-    assert!(import(&dir, "@root").expect("the import succeeds").notes[0].contains("also has the kernels 6.9"));
+    assert!(import(&dir, "@root").expect("the import succeeds").notes[0].text.contains("also has the kernels 6.9"));
     let image = import_with(&dir, "@root", &Choices { kernel: Some("6.9"), ..Choices::default() })
         .expect("the import succeeds");
     assert_eq!(fs::read_to_string(&image.kernel).expect("a readable file"), "old kernel");
@@ -128,7 +128,7 @@ fn unexpected_properties_of_an_image_are_reported() {
         let dir = workplace();
         change(&dir, &format!("mkdir -p etc/systemd/system; {script}"));
         let image = import(&dir, "@root").expect("the import succeeds");
-        let messages = [image.notes.clone(), image.record.obstacles()].concat().join("\n");
+        let messages = [image.notes.lines(), image.record.obstacles()].concat().join("\n");
         assert!(messages.contains(expected), "{script}: {messages}");
         assert_eq!(image.boot_script.contains("enforcing=0"), script.contains("selinux"), "{script}");
     }
@@ -149,7 +149,7 @@ fn a_tar_file_loses_nothing_silently() {
             .expect("the file is written");
     }
     assert!(error_of(&dir, "@GNU.sparse.major").contains("without --sparse"));
-    let notes = import(&dir, "@SCHILY.acl.access").expect("the import succeeds").notes;
+    let notes = import(&dir, "@SCHILY.acl.access").expect("the import succeeds").notes.lines();
     assert!(notes.iter().any(|note| note.contains("ACLs") && note.ends_with("/opt/file")), "{notes:?}");
 }
 
@@ -159,8 +159,9 @@ fn the_import_names_its_excludes_and_ignores_comments_and_paths_outside_the_imag
         return;
     }
     let dir = workplace();
-    let note =
-        || import(&dir, "@root").expect("the import succeeds").notes.iter().find(|it| it.contains("excludes")).cloned();
+    let note = || {
+        import(&dir, "@root").expect("the import succeeds").notes.lines().into_iter().find(|it| it.contains("excludes"))
+    };
     change(&dir, r"mkdir etc/warewulf; printf '# caches\n../outside\n/boot/*\n' >etc/warewulf/excludes");
     assert_eq!(note(), None);
     change(&dir, "echo /opt/cache >>etc/warewulf/excludes");

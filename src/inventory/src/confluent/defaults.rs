@@ -205,7 +205,7 @@ fn note(fallback: &Fallback, nodes: &[&str]) -> String {
         noderange = format!("'{noderange}'");
     }
     let command = fallback.command.replace("NODES", &noderange);
-    format!("! Confluent {}; to keep that for {shown}: {command}", fallback.behavior)
+    format!("Confluent {}; to keep that for {shown}: {command}", fallback.behavior)
 }
 
 #[cfg(test)]

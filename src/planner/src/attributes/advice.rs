@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::Target;
+use collective_api::{Note, Notes, Target};
 use collective_db::Values;
 use collective_nodes::attributes::{
     Assignment, Change, Changed, GROUPS, Origin, Owner, Source, all_of, effective, listed, nodes_in,
@@ -48,7 +48,7 @@ pub(crate) fn notes_on_change(
 }
 
 /// Returns a warning if `deployment.profile` is set to a name that no profile has.
-pub(crate) fn note_on_profile(data: BootData<'_>, assignments: &[Assignment]) -> Option<String> {
+pub(crate) fn note_on_profile(data: BootData<'_>, assignments: &[Assignment]) -> Option<Note> {
     let name = assignments.iter().find_map(|assignment| match assignment {
         Assignment::Set { attribute, value } if attribute.as_str() == PROFILE => Some(value),
         _ => None,
@@ -58,7 +58,7 @@ pub(crate) fn note_on_profile(data: BootData<'_>, assignments: &[Assignment]) ->
         return None;
     }
     let refusal = data.profile_named(name).err()?;
-    Some(format!("! {PROFILE}: {}; {}", refusal.message, refusal.hint))
+    Some(Note::notice(format!("{PROFILE}: {}; {}", refusal.message, refusal.hint)))
 }
 
 /// Returns a note for each assignment that creates an attribute beside one that differs only in letter case.
@@ -82,22 +82,22 @@ pub(crate) fn notes_on_expressions(
     owners: &[Owner],
     assignments: &[Assignment],
     changes: &[Change],
-) -> Vec<String> {
+) -> Notes {
     let is_expression = |it: &&Assignment| matches!(it, Assignment::Set { value, .. } if has_braces(value));
     let mut names: BTreeSet<&str> = assignments.iter().filter(is_expression).map(Assignment::attribute).collect();
     if names.is_empty() {
-        return Vec::new();
+        return Notes::new();
     }
     let checked: BTreeSet<&Owner> = owners.iter().take(CHECKED_MAX).collect();
     let changes = changes.iter().filter(|(owner, ..)| checked.contains(owner));
     let after = Changed::new(source, changes.map(|(owner, name, value)| (owner.clone(), &**name, value.as_deref())));
-    let mut notes = Vec::new();
+    let mut notes = Notes::new();
     for node in nodes_of(source, &checked) {
         for (name, shown) in all_of(&after, node) {
             if let Err(failure) = shown.value
                 && names.remove(name)
             {
-                notes.push(format!("! the expression of {name} has no value for {node}: {failure}"));
+                notes.push(Note::notice(format!("the expression of {name} has no value for {node}: {failure}")));
             }
         }
     }

@@ -4,7 +4,7 @@
 //! could have received it has that record.
 
 use collective_api::operation::DeployMode;
-use collective_api::{DeploymentState, ErrorCode, OLD_SSH_AUTHORITY, Refusal, SSH_AUTHORITY, WARNING_PREFIX};
+use collective_api::{DeploymentState, ErrorCode, Note, Notes, OLD_SSH_AUTHORITY, Refusal, SSH_AUTHORITY};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{EVERYTHING, Source, effective};
 use collective_nodes::ssh::public_key;
@@ -41,8 +41,8 @@ impl Planner {
 
     /// Refuses to delete the old authority of `everything` too early, unless that is confirmed. Returns a warning for
     /// each authority that the puts take from nodes. Their values must not be sealed yet.
-    pub(crate) fn guard_authorities(&self, puts: &[Put], is_confirmed: bool) -> Result<Vec<String>, Refusal> {
-        let mut warnings = Vec::new();
+    pub(crate) fn guard_authorities(&self, puts: &[Put], is_confirmed: bool) -> Result<Notes, Refusal> {
+        let mut warnings = Notes::new();
         if self.drops_authority(puts, OLD_SSH_AUTHORITY)
             && let Some((reason, hint)) = self.why_old_authority_is_needed()
         {
@@ -50,16 +50,12 @@ impl Planner {
                 let message = format!("the old authority stays, because {reason}");
                 return Err(Refusal { needs_flag: true, ..Refusal::new(ErrorCode::NeedsForce, message, hint) });
             }
-            warnings.push(format!("{WARNING_PREFIX}this deletes the old authority, although {reason}"));
+            warnings.push(Note::warning(format!("this deletes the old authority, although {reason}")));
         }
         if self.drops_authority(puts, SSH_AUTHORITY) {
             let nodes: Vec<_> = self.values.nodes().filter(|node| self.dependence(node).is_some()).cloned().collect();
             if !nodes.is_empty() {
-                warnings.push(format!(
-                    "{WARNING_PREFIX}this deletes the SSH certificate authority with which members log in to {}; to \
-                     replace it safely: collective os ca rotate",
-                    some_of(&nodes)
-                ));
+                warnings.push(Note::warning(format!("this deletes the SSH certificate authority with which members log in to {}; to replace it safely", some_of(&nodes))).with_command("collective os ca rotate"));
             }
         }
         Ok(warnings)

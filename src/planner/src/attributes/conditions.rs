@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, Refusal, Target};
+use collective_api::{ErrorCode, Note, Refusal, Target};
 use collective_nodes::attributes::{self, Shown};
 use collective_nodes::noderange::exclusions::sole_other_case;
 use collective_nodes::schema;
@@ -46,7 +46,7 @@ impl<'a> Condition<'a> {
 
 impl Planner {
     /// Checks that the effective values of all targets meet all conditions. Returns warnings.
-    pub(crate) fn check_conditions(&self, target: &Target, conditions: &[String]) -> Result<BTreeSet<String>, Refusal> {
+    pub(crate) fn check_conditions(&self, target: &Target, conditions: &[String]) -> Result<BTreeSet<Note>, Refusal> {
         if conditions.len() > CONDITIONS_MAX {
             let message = format!("a request can have at most {CONDITIONS_MAX} conditions");
             return Err(Refusal::new(ErrorCode::Usage, message, "nothing was changed"));
@@ -66,7 +66,8 @@ impl Planner {
                         return Err(refuse_case(message, stored));
                     }
                     if let Some(other) = values.keys().find(|name| name.eq_ignore_ascii_case(attribute.as_str())) {
-                        warnings.insert(format!("! the condition on {attribute} ignores the value of {other}"));
+                        warnings
+                            .insert(Note::notice(format!("the condition on {attribute} ignores the value of {other}")));
                     }
                 }
                 let actual = values.get(attribute.as_str()).map_or("", Shown::text);

@@ -5,7 +5,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
+use collective_api::{ErrorCode, Note, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY};
 use collective_db::internal_keys::TRUSTED_HOST_KEY;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{Changed, EVERYTHING, PRESENT, Source};
@@ -147,10 +147,8 @@ impl Planner {
                 |put: &Put| &*put.attribute == attribute && is_everything(&put.entity) && self.replaces_value(put);
             let Some(place) = plan.puts.iter().position(is_replacement) else { continue };
             if replay == Replay::Undo && attribute == OVERLAY_KEY && !is_clearing(&plan.puts[place]) {
-                plan.notes.push(format!(
-                    "{WARNING_PREFIX}the earlier {OVERLAY_KEY} cannot decrypt the private files that were stored \
-                     since; to store them again: collective os overlay NAME DIR"
-                ));
+                plan.notes.push(Note::warning(format!("the earlier {OVERLAY_KEY} cannot decrypt the private files that were stored since; to store them \
+                 again")).with_command("collective os overlay NAME DIR"));
             } else {
                 plan.puts.retain(|put| !is_replacement(put));
                 reasons.push(format!("{attribute} is kept, because {reason}"));
@@ -305,15 +303,17 @@ impl Planner {
 }
 
 /// Returns the warning of a restore that leaves these nodes and groups with other authorities than the backup's.
-fn warn_about_other_authority(owners: &[Entity]) -> Option<String> {
+fn warn_about_other_authority(owners: &[Entity]) -> Option<Note> {
     let first = owners.first()?;
-    Some(format!(
-        "{WARNING_PREFIX}{}, although the backup has another one. Nodes that trust only the backup's refuse the \
-         members' logins, so they cannot be synced until they are deployed again. To take the backup's instead, clear \
-         this one and then repeat the restore: collective attrib {} -c {SSH_AUTHORITY}",
-        authority_is_kept(first, owners.len()),
-        as_typed(first)
-    ))
+    Some(
+        Note::warning(format!(
+            "{}, although the backup has another one. Nodes that trust only the backup's refuse the members' \
+                 logins, so they cannot be synced until they are deployed again. To take the backup's instead, \
+                 clear this one and then repeat the restore",
+            authority_is_kept(first, owners.len())
+        ))
+        .with_command(format!("collective attrib {} -c {SSH_AUTHORITY}", as_typed(first))),
+    )
 }
 
 fn authority_is_kept(first: &Entity, owners: usize) -> String {
@@ -354,12 +354,12 @@ fn is_definition(put: &Put) -> bool {
     &*put.attribute == PRESENT && put.value.is_some()
 }
 
-fn lost_note(nodes: &[NodeName]) -> String {
-    format!(
-        "! the BMC password that bmcpassword had set on the removed {} is not brought back; for that, \
-         undo the removal instead",
+fn lost_note(nodes: &[NodeName]) -> Note {
+    Note::caution(format!(
+        "the BMC password that bmcpassword had set on the removed {} is not brought back; for that, undo \
+                 the removal instead",
         some_of(nodes)
-    )
+    ))
 }
 
 fn kept_note(nodes: BTreeSet<NodeName>) -> String {

@@ -1,6 +1,6 @@
 //! Decides what follows from an exclusion that matches no node: a note, a warning, or the refusal of a change.
 
-use collective_api::{ErrorCode, Named, Refusal, Request, WARNING_PREFIX};
+use collective_api::{ErrorCode, Named, Note, Notes, Refusal, Request, Subject};
 use collective_db::{Put, Values};
 use collective_nodes::attributes::{Assignment, Changed, NODERANGE, NODES, Owner, PRESENT};
 use collective_nodes::noderange::exclusions::{Cause, Unmatched, has_dynamic_groups, unmatched, wrong_names_in_groups};
@@ -12,7 +12,7 @@ const GROUP_WARNINGS_MAX: usize = 10;
 
 /// Returns the notes and warnings about a noderange. It is refused for a change if it excludes by an attribute that
 /// exists only in another letter case.
-pub(crate) fn check_noderange(values: &Values, noderange: &str, for_change: bool) -> Result<Vec<String>, Refusal> {
+pub(crate) fn check_noderange(values: &Values, noderange: &str, for_change: bool) -> Result<Notes, Refusal> {
     let found = unmatched(values, noderange);
     for term in &found {
         // The user of a dynamic group may lack the right to correct it.
@@ -33,12 +33,8 @@ pub(crate) fn refuse_case(message: String, stored: &str) -> Refusal {
 }
 
 /// Checks the noderange of a write, and those that it assigns to a group.
-pub(crate) fn check_write(
-    values: &Values,
-    request: &Request,
-    assignments: &[Assignment],
-) -> Result<Vec<String>, Refusal> {
-    let mut warnings = Vec::new();
+pub(crate) fn check_write(values: &Values, request: &Request, assignments: &[Assignment]) -> Result<Notes, Refusal> {
+    let mut warnings = Notes::new();
     // The API server checks the noderanges of other requests, most of which have no notes in their responses.
     if let (Named::Range(_), Some(noderange)) = (request.named(), request.noderange()) {
         warnings = check_noderange(values, noderange, true)?;
@@ -58,12 +54,12 @@ pub(crate) fn check_write(
 }
 
 /// Returns warnings about the dynamic groups that a write defines, or whose exclusions it removes or renames.
-pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Vec<String> {
+pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Notes {
     let defined: Vec<_> = puts.iter().filter(|put| &*put.attribute == NODERANGE && put.value.is_some()).collect();
     let removes =
         puts.iter().any(|put| &*put.attribute == PRESENT && put.value.is_none()) && has_dynamic_groups(values);
     if defined.is_empty() && !removes {
-        return Vec::new();
+        return Notes::new();
     }
     let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
     let after = Changed::new(values, changes);
@@ -88,6 +84,7 @@ pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Vec<Stri
 }
 
 /// Returns a warning for a likely slip, and an ordinary note for any other term.
-fn describe(term: &Unmatched) -> String {
-    if term.cause.is_likely_slip() { format!("{WARNING_PREFIX}{term}") } else { term.to_string() }
+fn describe(term: &Unmatched) -> Note {
+    let level = if term.cause.is_likely_slip() { Level::Warning } else { Level::Info };
+    Note::new(level, term.to_string()).about(Subject::Exclusion)
 }

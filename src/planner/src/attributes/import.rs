@@ -8,7 +8,7 @@ mod scope;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ImportReport, Refusal, Right, WARNING_PREFIX};
+use collective_api::{ImportReport, Note, Refusal, Right};
 use collective_db::{Entity, Put};
 use collective_import::{Inventory, Replace};
 use collective_nodes::attributes::{EVERYTHING, Owner, PRESENT, Source, effective};
@@ -281,7 +281,7 @@ impl Planner {
         if !skipped.is_empty() {
             inventory.leave_nodes(&skipped);
             let names = some_of(&Vec::from_iter(skipped));
-            inventory.warnings.push(format!("! left out because of a partition: {names}"));
+            inventory.warnings.push(Note::caution(format!("left out because of a partition: {names}")));
         }
     }
 
@@ -317,7 +317,7 @@ impl Planner {
         };
         let mut plan = PlannedWrite { message, dry_run, is_undo: inventory.is_undo(), ..PlannedWrite::default() };
 
-        plan.notes = collective_import::reading_notes(inventory);
+        plan.notes = collective_import::reading_notes(inventory).into();
         // These notes help with the mapping of columns.
         if inventory.is_file() && !inventory.is_check && !inventory.is_complete() {
             plan.notes.extend(notes_on_boot_columns(inventory));
@@ -327,7 +327,7 @@ impl Planner {
         if inventory.secrets_not_compared > 0 {
             let secrets = count(inventory.secrets_not_compared, "secret");
             plan.notes
-                .push(format!("{WARNING_PREFIX}{secrets} not compared, because that requires the right `secrets`"));
+                .push(Note::warning(format!("{secrets} not compared, because that requires the right `secrets`")));
         }
 
         if self.has_right(&Right::All) {
@@ -355,7 +355,7 @@ impl Planner {
     }
 
     /// Removes the values that would overwrite observed ones. Returns a note if a node runs another profile.
-    fn leave_observed(&self, inventory: &mut Inventory) -> Option<String> {
+    fn leave_observed(&self, inventory: &mut Inventory) -> Option<Note> {
         let mut other_profile = Vec::new();
         for (owner, values) in &mut inventory.assignments {
             let Owner::Node(node) = owner else { continue };
@@ -370,10 +370,12 @@ impl Planner {
             return None;
         }
         let nodes = some_of(&other_profile);
-        Some(format!(
-            "! the file has another {PROFILE} for {nodes}, but a deployed node keeps its own; to change it: collective \
-             deploy NODES PROFILE"
-        ))
+        Some(
+            Note::notice(format!(
+                "the file has another {PROFILE} for {nodes}, but a deployed node keeps its own; to change it"
+            ))
+            .with_command("collective deploy NODES PROFILE"),
+        )
     }
 
     /// Moves the values of an inventory into a plan, a few nodes at a time.

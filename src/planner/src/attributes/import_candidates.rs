@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::LostSite;
+use collective_api::{LostSite, Note, Notes};
 use collective_db::Put;
 use collective_import::{Inventory, READ_AS_CONFLUENT, Replace};
 use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, NODERANGE, Owner, PRESENT, Source, effective};
@@ -55,25 +55,25 @@ impl ForeignCandidates {
     }
 
     /// Returns a warning for each skipped value, with the candidates that its nodes have after these puts.
-    pub(super) fn notes(self, stored: &impl Source, puts: &[Put]) -> Vec<String> {
+    pub(super) fn notes(self, stored: &impl Source, puts: &[Put]) -> Notes {
         if self.nodes_by_value.is_empty() {
-            return Vec::new();
+            return Notes::new();
         }
 
         let relevant = puts.iter().filter(|put| [CANDIDATES, GROUPS, NODERANGE, PRESENT].contains(&&*put.attribute));
         let changes = relevant.filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
         let after = Changed::new(stored, changes);
 
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         for (value, nodes) in &self.nodes_by_value {
-            let mut note = format!("! {CANDIDATES}={value} is skipped, because it selects no member");
+            let mut note = Note::notice(format!("{CANDIDATES}={value} is skipped, because it selects no member"));
             for (candidates, nodes) in group_by_candidates(&after, nodes) {
                 let who = match candidates {
                     EVERYTHING => "any member",
                     "" => "no member",
                     named => named,
                 };
-                note.push_str(&format!("; {who} may manage {}", some_of(&nodes)));
+                note.text.push_str(&format!("; {who} may manage {}", some_of(&nodes)));
             }
             notes.push(note);
         }

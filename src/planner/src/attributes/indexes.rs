@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Note, Refusal};
 use collective_db::internal_keys::LAST_INDEX;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{EVERYTHING, PRESENT, Source};
@@ -57,10 +57,10 @@ impl Planner {
             let nodes: Vec<_> = stored.iter().filter(lacks).map(|(node, _)| node.clone()).collect();
             if !nodes.is_empty() {
                 let nodes = some_of(&nodes);
-                plan.notes.push(format!(
-                    "! {INDEX} is not assigned while site {site} is partitioned; afterwards: collective attrib {nodes} \
-                     {INDEX}={AUTO}"
-                ));
+                plan.notes.push(
+                    Note::caution(format!("{INDEX} is not assigned while site {site} is partitioned; afterwards"))
+                        .with_command(format!("collective attrib {nodes} {INDEX}={AUTO}")),
+                );
             }
             return Ok(());
         }
@@ -94,10 +94,10 @@ impl Planner {
             let _ = stored[node].as_ref().map(|index| numbers.assign(node, index));
         }
         if !rejected.is_empty() {
-            plan.notes.push(format!(
-                "! the {INDEX} of {} is invalid or taken, so another number is used",
+            plan.notes.push(Note::notice(format!(
+                "the {INDEX} of {} is invalid or taken, so another number is used",
                 some_of(&rejected)
-            ));
+            )));
         }
         // The counter never goes back, because undoing the removal of a node brings its number back.
         let counter = self.values.get(&Entity::Settings, LAST_INDEX).and_then(|last| last.parse().ok()).unwrap_or(0);

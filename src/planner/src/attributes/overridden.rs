@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::{Note, Notes};
 use collective_nodes::attributes::inheritance::is_inherited;
 use collective_nodes::attributes::{
     Assignment, Change, EVERYTHING, Effective, GROUPS, NODES, Origin, Owner, Row, Source, effective, listed,
@@ -30,8 +31,8 @@ pub(crate) fn notes_on_overrides(
     owners: &[Owner],
     assignments: &[Assignment],
     changes: &[Change],
-) -> Vec<String> {
-    let [owner @ Owner::Group(group)] = owners else { return Vec::new() };
+) -> Notes {
+    let [owner @ Owner::Group(group)] = owners else { return Notes::new() };
     let names = assignments.iter().filter_map(|assignment| match assignment {
         Assignment::Set { attribute, .. }
         | Assignment::Add { attribute, .. }
@@ -46,10 +47,10 @@ pub(crate) fn notes_on_overrides(
     };
     let values: BTreeMap<&str, &str> = names.filter_map(|name| Some((name, value_of(name)?))).collect();
     if values.is_empty() {
-        return Vec::new();
+        return Notes::new();
     }
     let (size, missed) = find(source, group, &values, changes);
-    let mut notes = Vec::new();
+    let mut notes = Notes::new();
     let of_all = |some: &[&NodeName]| match (some.len(), size) {
         (_, 1) => "its only node has".to_owned(),
         (1, _) => format!("1 of its {size} nodes has"),
@@ -57,26 +58,29 @@ pub(crate) fn notes_on_overrides(
     };
     for (name, Missed { own, earlier, displaced }) in missed {
         if !own.is_empty() {
-            notes.push(format!(
-                "! {} a node-level value of {name}, which takes precedence: {}",
+            notes.push(Note::notice(format!(
+                "{} a node-level value of {name}, which takes precedence: {}",
                 of_all(&own),
                 named(&own)
-            ));
-            notes.push(format!("  to use the group's value instead: collective attrib @{group} -c {name}"));
+            )));
+            notes.push(
+                Note::info("  to use the group's value instead")
+                    .with_command(format!("collective attrib @{group} -c {name}")),
+            );
         }
         for (other, nodes) in earlier {
-            notes.push(format!(
-                "! {} {name} from the group {other}, which takes precedence: {}",
+            notes.push(Note::notice(format!(
+                "{} {name} from the group {other}, which takes precedence: {}",
                 of_all(&nodes),
                 named(&nodes)
-            ));
+            )));
         }
         for (other, nodes) in displaced {
-            notes.push(format!(
-                "! {} had {name} from the group {other}, which is now overridden: {}",
+            notes.push(Note::notice(format!(
+                "{} had {name} from the group {other}, which is now overridden: {}",
                 of_all(&nodes),
                 named(&nodes)
-            ));
+            )));
         }
     }
     notes

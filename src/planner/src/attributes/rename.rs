@@ -69,7 +69,7 @@ impl Planner {
                 plan.puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(groups)));
             }
         }
-        Ok(PlannedWrite { notes: notes_on_noderanges(stored, group.as_str(), to.as_str()), ..plan })
+        Ok(PlannedWrite { notes: notes_on_noderanges(stored, group.as_str(), to.as_str()).into(), ..plan })
     }
 
     /// Plans the put of a new name. Its effect, which is reviewed and recorded, is that all values move to that name.

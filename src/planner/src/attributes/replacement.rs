@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::WARNING_PREFIX;
+use collective_api::Note;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::schema::bmc_password;
 
@@ -15,7 +15,7 @@ const CREDENTIALS: [&str; 4] =
     ["pubkeys.ssh", "pubkeys.ssh_hardwaremanager", "pubkeys.tls_hardwaremanager", bmc_password::CURRENT];
 
 /// Returns the warning about the credentials that the puts do not replace together with an identifier.
-pub(crate) fn note_on_replacement(values: &Values, puts: &[Put]) -> Option<String> {
+pub(crate) fn note_on_replacement(values: &Values, puts: &[Put]) -> Option<Note> {
     let mut kept = BTreeSet::new();
     for put in puts.iter().filter(|put| replaces_identifier(values, put)) {
         let Entity::Node(node) = &put.entity else { continue };
@@ -32,11 +32,14 @@ pub(crate) fn note_on_replacement(values: &Values, puts: &[Put]) -> Option<Strin
     }
     let nodes: BTreeSet<_> = kept.iter().map(|&(node, _)| node.clone()).collect();
     let names: BTreeSet<_> = kept.iter().map(|&(_, name)| name).collect();
-    Some(format!(
-        "{WARNING_PREFIX}this changes the identity of {}, but keeps {}; for new hardware: collective node replace",
-        some_of(&Vec::from_iter(nodes)),
-        Vec::from_iter(names).join(", ")
-    ))
+    Some(
+        Note::warning(format!(
+            "this changes the identity of {}, but keeps {}; for new hardware",
+            some_of(&Vec::from_iter(nodes)),
+            Vec::from_iter(names).join(", ")
+        ))
+        .with_command("collective node replace"),
+    )
 }
 
 fn replaces_identifier(values: &Values, put: &Put) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Note, Refusal};
 use collective_db::ReservationRecord;
 use collective_types::count::count;
 use collective_types::name::NodeName;
@@ -55,7 +55,7 @@ impl Planner {
         }
         let also =
             |((by, reason), nodes): (_, Vec<_>)| format!("{} is also reserved by {by}: {reason}", some_of(&nodes));
-        let mut notes: Vec<_> = others.into_iter().map(also).collect();
+        let mut notes: Notes = others.into_iter().map(also).collect();
         if owner_of(&new.by) == new.by {
             notes.push(format!(
                 "this reservation belongs to the login {}, and does not block others who share it; for a personal one, \
@@ -85,13 +85,12 @@ impl Planner {
         }
         let is = if anyway { "was" } else { "stays" };
         let note = |((by, reason), nodes): (_, Vec<_>)| format!("{} {is} reserved by {by}: {reason}", some_of(&nodes));
-        let notes: Vec<_> = others.into_iter().map(note).collect();
+        let notes: Notes = others.into_iter().map(note).collect();
         if let Some(first) = notes.first()
             && released.is_empty()
         {
             return Err(Refusal::new(
-                ErrorCode::NeedsForce,
-                first,
+                ErrorCode::NeedsForce, &first.text,
                 "to release the reservations of other users, add --anyway",
             ));
         }
@@ -103,7 +102,7 @@ impl Planner {
     }
 
     /// Returns a note for each reservation that ends because its nodes are removed.
-    pub(crate) fn notes_on_ended(&self, nodes: &[NodeName]) -> Vec<String> {
+    pub(crate) fn notes_on_ended(&self, nodes: &[NodeName]) -> Notes {
         let mut ended = BTreeMap::<_, Vec<_>>::new();
         for node in nodes {
             for old in ReservationRecord::in_force(&self.values, node, self.now) {
@@ -111,10 +110,10 @@ impl Planner {
             }
         }
         let note = |((by, reason), nodes): (_, Vec<_>)| {
-            format!(
-                "! removal ends the reservation of {} by {by}, and undo does not restore it: {reason}",
+            Note::caution(format!(
+                "removal ends the reservation of {} by {by}, and undo does not restore it: {reason}",
                 some_of(&nodes)
-            )
+            ))
         };
         ended.into_iter().map(note).collect()
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, LostSite, Refusal, WARNING_PREFIX};
+use collective_api::{ErrorCode, LostSite, Note, Refusal};
 use collective_db::internal_keys::AUDIT_RESTORED;
 use collective_db::restore::kind_of;
 use collective_db::{Entity, Put};
@@ -60,7 +60,7 @@ impl Planner {
         let would_be = if dry_run { "would be " } else { "" };
         if !replaced.is_empty() {
             plan.notes
-                .push(format!("{WARNING_PREFIX}{would_be}replaced, which cannot be undone: {}", replaced.join(", ")));
+                .push(Note::warning(format!("{would_be}replaced, which cannot be undone: {}", replaced.join(", "))));
         }
         let counts: Vec<_> = counts.into_iter().map(|(word, number)| count(number, word)).collect();
         plan.message = match &counts[..] {
@@ -83,8 +83,10 @@ impl Planner {
         }
         plan.puts.extend(puts);
         let command = site.add_command();
-        plan.notes
-            .push(format!("! the nodes of site {} wait for it; once its members have joined: {command}", site.name));
+        plan.notes.push(
+            Note::notice(format!("the nodes of site {} wait for it; once its members have joined", site.name))
+                .with_command(command),
+        );
         Ok(true)
     }
 }

@@ -23,8 +23,8 @@ use std::net::SocketAddr;
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
-    BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
-    OsProfile, Person, Phase, Refusal, StateChange, call, internal, overlay_names,
+    BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, Notes,
+    OVERLAYS, OsProfile, Person, Phase, Refusal, StateChange, call, internal, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
@@ -105,7 +105,7 @@ impl Planner {
         profile: &str,
         channel: Channel,
         anyway: bool,
-    ) -> Result<Vec<String>, Refusal> {
+    ) -> Result<Notes, Refusal> {
         self.deployer()?.check_arming(nodes, profile, channel, anyway).map(|(_, notes)| notes)
     }
 
@@ -249,13 +249,13 @@ impl Deployer<'_> {
         name: &str,
         channel: Channel,
         anyway: bool,
-    ) -> Result<(OsProfile, Vec<String>), Refusal> {
+    ) -> Result<(OsProfile, Notes), Refusal> {
         let profile = self.data.profile_to_deploy(name, channel)?;
         self.check_overlays(nodes, &profile)?;
         self.check_wipe(nodes, &profile)?;
         self.refuse_undeployable(nodes, anyway)?;
 
-        let mut notes = Vec::from_iter(profiles::note_on_reports(&profile));
+        let mut notes = Notes::from_iter(profiles::note_on_reports(&profile));
         if channel == Channel::Released && profile.mode() != DeployMode::Wipe {
             notes.extend(assignments::warn_about_staged_overlays(&self.data.revisions(), nodes, name));
         }

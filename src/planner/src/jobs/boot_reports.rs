@@ -2,9 +2,7 @@
 
 use collective_api::revision::Channel;
 use collective_api::text::shell_word;
-use collective_api::{
-    Deployment, DeploymentState, JobSpec, Phase, ProfileKind, WARNING_PREFIX, is_same_system, overlay_names,
-};
+use collective_api::{Deployment, DeploymentState, JobSpec, Note, Phase, ProfileKind, is_same_system, overlay_names};
 use collective_db::internal_keys::BOOT_ENDED;
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
@@ -68,7 +66,7 @@ impl BootData<'_> {
     }
 
     /// Returns a warning if nodes have failed units already that would stop a rollout.
-    pub(crate) fn note_on_failed_units(self, nodes: &[NodeName]) -> Option<String> {
+    pub(crate) fn note_on_failed_units(self, nodes: &[NodeName]) -> Option<Note> {
         let revisions = self.revisions();
         let mut affected = Vec::new();
         let mut units = Units::new();
@@ -92,13 +90,15 @@ impl BootData<'_> {
         }
         // The names come from the nodes, and the user pastes the command into a shell.
         let assignment = shell_word(&format!("{IGNORED_UNITS}={}", Vec::from_iter(&ignored | &units).join(",")));
-        Some(format!(
-            "{WARNING_PREFIX}units have already failed on {}, and stop the rollout if they fail again: {}; \
-             if they are unrelated, accept them: collective attrib {} {assignment}",
-            some_of(&affected),
-            Vec::from_iter(units).join(" "),
-            shell_word(&fold(&affected))
-        ))
+        Some(
+            Note::warning(format!(
+                "units have already failed on {}, and stop the rollout if they fail again: {}; if they are \
+                 unrelated, accept them",
+                some_of(&affected),
+                Vec::from_iter(units).join(" ")
+            ))
+            .with_command(format!("collective attrib {} {assignment}", shell_word(&fold(&affected)))),
+        )
     }
 
     /// Returns whether a boot began before the job reset its node. The driver notes a boot before it sends the reset.

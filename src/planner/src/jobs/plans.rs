@@ -11,7 +11,7 @@ use collective_api::internal::Internal;
 use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::revision::Channel;
 use collective_api::{
-    ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait, call,
+    ActionDescription, Done, ErrorCode, JobSpec, Note, Notes, Refusal, Request, Response, StoredJobs, Wait, call,
     internal,
 };
 use collective_db::{Put, WriteOptions};
@@ -115,7 +115,7 @@ impl Planner {
         }
         let site = owners.sites.first();
         self.check_actions(spec, actions, &nodes)?;
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         let mut stored_spec = stored_form(spec);
         if let Some(deployment) = &mut stored_spec.deploy {
             deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
@@ -186,13 +186,15 @@ impl Planner {
         self.write_job(puts, nodes, message, &job)
     }
 
-    fn preview_job(&self, job: &Definition, nodes: &[NodeName], channel: Channel, mut notes: Vec<String>) -> Plan {
+    fn preview_job(&self, job: &Definition, nodes: &[NodeName], channel: Channel, mut notes: Notes) -> Plan {
         let message = format!("a job would start: {}", count(nodes.len(), "node"));
         notes.extend(self.notes_on_job(&job.spec, job.layout, nodes));
         let steps: Vec<_> = job.steps().iter().map(Step::label).collect();
         let mut changes = vec![message.clone(), format!("{}: {}", fold(nodes), steps.join(", "))];
         if let Some(deployment) = &job.spec.deploy {
-            changes.extend(self.boot_data().preview_versions(nodes, &deployment.profile, channel));
+            let versions = self.boot_data().preview_versions(nodes, &deployment.profile, channel);
+notes.extend(versions.iter().map(|line| Note::info(line).about(Subject::Version)));
+changes.extend(versions);
         }
         let done = Done { changes, changed: Some(true), message, notes, dry_run: true, ..Done::default() };
         Plan::Reply(Response::Done(done))
@@ -268,8 +270,10 @@ impl Planner {
         for (job, lost) in withdrawn.jobs {
             plan.is_precaution = false;
             plan.notes.push(match withdrawal {
-                Withdrawal::Cancellation => format!("job {job} no longer deploys {}", count(lost.len(), "node")),
-                _ => format!("{WARNING_PREFIX}this withdraws {} from the older job {job}", some_of(&lost)),
+                Withdrawal::Cancellation => {
+                    Note::info(format!("job {job} no longer deploys {}", count(lost.len(), "node")))
+                }
+                _ => Note::warning(format!("this withdraws {} from the older job {job}", some_of(&lost))),
             });
         }
     }
@@ -298,7 +302,7 @@ impl Planner {
         if !armed.is_empty() {
             plan.puts.extend(self.supersede_installers(&armed)?);
             let nodes = some_of(&armed);
-            plan.notes.push(format!("{WARNING_PREFIX}this cancels the armed installation or wipe of {nodes}"));
+            plan.notes.push(Note::warning(format!("this cancels the armed installation or wipe of {nodes}")));
         }
         Ok(armed)
     }

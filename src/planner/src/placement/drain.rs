@@ -28,7 +28,12 @@ impl Planner {
             return Ok(PlannedWrite { puts, message, ..PlannedWrite::default() });
         }
         let message = format!("{name} is draining: it hands over its nodes and accepts no new ones");
-        Ok(PlannedWrite { puts, message, notes: self.notes_on_stranded(member, name)?, ..PlannedWrite::default() })
+        Ok(PlannedWrite {
+            puts,
+            message,
+            notes: self.notes_on_stranded(member, name)?.into(),
+            ..PlannedWrite::default()
+        })
     }
 
     /// Runs the election without a member. It keeps its vote, so no other candidate loses quorum.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::Notes;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{Lineage, Origin};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
@@ -34,7 +35,7 @@ impl Planner {
 
         // The name may occur in the record of a site, in a pin, in a list of candidates, and in a manager record.
         let mut puts = lost::rename_member(&self.values, from, to);
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         for (entity, called) in nodes.chain(groups) {
             let mut put = |attribute: &'static str, value: String| {
                 puts.push(Put { entity: entity.clone(), attribute: attribute.into(), value: Some(value) });

@@ -58,7 +58,7 @@ impl Planner {
             Vec::new()
         };
         notes.extend(self.notes_on_resulting_votes(policy));
-        PlannedWrite { puts, message: in_words(policy), notes, ..PlannedWrite::default() }
+        PlannedWrite { puts, message: in_words(policy), notes: notes.into(), ..PlannedWrite::default() }
     }
 
     /// Explains how the votes will fall short of a policy.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use collective_api::text::{fold_for_people, shell_word};
-use collective_api::{Phase, Refusal, Right, WARNING_PREFIX};
+use collective_api::{Note, Notes, Phase, Refusal, Right};
 use collective_db::Values;
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
@@ -87,11 +87,13 @@ pub(super) fn review(
     let mut warnings = abridge(side_effects(effect, nodes), "addresses change as a side effect");
     if !outdated.is_empty() {
         let nodes = fold_for_people(outdated);
-        warnings.push(format!(
-            "{WARNING_PREFIX}the addresses of {nodes} change at the next boot; a node that still runs with the former ones cannot be \
-             reached at the new ones; to reboot it: collective power {} reset",
-            shell_word(&nodes)
-        ));
+        warnings.push(
+            Note::warning(format!(
+                "the addresses of {nodes} change at the next boot; a node that still runs with the former ones \
+                 cannot be reached at the new ones; to reboot it"
+            ))
+            .with_command(format!("collective power {} reset", shell_word(&nodes))),
+        );
     }
     let wanted: BTreeSet<_> = acquired.iter().map(|found| &found.usage.address).collect();
     let is_small = wanted.len() <= LOOKUPS_MAX;
@@ -280,10 +282,10 @@ fn owner(node: &NodeName, origin: &Origin) -> Owner {
 }
 
 /// Turns the first lines into warnings, and counts the others.
-fn abridge(mut lines: Vec<String>, what: &str) -> Vec<String> {
+fn abridge(mut lines: Vec<String>, what: &str) -> Notes {
     if lines.len() > WARNINGS_MAX + 1 {
         let more = lines.split_off(WARNINGS_MAX).len();
         lines.push(format!("{more} more {what}"));
     }
-    lines.iter().map(|line| format!("{WARNING_PREFIX}{line}")).collect()
+    lines.into_iter().map(Note::warning).collect()
 }

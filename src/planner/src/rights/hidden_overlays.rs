@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{OVERLAYS, WARNING_PREFIX, overlay_names};
+use collective_api::{Note, OVERLAYS, overlay_names};
 use collective_nodes::attributes::{Source, groups_of};
 use collective_nodes::expression::has_braces;
 use collective_types::name::{GroupName, NodeName};
@@ -12,7 +12,7 @@ use crate::lookups::some_of;
 use crate::rights::effect::Effect;
 
 /// Returns a warning if the write hides an overlay from a node.
-pub(super) fn warning(effect: &Effect<'_>) -> Option<String> {
+pub(super) fn warning(effect: &Effect<'_>) -> Option<Note> {
     let after = &effect.after;
     if after.groups().all(|group| after.group_attribute(group, OVERLAYS).is_none()) {
         return None;
@@ -26,11 +26,11 @@ pub(super) fn warning(effect: &Effect<'_>) -> Option<String> {
         }
     }
     let ((overlay, group), nodes) = affected.pop_first()?;
-    Some(format!(
-        "{WARNING_PREFIX}the overlay {overlay} of the group {group} does not reach {}, because only the first group \
-         that sets {OVERLAYS} counts; list all overlays there",
+    Some(Note::warning(format!(
+        "the overlay {overlay} of the group {group} does not reach {}, because only the first group that \
+                 sets {OVERLAYS} counts; list all overlays there",
         some_of(&nodes)
-    ))
+    )))
 }
 
 /// Returns the overlays that only a later group of a node lists, each with such a group.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use collective_api::WARNING_PREFIX;
+use collective_api::Note;
 use collective_nodes::addresses::Placement;
 use collective_nodes::attributes::Shown;
 use collective_nodes::attributes::derived::Resolver;
@@ -66,7 +66,7 @@ pub(super) fn warning(
     nodes: &[&AffectedNode],
     placement: &RosterPlacement,
     members: &[MemberNetworks],
-) -> Option<String> {
+) -> Option<Note> {
     let is_relevant = |name: &str| is_lease_attribute(name) || matches!(name, CONTROLLER | MANAGER | CANDIDATES);
     let (before, after) = (Resolver::new(effect.before), Resolver::new(&effect.after));
     let mut lost = Vec::new();
@@ -92,5 +92,8 @@ pub(super) fn warning(
     }
     let first = lost.first()?;
     let nodes = some_of(&lost);
-    Some(format!("{WARNING_PREFIX}this ends a DHCP lease of {nodes}{cause}; see: collective node show {first}"))
+    Some(
+        Note::warning(format!("this ends a DHCP lease of {nodes}{cause}; see"))
+            .with_command(format!("collective node show {first}")),
+    )
 }

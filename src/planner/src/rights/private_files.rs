@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use collective_api::{
-    OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, PRIVATE_MARK, Person, Refusal, Right, WARNING_PREFIX,
-    overlay_names, stored_name,
+    Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, PRIVATE_MARK, Person, Refusal, Right, overlay_names,
+    stored_name,
 };
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Put, Values};
@@ -190,7 +190,7 @@ pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>, is_from
 }
 
 /// Returns a warning if nodes that have an image or overlay will not get the private files of its new version.
-pub(crate) fn notes_on_version(data: BootData<'_>, profile: &OsProfile) -> Option<String> {
+pub(crate) fn notes_on_version(data: BootData<'_>, profile: &OsProfile) -> Option<Note> {
     if !may_be_private(data.values, profile) {
         return None;
     }
@@ -200,12 +200,12 @@ pub(crate) fn notes_on_version(data: BootData<'_>, profile: &OsProfile) -> Optio
     };
     let denied: Vec<_> = data.values.nodes().filter(is_denied).cloned().collect();
     (!denied.is_empty()).then(|| {
-        format!(
-            "{WARNING_PREFIX}no private files of {name} reach {}, to which a user without the right `secrets` has \
-             given it; to allow that: collective os allow {name} '{}'",
-            some_of(&denied),
-            fold(&denied)
-        )
+        Note::warning(format!(
+            "no private files of {name} reach {}, to which a user without the right `secrets` has given it; to \
+                 allow that",
+            some_of(&denied)
+        ))
+        .with_command(format!("collective os allow {name} '{}'", fold(&denied)))
     })
 }
 

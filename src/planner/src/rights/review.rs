@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use collective_api::{DiscoveredMachine, ErrorCode, Person, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
+use collective_api::{DiscoveredMachine, ErrorCode, Note, Person, Refusal, Right, SSH_AUTHORITY};
 use collective_db::internal_keys::{
     ACTION_PREFIX, HOOK_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
     PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
@@ -74,8 +74,8 @@ impl Default for Compared {
 /// The result of a review that allows the write.
 #[derive(Debug, Default)]
 pub(crate) struct Review {
-    /// Notes for the user, each beginning with [`collective_api::WARNING_PREFIX`].
-    pub(crate) warnings: Vec<String>,
+    /// Warnings for the user.
+    pub(crate) warnings: Notes,
     /// Internal values that must be stored together with the write.
     pub(crate) puts: Vec<Put>,
     pub(crate) compared: Compared,
@@ -138,8 +138,8 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
 }
 
 /// Returns warnings about the nodes that get another BMC password or SSH certificate authority, own or inherited.
-fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Vec<String> {
-    let mut warnings = Vec::new();
+fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Notes {
+    let mut warnings = Notes::new();
     for (name, what) in [(bmc_password::CURRENT, "BMC password"), (SSH_AUTHORITY, "SSH certificate authority")] {
         let read = |value: &str| keyring.read(name, value).map(Zeroizing::new);
         let mut replaced = Vec::new();
@@ -153,9 +153,9 @@ fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Vec<String> {
         }
         if !replaced.is_empty() {
             let nodes = some_of(&replaced);
-            warnings.push(format!(
-                "{WARNING_PREFIX}this replaces the {what} of {nodes}, but not on the machines themselves"
-            ));
+            warnings.push(Note::warning(format!(
+                "this replaces the {what} of {nodes}, but not on the machines themselves"
+            )));
         }
     }
     warnings
@@ -163,9 +163,9 @@ fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Vec<String> {
 
 /// Returns a warning for each right that a rename extends to more nodes, because a noderange selects or excludes by
 /// name.
-fn widened_rights(effect: &Effect<'_>) -> Vec<String> {
+fn widened_rights(effect: &Effect<'_>) -> Notes {
     if effect.old_names.is_empty() {
-        return Vec::new();
+        return Notes::new();
     }
     // The usual right is for a group that lists its nodes, and needs no scan.
     let is_static_group = |range: &&str| {
@@ -174,7 +174,7 @@ fn widened_rights(effect: &Effect<'_>) -> Vec<String> {
         })
     };
     let mut gains = BTreeMap::new();
-    let mut warnings = Vec::new();
+    let mut warnings = Notes::new();
     for Grant { to, right, noderange } in all_grants(effect.before) {
         let Some(range) = noderange.filter(|range| !is_static_group(range)) else { continue };
         let gained = gains.entry(range).or_insert_with(|| {
@@ -185,9 +185,9 @@ fn widened_rights(effect: &Effect<'_>) -> Vec<String> {
         });
         if !gained.is_empty() {
             let nodes = some_of(gained);
-            warnings.push(format!(
-                "{WARNING_PREFIX}the new name gives {to} the right `{right}` for {nodes}, through {range}"
-            ));
+            warnings.push(Note::warning(format!(
+                "the new name gives {to} the right `{right}` for {nodes}, through {range}"
+            )));
         }
     }
     warnings

@@ -11,8 +11,8 @@ mod owners;
 use std::str::Lines;
 
 use collective_api::{
-    ApiToken, CreatedToken, ErrorCode, Grantee, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR, TOKEN_PREFIX,
-    TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, token_name,
+    ApiToken, CreatedToken, ErrorCode, Grantee, Note, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR,
+    TOKEN_PREFIX, TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, token_name,
 };
 use collective_db::{Entity, Put, ReservationRecord, Values, internal_keys};
 use collective_nodes::attributes::EVERYTHING;
@@ -332,7 +332,8 @@ impl Planner {
         let user = record.user(name);
         let children = records(&self.values).filter(|(_, child)| child.owner == user && child.expires_ms > self.now.0);
         let note = |(child, _)| {
-            format!("! {name} created a token that stays valid; to revoke it: collective token revoke {child}")
+            Note::caution(format!("{name} created a token that stays valid; to revoke it"))
+                .with_command(format!("collective token revoke {child}"))
         };
         let notes = children.map(note).collect();
         Ok(PlannedWrite { puts, notes, message: format!("token {name} revoked"), ..PlannedWrite::default() })

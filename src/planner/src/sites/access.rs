@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::internal::ImportParsed;
-use collective_api::{ErrorCode, Named, Refusal, Request};
+use collective_api::{ErrorCode, Named, Note, Refusal, Request};
 use collective_db::internal_keys::{IMPORT_PREFIX, MOVED, PROFILE_PREFIX, RENAMED_FROM};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::{self, Assignment, NODES, PRESENT};
@@ -249,16 +249,20 @@ impl Planner {
             Entity::Settings => is_of_settings,
         };
         if let Some(site) = &self.sites.alone_at {
-            plan.notes
-                .extend((!plan.puts.is_empty()).then(|| format!("! stored only at site {site} until it reconnects")));
+            plan.notes.extend(
+                (!plan.puts.is_empty())
+                    .then(|| Note::notice(format!("stored only at site {site} until it reconnects"))),
+            );
         } else if let Some(sites) = self.unreachable_names()
             && plan.puts.iter().any(is_shared)
         {
-            plan.notes.push(format!("! may not be in effect at {sites} until the partition ends"));
+            plan.notes.push(Note::notice(format!("may not be in effect at {sites} until the partition ends")));
         } else if let Some(sites) = self.unreachable_names()
             && self.selects_by_values(request)
         {
-            plan.notes.push(format!("! {sites} cannot be asked, and may have further nodes that this selects by now"));
+            plan.notes.push(Note::notice(format!(
+                "{sites} cannot be asked, and may have further nodes that this selects by now"
+            )));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{Done, ErrorCode, Refusal};
+use collective_api::{Done, ErrorCode, Note, Notes, Refusal};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
@@ -102,9 +102,9 @@ impl Planner {
         let present =
             self.roster.sites().get(name).into_iter().flat_map(|present| present.nodes.difference(&site.nodes));
         let released: Vec<_> = present.filter(|node| self.values.node_exists(node)).cloned().collect();
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         if !released.is_empty() {
-            notes.push(format!("! handed back to the collective and its network: {}", some_of(&released)));
+            notes.push(Note::notice(format!("handed back to the collective and its network: {}", some_of(&released))));
         }
         Ok(Done { message, notes, dry_run, changed, ..Done::default() })
     }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, LostSite, Refusal};
+use collective_api::{ErrorCode, LostSite, Note, Refusal};
 use collective_db::internal_keys::{PLACEMENT_BEFORE_WAITING, RENAMED_FROM};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::{Changed, Owner, PRESENT, Source, effective};
@@ -230,7 +230,10 @@ impl Planner {
             by_site.entry(site).or_default().push(node.clone());
         }
         for (site, nodes) in by_site {
-            plan.notes.push(format!("! without a manager until site {site} is added again: {}", some_of(&nodes)));
+            plan.notes.push(Note::caution(format!(
+                "without a manager until site {site} is added again: {}",
+                some_of(&nodes)
+            )));
         }
     }
 

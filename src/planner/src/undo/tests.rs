@@ -147,14 +147,17 @@ fn a_removed_node_gets_its_values_back_also_once_it_is_defined_again() {
     member.ask(&["n1 !present -", "n1 custom.x -", "n1 custom.y -", "n1 groups -"]);
     let plan = member.plan("n1", None).expect("a plan");
     assert_eq!(plan.message, "n1 would be defined again with custom.x=1, custom.y=2");
-    assert_eq!(plan.notes, ["skipped groups that no longer exist: gone"]);
+    assert_eq!(plan.notes.lines(), ["skipped groups that no longer exist: gone"]);
     assert!(matches!(&plan.requests[..], [Request::DefineNodes { .. }]), "{plan:?}");
 
     let removal = member.changes("n1").pop().expect("a change");
     member.ask(&["n1 !present 1", "n1 custom.y other"]);
     let plan = member.plan("n1", Some(&removal)).expect("a plan");
     assert_eq!(plan.message, "n1 would be restored to: custom.x=1");
-    assert!(plan.notes.contains(&"kept because they were changed again later: custom.y".to_owned()), "{plan:?}");
+    assert!(
+        plan.notes.lines().contains(&"kept because they were changed again later: custom.y".to_owned()),
+        "{plan:?}"
+    );
     assert!(matches!(&plan.requests[..], [Request::SetAttributes { .. }]), "{plan:?}");
 }
 
@@ -395,7 +398,7 @@ fn warnings_of_undo(member: &Member, name: &str) -> Result<String, ErrorCode> {
     let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
     let change = member.changes(name).pop().expect("a change");
     let found = undo.takeback(&history, &change, None).map_err(|refusal| refusal.code)?;
-    Ok(found.into_inventory().warnings.concat())
+    Ok(found.into_inventory().warnings.lines().concat())
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal, Request, UndoPlan, call};
+use collective_api::{ErrorCode, Note, Notes, Refusal, Request, UndoPlan, call};
 use collective_db::internal_keys::{NAME, RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, Entity, Summary, Writing};
 use collective_import::Inventory;
@@ -29,7 +29,7 @@ pub(crate) struct CommandUndo {
     restored: BTreeSet<Entity>,
     /// The label of the change, which is the same for everything that it wrote.
     label: String,
-    notes: Vec<String>,
+    notes: Notes,
     /// Groups that nodes were in, and that no longer exist.
     gone_groups: BTreeSet<String>,
     undo_summary: UndoSummary,
@@ -131,13 +131,13 @@ impl Undo<'_> {
         let (mut others, mut gone) = (Vec::new(), Vec::new());
         for (entity, note) in notes {
             match note {
-                Note::Overwritten(names) => takeback.notes.push(format!(
+                Skipped::Overwritten(names) => takeback.notes.push(format!(
                     "{}: kept because they were changed again later: {}",
                     entity.name(),
                     names.join(", ")
                 )),
-                Note::DefinedAgain => others.push(entity.name().to_owned()),
-                Note::Removed => gone.push(entity.name().to_owned()),
+                Skipped::DefinedAgain => others.push(entity.name().to_owned()),
+                Skipped::Removed => gone.push(entity.name().to_owned()),
             }
         }
         for (names, why) in
@@ -148,16 +148,15 @@ impl Undo<'_> {
             }
         }
         for group in &takeback.gone_groups {
-            let note = format!(
-                "! the nodes were not added back to {group} because that group was removed; undo its removal \
-                     first"
-            );
+            let note = Note::caution(format!(
+                "the nodes were not added back to {group} because that group was removed; undo its removal first"
+            ));
             takeback.notes.push(note);
         }
         let CommandUndo { defined: (nodes, groups), restored, label, notes, .. } = &takeback;
         if restored.is_empty() && nodes.is_empty() && groups.is_empty() {
             let why = match notes.first() {
-                Some(note) => note,
+                Some(note) => &note.text,
                 None if takeback.is_partial => "it affects nodes or groups whose current names are not selected",
                 None => "nothing that it changed still exists",
             };
@@ -178,7 +177,7 @@ impl Undo<'_> {
         entries: &[Entry],
         command: CommandId,
         is_earlier: &dyn Fn(&str) -> bool,
-    ) -> Option<Note> {
+    ) -> Option<Skipped> {
         let entries: Vec<&Entry> = entries.iter().filter(|entry| !is_by_member(&entry.writing)).collect();
         let of_command = || entries.iter().map(|entry| &entry.writing).filter(|of| command_of(of) == command);
         let is_everything = matches!(entity, Entity::Group(group) if group.as_str() == EVERYTHING);
@@ -193,8 +192,8 @@ impl Undo<'_> {
                 }
                 return None;
             }
-            Some(false) if is_there => return Some(Note::DefinedAgain),
-            None if !is_there => return Some(Note::Removed),
+            Some(false) if is_there => return Some(Skipped::DefinedAgain),
+            None if !is_there => return Some(Skipped::Removed),
             _ => {}
         }
         let reverted = Reverted::find(&entries, is_earlier);
@@ -215,12 +214,12 @@ impl Undo<'_> {
             of_command().filter(is_summarized).for_each(|of| takeback.undo_summary.add(of));
             takeback.restore(entity, back, presence == Some(false));
         }
-        (!overwritten.is_empty()).then_some(Note::Overwritten(overwritten))
+        (!overwritten.is_empty()).then_some(Skipped::Overwritten(overwritten))
     }
 }
 
 /// Why part of a change is not undone.
-enum Note {
+enum Skipped {
     /// These attributes were written again since.
     Overwritten(Vec<String>),
     /// The node or group was removed by the change, and defined again since.

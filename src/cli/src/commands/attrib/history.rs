@@ -42,7 +42,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Fa
     }
     if let Some(until) = &history.incomplete_until {
         let why = "they are too old, were made while this member was offline, or its history files are damaged";
-        cx.note(&format!("changes before {until} may be missing: {why}"))?;
+        cx.note(format!("changes before {until} may be missing: {why}"))?;
     }
     cx.print(&Response::History(history), Form::Plain)?;
     Ok(0)
@@ -54,9 +54,7 @@ fn note_inherited(cx: &mut Context<'_, '_>, target: Target, names: Vec<String>) 
     let found = cx.call_optional(request, ANSWER_TIMEOUT).unwrap_or_default();
     for (name, value) in found.nodes.iter().flat_map(|node| &node.attributes) {
         if let Some(group) = &value.inherited_from {
-            cx.note(&format!(
-                "{name} is inherited; for its changes: collective attrib history --group {group} {name}"
-            ))?;
+            cx.note(format!("{name} is inherited; for its changes: collective attrib history --group {group} {name}"))?;
         }
     }
     Ok(())

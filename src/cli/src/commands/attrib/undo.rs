@@ -53,7 +53,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     cx.undoes = Some(plan.undoes.clone());
     let undone = plan.undone.as_ref().map(in_words);
     if args.dry_run {
-        undone.iter().try_for_each(|undone| cx.note(&format!("would be undone: {undone}")))?;
+        undone.iter().try_for_each(|undone| cx.note(format!("would be undone: {undone}")))?;
         // For a plain attribute change, the response already describes everything.
         if !matches!(plan.requests[..], [Request::SetAttributes { .. }]) {
             cx.print_text(&Text::of_lines([&plan.message]))?;
@@ -129,7 +129,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         && !is_idle
     {
         let whose = if is_of_other { " (made by another user)" } else { "" };
-        cx.note(&format!("undone: {undone}{whose}"))?;
+        cx.note(format!("undone: {undone}{whose}"))?;
     }
     Ok(0)
 }

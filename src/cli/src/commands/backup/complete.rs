@@ -7,7 +7,7 @@ use std::path::Path;
 use collective_api::answers::{AuditCoverage, Revision};
 use collective_api::call::{self, Call};
 use collective_api::{
-    ErrorCode, MemberStatus, ProfileFile, ProfileVersion, Refusal, Request, SavedDocuments, VersionRole,
+    ErrorCode, MemberStatus, Note, ProfileFile, ProfileVersion, Refusal, Request, SavedDocuments, VersionRole,
 };
 use collective_backup::set_aside::Previous;
 use collective_backup::{
@@ -97,12 +97,12 @@ pub(super) fn write(
     let Writer { directory, manifest, copied_boot_files, damaged_files, .. } = writer;
     previous.compare(&directory, &manifest, &status);
     if let Some(warning) = previous.set_aside(&directory).map_err(|error| directory.write_failure(&error))? {
-        cx.warn(&warning)?;
+        cx.note(warning)?;
     }
     directory.add(Kind::Database, &archive)?;
     directory.commit(&manifest).map_err(|error| directory.write_failure(&error))?;
 
-    cx.note(&format!(
+    cx.note(format!(
         "backed up {}, {}, {} ({copied_boot_files} copied) and the audit log to {}",
         count(saved.nodes, "node"),
         count(saved.groups, "group"),
@@ -112,16 +112,18 @@ pub(super) fn write(
     warn_about_omissions(cx, &manifest)?;
     if !damaged_files.is_empty() {
         let files = count(damaged_files.len(), "damaged file");
-        cx.warn(&format!("! the previous backup had {files}; older generations that share such a file stay damaged"))?;
+        cx.note(Note::caution(format!(
+            "the previous backup had {files}; older generations that share such a file stay damaged"
+        )))?;
     }
     if let Some(warning) = exposure_warning(&directory.path_of(Kind::Database, &manifest.database)) {
-        cx.warn(&warning)?;
+        cx.note(warning)?;
     }
     Ok((saved, archive))
 }
 
 pub(super) fn warn_about_omissions(cx: &mut Context<'_, '_>, manifest: &Manifest) -> Result<(), Failure> {
-    manifest.omissions.iter().try_for_each(|omission| cx.warn(&format!("! the backup lacks {omission}")))
+    manifest.omissions.iter().try_for_each(|omission| cx.note(Note::caution(format!("the backup lacks {omission}"))))
 }
 
 fn read_database(cx: &mut Context<'_, '_>, options: BackupOptions) -> Result<Database, Failure> {

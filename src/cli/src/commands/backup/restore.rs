@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use collective_api::change_line::ChangeLine;
-use collective_api::{Done, ErrorCode, Import, OVERLAY_KEY, Refusal, Response, Status, call};
+use collective_api::{Done, ErrorCode, Import, Note, OVERLAY_KEY, Refusal, Response, Status, call};
 use collective_backup::{Backup, RestoreOptions, RestorePlan};
 use collective_nodes::noderange::exclusions::Cause;
 use collective_provision::layers::read_common_secret;
@@ -30,13 +30,13 @@ const RESTORE_TIMEOUT: Duration = Duration::from_hours(1);
 const NOT_IN_A_BACKUP: &str =
     "not restored: the member list, and local files in /etc/collective such as hooks.d and actions.d";
 /// The note about the profiles of a backup file.
-const WITHOUT_FILES: &str = "! this backup lacks the files of its OS profiles, so no node can boot them until you \
+const WITHOUT_FILES: &str = " this backup lacks the files of its OS profiles, so no node can boot them until you \
      store them again, unless a boot service still has them; to list them: collective os list";
 /// The warning if a private overlay was stored in a new collective before the restore.
-const OTHER_OVERLAY_KEY: &str = "! this collective has another key for overlays, so nodes cannot get the private files \
+const OTHER_OVERLAY_KEY: &str = " this collective has another key for overlays, so nodes cannot get the private files \
      in the backup; to encrypt those of each image or overlay again: collective restore DIR --profile NAME";
 /// The warning if a new collective cannot decrypt the SSH certificate authority of a backup.
-const WITHOUT_AUTHORITY: &str = "! the SSH certificate authority of the backup is not restored, because the backup \
+const WITHOUT_AUTHORITY: &str = " the SSH certificate authority of the backup is not restored, because the backup \
      lacks its keys. Nodes that trust only that authority refuse the members' logins, so they cannot be synced until \
      they are deployed again. To take that authority, restore a backup that was made with --secrets";
 
@@ -92,10 +92,10 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     let is_elsewhere = here.collective != backup.about.collective;
     let other_overlay_key = if is_elsewhere && noderange.is_none() { other_overlay_key(cx, backup) } else { None };
     if other_overlay_key.is_some() {
-        cx.warn(OTHER_OVERLAY_KEY)?;
+        cx.note(Note::caution(OTHER_OVERLAY_KEY))?;
     }
     if is_elsewhere && noderange.is_none() && backup.lacks_key_of_authority() {
-        cx.warn(WITHOUT_AUTHORITY)?;
+        cx.note(Note::caution(WITHOUT_AUTHORITY))?;
     }
     if is_interactive(cx) && !args.yes && !args.dry_run {
         confirm_if_needed(cx, &source, noderange, &here)?;
@@ -109,7 +109,7 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
         if let Some(complete) = &source.complete {
             rest = rest.and_then(|()| restore_files(cx, complete, &mut done, args.dry_run));
         } else if is_elsewhere && !backup.profile_names().is_empty() {
-            done.notes.push(WITHOUT_FILES.to_owned());
+            done.notes.push(Note::caution(WITHOUT_FILES));
         }
     }
 
@@ -166,7 +166,7 @@ fn confirm_if_needed(
     }
 
     let question = |would: Done| {
-        let text = Text::of_lines(would.notes.iter().chain(&summary(&would.changes)));
+        let text = Text::of_lines(would.notes.lines().iter().chain(&summary(&would.changes)));
         Question {
             text: format!("{text}Restore these to their state at {}?", source.backup.about.time),
             subject: (would.changes, would.notes),

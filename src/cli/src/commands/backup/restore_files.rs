@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 
 use collective_api::text::shortened;
-use collective_api::{Done, ErrorCode, Refusal, WARNING_PREFIX, call};
+use collective_api::{Done, ErrorCode, Note, Refusal, call};
 use collective_backup::{BootFile, CompleteBackup, Kind, SAVED_WITHIN};
 use collective_provision::services::BootServices;
 use collective_types::count::count;
@@ -96,7 +96,7 @@ fn restore_audit_log(
 }
 
 /// Returns a warning if nodes boot another revision than at the time of the backup.
-fn differing_revisions(cx: &mut Context<'_, '_>, backup: &CompleteBackup) -> Result<Option<String>, Failure> {
+fn differing_revisions(cx: &mut Context<'_, '_>, backup: &CompleteBackup) -> Result<Option<Note>, Failure> {
     let saved: BTreeSet<_> = backup.manifest.revisions.values().flatten().collect();
     let mut differing = Vec::new();
     for (revision, nodes) in assigned_revisions(cx)? {
@@ -107,9 +107,10 @@ fn differing_revisions(cx: &mut Context<'_, '_>, backup: &CompleteBackup) -> Res
         return Ok(None);
     }
     let nodes = shortened(&fold_for_people(differing.iter().map(String::as_str)));
-    Ok(Some(format!(
-        "{WARNING_PREFIX}the revision of {nodes} differs from the backup; to see it: collective deploy --revisions"
-    )))
+    Ok(Some(
+        Note::warning(format!("the revision of {nodes} differs from the backup; to see it"))
+            .with_command("collective deploy --revisions"),
+    ))
 }
 
 pub(super) fn refuse_failures(failures: &[String]) -> Result<(), Failure> {

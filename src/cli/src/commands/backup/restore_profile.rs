@@ -53,7 +53,7 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
     };
     if keeps_overlay && let Some(present) = present {
         profile = profile.with_overlay_of(present);
-        cx.note(&format!("{name} keeps its present overlay; to restore that of the backup, add --overlay"))?;
+        cx.note(format!("{name} keeps its present overlay; to restore that of the backup, add --overlay"))?;
     }
 
     let version = profile.version();
@@ -68,7 +68,7 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
         // The rollback that brings this version back has its own warning.
         Some(_) => {}
         // Nothing shows any more whether its secrets were replaced before the profile was removed.
-        None if has_private_files => cx.warn(&older_overlay_warning(&profile))?,
+        None if has_private_files => cx.note(older_overlay_warning(&profile))?,
         None => {}
     }
     // The profile was imported again, and nodes may be booting that.
@@ -102,7 +102,7 @@ fn warn_about_other_overlay(cx: &mut Context<'_, '_>, restored: &OsProfile, newe
     let versions = Versions::load(cx)?;
     let differs_in_use = versions.current(name).iter().any(|it| !is_same_overlay(&it.version, &version));
     if !is_same_overlay(newest, &version) || differs_in_use {
-        cx.warn(&older_overlay_warning(restored))?;
+        cx.note(older_overlay_warning(restored))?;
     }
     Ok(())
 }
@@ -121,7 +121,7 @@ fn store_as_new_version(
     }
     let code = saved.store(cx, is_staged)?;
     if is_staged {
-        cx.note(&format!("the restored version is staged; to give it to all nodes: collective os release {name}"))?;
+        cx.note(format!("the restored version is staged; to give it to all nodes: collective os release {name}"))?;
     }
     Ok(code)
 }

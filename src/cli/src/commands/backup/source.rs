@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use collective_api::{Done, ErrorCode, Response};
+use collective_api::{Done, ErrorCode, Notes, Response};
 use collective_backup::{Backup, CompleteBackup, set_aside};
 use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_types::count::count;
@@ -31,10 +31,10 @@ impl Source {
         })?;
 
         let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };
-        cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
+        cx.note(format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
         if let Some(complete) = &complete {
             warn_about_omissions(cx, &complete.manifest)?;
-            set_aside::list(&complete.directory.path).iter().try_for_each(|line| cx.warn(line))?;
+            set_aside::list(&complete.directory.path).iter().try_for_each(|line| cx.note(line))?;
         }
         Ok(Self { backup, complete })
     }
@@ -46,7 +46,7 @@ pub(super) fn verify(cx: &mut Context<'_, '_>, path: &Path) -> Result<u8, Failur
     backup.check_keys()?;
 
     let mut parts = vec![count(backup.node_count(), "node")];
-    let mut notes = Vec::new();
+    let mut notes = Notes::new();
     if let Some(complete @ CompleteBackup { directory, manifest }) = &complete {
         let damaged = directory.damaged_files(manifest);
         if !damaged.is_empty() {

@@ -7,8 +7,8 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::ErrorCode;
 use collective_api::text::abbreviation::{Groups, abbreviated, groups_by_size};
+use collective_api::{ErrorCode, Note};
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_nodes::noderange::NAMES_MAX;
 use collective_types::name::natural_cmp;
@@ -105,7 +105,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CollateArgs) -> Result<u8, Fa
             return Err(refuse(ErrorCode::BadData, message, "write it to one file per node: collate -l '{node}.log'"));
         }
         if is_last && let Some(base) = args.base.as_ref().filter(|base| !outputs.by_node.contains_key(*base)) {
-            cx.warn(&format!("! {base} is not in the input, so -b has no effect"))?;
+            cx.note(Note::caution(format!("{base} is not in the input, so -b has no effect")))?;
         }
         if redraws || is_last {
             let report = outputs.report(args, groups.as_ref());

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use collective_api::{EntityAttributes, ErrorCode, Refusal, call};
+use collective_api::{EntityAttributes, ErrorCode, Note, Refusal, call};
 use collective_nodes::schema::address::Address;
 
 use self::merge::{Entry, Reserved};
@@ -59,7 +59,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &HostsArgs) -> Result<u8, Fail
     for entry in &mut entries {
         // Whoever may edit one node must not be able to redirect the traffic for a member.
         for name in entry.names.extract_if(.., |name| !reserved.allows(name, &entry.node)) {
-            cx.warn(&format!("! {}: skipped the name {name}, which belongs to localhost or a member", entry.node))?;
+            cx.note(Note::caution(format!(
+                "{}: skipped the name {name}, which belongs to localhost or a member",
+                entry.node
+            )))?;
         }
     }
     entries.retain(|entry| !entry.names.is_empty());
@@ -102,7 +105,9 @@ fn entries_from_attributes(cx: &mut Context<'_, '_>, args: &HostsArgs) -> Result
                 let hostnames = value_of(&node, &format!("{network}hostname")).unwrap_or(&node.node);
                 match entry(&node, address, with_domain(hostnames, &node, args.fqdn_first)) {
                     Ok(entry) => entries.push(entry),
-                    Err(why) => cx.warn(&format!("! {}: skipped {network}{suffix}: {}", node.node, why.message))?,
+                    Err(why) => {
+                        cx.note(Note::caution(format!("{}: skipped {network}{suffix}: {}", node.node, why.message)))?
+                    }
                 }
             }
         }
@@ -144,7 +149,7 @@ fn update_file(cx: &mut Context<'_, '_>, path: &Path, entries: &[Entry], reserve
     let old = if path.exists() { cx.read_bytes(path, FILE_BYTES_MAX)? } else { Vec::new() };
     let new = merge::merge(&old, entries, reserved);
     for warning in merge::conflicts(&new, entries) {
-        cx.warn(&warning)?;
+        cx.note(warning)?;
     }
     if new == old {
         return Ok(());

@@ -35,7 +35,7 @@ pub(super) fn print_log(
     }
     for MemberStatus { name: member, state, .. } in found.members {
         if state != "alive" {
-            cx.note(&format!("{member} is unreachable; output that only it recorded is missing"))?;
+            cx.note(format!("{member} is unreachable; output that only it recorded is missing"))?;
             log.silent.push(member);
             continue;
         }
@@ -47,7 +47,7 @@ pub(super) fn print_log(
                 line
             })),
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
-                cx.note(&format!("{member}: {}; output that only it recorded is missing", refusal.message))?;
+                cx.note(format!("{member}: {}; output that only it recorded is missing", refusal.message))?;
                 log.silent.push(member);
             }
             Err(failure) => return Err(failure),
@@ -72,9 +72,9 @@ pub(super) fn print_log(
         if log.lines.is_empty() && log.silent.is_empty() && last > 0 {
             let period = if since.is_empty() { String::new() } else { format!(" since {since}") };
             let reason = obstacle.unwrap_or_else(|| reason_for_silence(&node, &mode, sessions.last()));
-            cx.note(&format!("nothing was recorded{period}; {reason}"))?;
+            cx.note(format!("nothing was recorded{period}; {reason}"))?;
         } else if let Some(obstacle) = obstacle {
-            cx.note(&format!("recent output may be missing; {obstacle}"))?;
+            cx.note(format!("recent output may be missing; {obstacle}"))?;
         }
     }
     cx.print(&Response::ConsoleLog(log), Form::Plain)?;

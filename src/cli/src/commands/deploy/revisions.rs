@@ -62,7 +62,7 @@ pub(super) fn note_differences(cx: &mut Context<'_, '_>, nodes: Option<String>) 
     }
 
     for (reason, nodes) in nodes_by_reason {
-        cx.note(&format!("{}: {reason}", shortened(&fold_for_people(nodes))))?;
+        cx.note(format!("{}: {reason}", shortened(&fold_for_people(nodes))))?;
     }
     cx.note("to list their assigned, running and last good revisions: collective deploy --revisions")
 }

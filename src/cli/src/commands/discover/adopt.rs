@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{Adoption, DiscoveredMachine, Done, ErrorCode, Response, call};
+use collective_api::{Adoption, DiscoveredMachine, Done, ErrorCode, Note, Response, call};
 use collective_boot::ASSIGNED;
 use collective_inventory::hardware_address;
 use collective_nodes::noderange;
@@ -59,11 +59,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         let skipped = found.iter().filter(|machine| machine.problem.is_some()).filter_map(|it| it.node.as_ref());
         let skipped = fold(&skipped.map(ToString::to_string).collect());
         if !skipped.is_empty() {
-            cx.note(&format!("! skipped the machines that match {skipped}; `collective discover` shows why"))?;
+            cx.note(Note::notice(format!(
+                "skipped the machines that match {skipped}; `collective discover` shows why"
+            )))?;
         }
         for machine in found.iter().filter(|machine| machine.node.is_none()) {
             if let Some(problem) = &machine.problem {
-                cx.note(&format!("! skipped {}: {problem}", machine.sighting.label()))?;
+                cx.note(Note::notice(format!("skipped {}: {problem}", machine.sighting.label())))?;
             }
         }
         found.iter().filter_map(DiscoveredMachine::pending_adoption).collect()
@@ -82,12 +84,12 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
     let adopted = machines.iter().filter(|machine| machine.sighting.kind.is_bmc());
     let bmcs: BTreeSet<_> = adopted.map(|machine| machine.node.to_string()).collect();
     if args.new_password && !bmcs.is_empty() && (args.dry_run || !args.yes && is_interactive(cx)) {
-        cx.note(&format!("after the adoption, these nodes get new BMC passwords: {}", fold(&bmcs)))?;
+        cx.note(format!("after the adoption, these nodes get new BMC passwords: {}", fold(&bmcs)))?;
     }
     let is_asked = !args.dry_run && !args.yes && is_interactive(cx);
     if is_asked {
         let Done { changes, message, notes, changed, .. } = cx.call(request(true), MANY_TIMEOUT)?;
-        let question = format!("{}{message}. Continue?", Text::of_lines(changes.iter().chain(&notes)));
+        let question = format!("{}{message}. Continue?", Text::of_lines(changes.iter().chain(&notes.lines())));
         if changed != Some(false) && !cx.confirm(&question)? {
             return Err(refuse(ErrorCode::NeedsForce, "nothing was adopted", "confirm with --yes"));
         }
@@ -122,9 +124,10 @@ fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> 
                 break;
             }
             if began.elapsed() > MOVED_WITHIN {
-                cx.note(&format!(
-                    "! the BMC of {node} has not asked for its address; see: collective node show {node}"
-                ))?;
+                cx.note(
+                    Note::notice(format!("the BMC of {node} has not asked for its address; see"))
+                        .with_command(format!("collective node show {node}")),
+                )?;
                 break;
             }
             if !std::mem::replace(&mut has_announced_wait, true) {
@@ -145,8 +148,8 @@ fn change_passwords(
 ) -> Result<u8, Failure> {
     let skipped = fold(&(adopted - verified));
     if !skipped.is_empty() {
-        cx.note(&format!("! the BMC password of {skipped} is unchanged"))?;
-        cx.note(&format!("to change it later: collective bmcpassword {}", shell_word(&skipped)))?;
+        cx.note(Note::notice(format!("the BMC password of {skipped} is unchanged")))?;
+        cx.note(format!("to change it later: collective bmcpassword {}", shell_word(&skipped)))?;
     }
     let code = if verified.is_empty() { 0 } else { bmcpassword(cx, BmcpasswordArgs::confirmed(fold(verified)))? };
     Ok(code.max(u8::from(!skipped.is_empty())))
@@ -204,7 +207,7 @@ fn read_inventory(cx: &mut Context<'_, '_>, nodes: String) -> Result<Identities,
     let ran = cx.call(run, INVENTORY_TIMEOUT)?;
     let identities = store_identities(cx, ran)?;
     if let Some(change) = &identities.change {
-        cx.note(&format!("to undo that: collective attrib undo --change {change}"))?;
+        cx.note(format!("to undo that: collective attrib undo --change {change}"))?;
     }
     Ok(identities)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::{Discovered, ErrorCode, Refusal, Request, call, scan_range};
+use collective_api::{Discovered, ErrorCode, Note, Refusal, Request, call, scan_range};
 use collective_types::name::MemberName;
 use collective_types::subnet::Subnet;
 use futures_util::future::join_all;
@@ -57,7 +57,7 @@ pub(super) fn scan(cx: &mut Context<'_, '_>, network: Option<Subnet>) -> Result<
         malformed += found.iter().map(|found| found.malformed).max().unwrap_or_default();
     }
     drop(line);
-    failures.iter().try_for_each(|(member, why)| cx.note(&format!("! {member} did not scan: {why}")))?;
+    failures.iter().try_for_each(|(member, why)| cx.note(Note::caution(format!("{member} did not scan: {why}"))))?;
     Ok(malformed)
 }
 

@@ -31,7 +31,7 @@ pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<
         let AttributeValue { value: listed, problem, .. } = found.remove(NODES).unwrap_or_default();
         // Members may have written parts of a cycle concurrently. The other groups are still exported.
         if let Some(problem) = problem {
-            cx.note(&format!("{name} is exported without nodes: {}", problem.lines().next().unwrap_or_default()))?;
+            cx.note(format!("{name} is exported without nodes: {}", problem.lines().next().unwrap_or_default()))?;
         }
         let mut within = if found.contains_key(NODERANGE) {
             listed.unwrap_or_default().split(',').filter_map(|node| positions.get(node).copied()).collect()

@@ -39,14 +39,14 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
         return Ok(0);
     };
     if is_up_to_date(path, &text, args.mode()) {
-        cx.note(&format!("{} is up to date", path.display()))?;
+        cx.note(format!("{} is up to date", path.display()))?;
         return Ok(0);
     }
     confirm_replacement(cx, path, &text)?;
     if let Some(note) = write_file(path, &text, args.mode()).map_err(|error| cannot_write(path, &error))? {
         cx.note(&note)?;
     }
-    cx.note(&format!("wrote {}", path.display()))?;
+    cx.note(format!("wrote {}", path.display()))?;
     Ok(0)
 }
 

@@ -28,6 +28,6 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         cx.note(&note)?;
     }
     let (nodes, groups) = (count(found.nodes.len(), "node"), count(found.groups.len(), "group"));
-    cx.note(&format!("exported {nodes} and {groups} to {}", path.display()))?;
+    cx.note(format!("exported {nodes} and {groups} to {}", path.display()))?;
     Ok(0)
 }

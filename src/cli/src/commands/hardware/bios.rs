@@ -110,7 +110,7 @@ fn show(
     cx.print_text(&text)?;
     note_unread(cx, &ran)?;
     if hidden > 0 {
-        cx.note(&format!("not shown: {} without a difference that matters; see --all", count(hidden, "setting")))?;
+        cx.note(format!("not shown: {} without a difference that matters; see --all", count(hidden, "setting")))?;
     }
     run.report_failures(cx, &ran)
 }
@@ -168,7 +168,7 @@ fn apply_with_reboot(
     let (in_order, others): (Vec<_>, Vec<_>) = ran.results.iter().partition(|result| result.status == Some(0));
     if !in_order.is_empty() {
         let nodes = fold_for_people(in_order.iter().map(|result| result.node.as_str()));
-        cx.note(&format!("{nodes}: no setting differs from its attribute bios.NAME"))?;
+        cx.note(format!("{nodes}: no setting differs from its attribute bios.NAME"))?;
     }
     if ran.results.is_empty() {
         return Err(refuse(ErrorCode::NotFound, "the noderange matches no nodes", "collective node list"));
@@ -247,7 +247,7 @@ fn store_settings(
     // The BMC has reported these values, and has masked its passwords. A setting may still be named like one.
     cx.has_anyway = true;
     let code = cx.change(&write(Target::Group(group.clone()), assignments, dry_run), MANY_TIMEOUT)?;
-    cx.note(&format!("to watch for drift: collective attrib --group {group} collective.monitor.bios-drift=1h"))?;
+    cx.note(format!("to watch for drift: collective attrib --group {group} collective.monitor.bios-drift=1h"))?;
     Ok(code)
 }
 

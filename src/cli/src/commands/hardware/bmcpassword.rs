@@ -83,7 +83,7 @@ fn run_with_password(
     cx.call(write(vec![format!("{REQUESTED}={password}")], Vec::new()), MANY_TIMEOUT)?;
     let ran = run.ask(cx, order);
     if cx.call_optional(write(Vec::new(), vec![REQUESTED.to_owned()]), MANY_TIMEOUT).is_none() {
-        cx.note(&format!("the requested password is still stored: collective attrib {nodes} -c {REQUESTED}"))?;
+        cx.note(format!("the requested password is still stored: collective attrib {nodes} -c {REQUESTED}"))?;
     }
     ran
 }

@@ -113,7 +113,7 @@ fn show_comparison(cx: &mut Context<'_, '_>, nodes: String, component: String) -
     let ran = match cx.call(compare, RUN_TIMEOUT) {
         // The update itself does not need the right `look`.
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
-            return cx.note(&format!("the BMCs were not read: {}", refusal.message)).map(|()| 0);
+            return cx.note(format!("the BMCs were not read: {}", refusal.message)).map(|()| 0);
         }
         ran => ran?,
     };
@@ -125,7 +125,7 @@ fn show_comparison(cx: &mut Context<'_, '_>, nodes: String, component: String) -
         }
     }
     for (line, nodes) in nodes_by_line {
-        cx.note(&format!("{}: {line}", fold_for_people(nodes)))?;
+        cx.note(format!("{}: {line}", fold_for_people(nodes)))?;
     }
     Ok(u8::from(ran.results.iter().any(|result| result.status == Some(ExitStatus::Refused as i32))))
 }

@@ -91,7 +91,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     let action = ActionCall::new(&noderange, "power", word.into_iter().chain(options));
     if changes_power {
         cx.guard_change(&noderange)?;
-        run_options.printed_note = warn_of_armed_nodes(cx, &noderange)?;
+        warn_of_armed_nodes(cx, &noderange)?;
     }
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &action)? else { return Ok(0) };
     let mut before = Ran::default();
@@ -119,13 +119,9 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     run.finish(cx, &ran)
 }
 
-/// Warns before the prompt if some of the nodes would be reinstalled at their next network boot. Returns the warning.
-pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Option<String>, Failure> {
-    if cx.quiet {
-        return Ok(None);
-    }
+/// Warns before the prompt if some of the nodes would be reinstalled at their next network boot.
+pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
     let request = call::Deployments { nodes: Some(noderange.to_owned()) };
     let warning = cx.call_optional(request, WARNING_TIMEOUT).and_then(|found| armed_note(&found.nodes, noderange));
-    warning.iter().try_for_each(|warning| cx.note(warning))?;
-    Ok(warning)
+    warning.map_or(Ok(()), |warning| cx.note(warning))
 }

@@ -90,7 +90,7 @@ impl SensorQuery {
         for result in &ran.results {
             // Its cell has only the number.
             for entry in entries(result).filter(|entry| entry.sensor().is_some_and(|sensor| sensor.is_faulty())) {
-                cx.note(&format!("{}: {}", result.node, entry.line))?;
+                cx.note(format!("{}: {}", result.node, entry.line))?;
             }
         }
         self.run.report_failures(cx, &ran)

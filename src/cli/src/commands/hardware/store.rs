@@ -6,7 +6,7 @@ use crate::hints::shell_word;
 use collective_nodes::identity::{Key, SERIAL};
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ActionResult, Done, EntityAttributes, Import, Ran, Request, Target, call};
+use collective_api::{ActionResult, Done, EntityAttributes, Import, Note, Ran, Request, Target, call};
 use collective_inventory::{FileFormat, OUR_SECTION, hardware_address};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
@@ -72,12 +72,9 @@ pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Resul
     cx.print_document(&stored, &text)?;
     if let Some(Remark { node, message }) = stored.unanswered.first() {
         let nodes = fold_for_people(stored.unanswered.iter().map(|remark| remark.node));
-        cx.note(&format!("nothing was stored for nodes that returned no inventory: {nodes} ({node}: {message})"))?;
+        cx.note(format!("nothing was stored for nodes that returned no inventory: {nodes} ({node}: {message})"))?;
     }
-    stored
-        .change
-        .iter()
-        .try_for_each(|change| cx.note(&format!("to undo it: collective attrib undo --change {change}")))
+    stored.change.iter().try_for_each(|change| cx.note(format!("to undo it: collective attrib undo --change {change}")))
 }
 
 /// The result of comparing newly adopted nodes with their BMCs.
@@ -100,7 +97,9 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
             && let Some(old) = old
             && Key::serial(old).is_some_and(|old| Some(old) != Key::serial(&new))
         {
-            cx.note(&format!("! {node} has the serial number {old}, but its BMC reports {new}; check the cabling"))?;
+            cx.note(Note::caution(format!(
+                "{node} has the serial number {old}, but its BMC reports {new}; check the cabling"
+            )))?;
             mismatches.insert(node.to_owned());
         }
     }
@@ -108,12 +107,12 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
     let stored = compare(&ran, &all_nodes);
     let change = write(cx, &stored.values)?;
     if change.is_some() {
-        cx.note(&format!("stored {} from the BMCs", count(stored.values.len(), "value")))?;
+        cx.note(format!("stored {} from the BMCs", count(stored.values.len(), "value")))?;
     }
     if let Some(Remark { node, message }) = stored.unanswered.first() {
         let nodes = fold_for_people(stored.unanswered.iter().map(|remark| remark.node));
-        cx.note(&format!("! no inventory was read from {nodes} ({node}: {message})"))?;
-        cx.note(&format!("to try again: collective inventory {} --store", shell_word(&nodes)))?;
+        cx.note(Note::caution(format!("no inventory was read from {nodes} ({node}: {message})")))?;
+        cx.note(format!("to try again: collective inventory {} --store", shell_word(&nodes)))?;
     }
     let succeeded = ran.results.iter().filter(|result| result.status == Some(0));
     Ok(Identities { verified: succeeded.map(|result| result.node.to_string()).collect(), mismatches, change })

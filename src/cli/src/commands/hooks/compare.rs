@@ -44,7 +44,7 @@ pub(super) fn compare(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         match sources {
             Ok(sources) => drop(known.insert(member.name, checksums(*sources))),
             Err(why) => {
-                cx.note(&format!("{} was not compared: {why}", member.name))?;
+                cx.note(format!("{} was not compared: {why}", member.name))?;
                 not_compared.push(member.name);
             }
         }

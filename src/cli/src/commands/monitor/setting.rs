@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{AttributeValue, Done, EntityAttributes, Target, WARNING_PREFIX, Wait, call};
+use collective_api::{AttributeValue, Done, EntityAttributes, Note, Target, Wait, call};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, listed};
 use collective_nodes::noderange;
 use collective_nodes::schema::MONITOR_OFF;
@@ -61,9 +61,11 @@ impl Setting {
                 }
                 // Rights for some nodes, or the quorum of a site, may not be enough to change a group.
                 Err(Failure::Refused(refusal)) => {
-                    let warning =
-                        format!("! this applies only to the present nodes of {}: {}", group.name, refusal.message);
-                    cx.warn(&warning)?;
+                    let warning = Note::caution(format!(
+                        "this applies only to the present nodes of {}: {}",
+                        group.name, refusal.message
+                    ));
+                    cx.note(&warning)?;
                     done.notes.push(warning);
                 }
                 Err(failure) => return Err(failure),
@@ -88,7 +90,7 @@ impl Setting {
         &self,
         cx: &mut Context<'_, '_>,
         range: &str,
-        notes: &mut Vec<String>,
+        notes: &mut Notes,
     ) -> Result<Vec<NamedGroup>, Failure> {
         let Some(words) = noderange::parse(range).ok().and_then(|parsed| parsed.united_words()) else {
             notes.push("this applies only to the nodes that the noderange selects now".to_owned());
@@ -109,7 +111,9 @@ impl Setting {
                 continue;
             }
             if stored.and_then(|group| value_of(group, NODERANGE)).is_some_and(|text| !text.is_empty()) {
-                notes.push(format!("! {name} is a dynamic group, so this applies only to its present nodes"));
+                notes.push(Note::notice(format!(
+                    "{name} is a dynamic group, so this applies only to its present nodes"
+                )));
                 continue;
             }
             let Ok(name) = GroupName::new(if stored.is_some() { name } else { EVERYTHING }) else { continue };
@@ -189,7 +193,7 @@ impl Setting {
     }
 
     /// Names the groups whose own monitors take precedence over those of `everything` for later nodes.
-    fn warn_about_overrides(&self, groups: &BTreeMap<&str, &EntityAttributes>) -> Option<String> {
+    fn warn_about_overrides(&self, groups: &BTreeMap<&str, &EntityAttributes>) -> Option<Note> {
         let mut overriding = Vec::new();
         for (name, group) in groups {
             if self.names.iter().any(|monitor| value_of(group, monitor).is_some_and(|own| own != self.value)) {
@@ -200,9 +204,9 @@ impl Setting {
             return None;
         }
         let groups = noderange::fold(overriding);
-        Some(format!(
-            "! later nodes of {groups} inherit another setting; to change it, repeat the command for {groups}"
-        ))
+        Some(Note::notice(format!(
+            "later nodes of {groups} inherit another setting; to change it, repeat the command for {groups}"
+        )))
     }
 }
 
@@ -221,7 +225,7 @@ impl Edit {
         done.changed = done.changed.max(outcome.changed);
         done.change = outcome.change.or(done.change.take());
         done.changes.extend(outcome.changes);
-        done.notes.extend(outcome.notes.into_iter().filter(|note| note.starts_with(WARNING_PREFIX)));
+        done.notes.extend(outcome.warnings());
         Ok(())
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: FindArgs) -> Result<u8, Failur
         return Err(refuse(ErrorCode::NotFound, format!("no node has {text} in its name or attributes"), hint));
     }
     if !exact {
-        cx.note(&format!("no exact match for {text}; showing partial matches"))?;
+        cx.note(format!("no exact match for {text}; showing partial matches"))?;
     }
     print(cx, &Found { schema: "collective.found/1", exact, stale: all.stale, found })?;
     Ok(0)

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use collective_api::text::undo_note;
-use collective_api::{AttributeEffect, Done, ErrorCode, Import, Response, ValueChange};
+use collective_api::{AttributeEffect, Done, ErrorCode, Import, Note, Notes, Response, Subject, ValueChange};
 use collective_inventory::{
     DumpKey, DumpKeyError, FileFormat, Inventory, Reading, WarningKinds, read_classified, reading_notes,
 };
@@ -180,7 +180,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     }
     if let Some(unread) = review.unread_variables {
         if unread.are_dropped {
-            done.import.get_or_insert_default().dropped.push(unread.warning.clone());
+            done.import.get_or_insert_default().dropped.push(unread.warning.to_string());
         }
         done.notes.push(unread.warning);
     }
@@ -241,7 +241,7 @@ fn request_for(
 #[derive(Default)]
 struct Review {
     /// The notes of the response that would only repeat what was shown.
-    shown_notes: Vec<String>,
+    shown_notes: Notes,
     has_invalid_entries: bool,
     unread_variables: Option<ansible_vars::Unread>,
     nodes: BTreeSet<NodeName>,
@@ -293,8 +293,11 @@ fn print_result(
 ) -> Result<u8, Failure> {
     let report = done.import.as_deref();
     let dropped = report.map(|report| report.dropped.clone()).unwrap_or_default();
-    dropped.iter().try_for_each(|line| cx.warn(line))?;
-
+    // A line that is also a note has the level of that note, so that it is printed only once.
+    for line in &dropped {
+        let note = done.notes.iter().find(|note| note.to_string() == *line);
+        cx.warn(note.cloned().unwrap_or_else(|| line.into()))?;
+    }
     let differs = done.changed.unwrap_or(!done.changes.is_empty());
     if !args.check {
         summary::shorten(cx, &mut done.changes);
@@ -305,9 +308,11 @@ fn print_result(
     cx.print_change(&Response::Done(done))?;
 
     if !dropped.is_empty() {
-        cx.warn("! invalid or unread entries of the file are skipped; to refuse such a file, add --strict")?;
+        cx.note(Note::caution(
+            "invalid or unread entries of the file are skipped; to refuse such a file, add --strict",
+        ))?;
     } else if hints_strict {
-        cx.note("! the file has invalid entries; to refuse such a file, add --strict")?;
+        cx.note(Note::notice("the file has invalid entries; to refuse such a file, add --strict"))?;
     }
     Ok(u8::from(!dropped.is_empty() || (args.check && differs)))
 }
@@ -333,29 +338,29 @@ fn show(
     file: &Path,
     inventory: &Inventory,
     kinds: &WarningKinds,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Notes, Failure> {
     preview::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
-    let mut shown_notes = reading_notes(inventory);
+    let mut shown_notes = Notes::from(reading_notes(inventory));
     shown_notes.extend(inventory.skipped_note());
     if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
         return Ok(shown_notes);
     }
     // The column mapping shows where secrets go.
-    let mut lines = inventory.warnings.clone();
-    lines.retain(|line| !kinds.secret_names.contains_key(line) && !kinds.lost_defaults.contains(line));
-    lines.retain(|line| !inventory.dropped.contains(line));
+    let (lost_defaults, mut lines): (Vec<_>, Vec<_>) =
+        inventory.warnings.iter().cloned().partition(|note| note.subject == Subject::ForeignDefault);
+    lines.retain(|note| !kinds.secret_names.contains_key(&note.text) && !inventory.dropped.contains(&note.text));
     cut(cx, &mut lines, WARNINGS_MAX);
     inventory.dropped.iter().try_for_each(|line| cx.warn(line))?;
-    lines.iter().chain(&kinds.lost_defaults).try_for_each(|line| cx.note(line))?;
+    lines.iter().chain(&lost_defaults).try_for_each(|line| cx.note(line))?;
     shown_notes.extend_from_slice(&inventory.warnings);
     Ok(shown_notes)
 }
 
 /// Shortens lines that would push the column mapping off a terminal.
-fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>, most: usize) {
+fn cut<Line: From<String>>(cx: &Context<'_, '_>, lines: &mut Vec<Line>, most: usize) {
     if cx.io.stdout_is_terminal && !cx.verbose && lines.len() > most + 1 {
         let more = lines.drain(most..).count();
-        lines.push(format!("and {more} more lines; -v shows all"));
+        lines.push(format!("and {more} more lines; -v shows all").into());
     }
 }
 
@@ -428,7 +433,7 @@ fn dump_key(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<Option<DumpKe
             Err(refuse(ErrorCode::ProofFailed, message, "nothing was changed; check the password and try again"))
         }
         Err(error) => {
-            cx.note(&format!(
+            cx.note(format!(
                 "{}: {error}; secrets are skipped (use --password-file FILE to import them)",
                 file.display()
             ))?;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use collective_api::{Attributes, EntityAttributes, ErrorCode, Request, Target, call};
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Note, Request, Target, call};
 use collective_client::NodeSink;
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
@@ -65,7 +65,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Fail
     if !done.is_empty() {
         note_references(cx, &done)?;
         if outcome.is_err() {
-            cx.note(&format!("{} of {} were renamed before the error", done.len(), count(renames.len(), "node")))?;
+            cx.note(format!("{} of {} were renamed before the error", done.len(), count(renames.len(), "node")))?;
         }
     }
     outcome
@@ -144,7 +144,8 @@ fn note_references(cx: &mut Context<'_, '_>, renames: &BTreeMap<&str, &str>) -> 
     let mut found = Referrers { renames, nodes: Vec::new() };
     // The nodes are renamed, whether or not this succeeds.
     if let Err(Failure::Refused(refusal)) = cx.request_into(&request, ANSWER_TIMEOUT, &mut found) {
-        return cx.warn(&format!("! attributes may still refer to the old names; the search failed: {refusal}"));
+        return cx
+            .note(Note::caution(format!("attributes may still refer to the old names; the search failed: {refusal}")));
     }
 
     let mut places: BTreeMap<(&AttributeName, Option<&GroupName>, &str), Vec<&str>> = BTreeMap::new();
@@ -162,7 +163,7 @@ fn note_references(cx: &mut Context<'_, '_>, renames: &BTreeMap<&str, &str>) -> 
             None => (nodes.clone(), format!("'{nodes}'")),
         };
         let new = renames[old];
-        cx.note(&format!(
+        cx.note(format!(
             "{attribute} of {owner} still refers to {old}; to update it: collective attrib {target} \
              {attribute}={new}"
         ))?;

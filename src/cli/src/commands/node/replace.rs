@@ -1,7 +1,7 @@
 //! `collective node replace`: forgets the hardware of a node, and learns that of its new board or machine.
 
 use clap::Args;
-use collective_api::{Done, EntityAttributes, ErrorCode, Ran, Request, Target, Wait, call};
+use collective_api::{Done, EntityAttributes, ErrorCode, Note, Ran, Request, Target, Wait, call};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema::address::hardware_address;
@@ -68,10 +68,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         if let Some(adapter) =
             old_interfaces.iter().find(|it| it.is_infiniband() && it.attribute("hwaddr") == *attribute)
         {
-            cx.note(&format!(
-                "! {name} loses {attribute}={address}; if that InfiniBand adapter stays, use --keep {}",
+            cx.note(Note::caution(format!(
+                "{name} loses {attribute}={address}; if that InfiniBand adapter stays, use --keep {}",
                 adapter.name
-            ))?;
+            )))?;
         }
     }
     if !clear.is_empty() && !args.yes && !args.dry_run && is_interactive(cx) {
@@ -89,7 +89,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         changes.extend(Done::try_from(response)?.change);
     }
     if !clear.is_empty() && !args.dry_run {
-        cx.note(&format!("cleared: {}", clear.join(", ")))?;
+        cx.note(format!("cleared: {}", clear.join(", ")))?;
     }
 
     let now = attributes_of(cx, &name)?;
@@ -104,7 +104,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     let staying = staying_hwaddrs(&old_hwaddrs, &inventory.results.iter().flat_map(read_macs).collect::<Vec<_>>());
     if !staying.is_empty() {
         changes.extend(store(cx, &name, staying.clone(), Vec::new())?);
-        cx.note(&format!("kept, because the new BMC reports them: {}", staying.join(" ")))?;
+        cx.note(format!("kept, because the new BMC reports them: {}", staying.join(" ")))?;
     }
     let identities = store_identities(cx, inventory)?;
     changes.extend(identities.change);
@@ -128,9 +128,12 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     let stored = attributes_of(cx, &name)?;
     let has_hwaddr = stored.attributes.iter().any(|(name, held)| is_hwaddr(name.as_str()) && held.value.is_some());
     if !old_hwaddrs.is_empty() && !has_hwaddr {
-        cx.note(&format!("! {name} has no MAC address now; set net.hwaddr, or adopt its NIC: collective discover"))?;
+        cx.note(
+            Note::notice(format!("{name} has no MAC address now; set net.hwaddr, or adopt its NIC"))
+                .with_command("collective discover"),
+        )?;
     } else {
-        cx.note(&format!("to check its interfaces before you deploy it: collective node show {name}"))?;
+        cx.note(format!("to check its interfaces before you deploy it: collective node show {name}"))?;
     }
     Ok(0)
 }
@@ -141,7 +144,7 @@ fn note_undo(cx: &mut Context<'_, '_>, changes: &[String]) -> Result<(), Failure
         return Ok(());
     }
     let commands: Vec<_> = changes.iter().rev().map(|id| format!("collective attrib undo --change {id}")).collect();
-    cx.note(&format!("to undo it: {}", commands.join(" && ")))
+    cx.note(format!("to undo it: {}", commands.join(" && ")))
 }
 
 /// Returns the command that repeats a replacement. Without the same arguments, it would clear what they have spared.
@@ -224,7 +227,7 @@ fn keep_boot_interface(
     let assignment = format!("{boot}={}", addresses.join(","));
     let clear = added.into_iter().map(str::to_owned).collect();
     let change = store(cx, &old.node, vec![assignment.clone()], clear)?;
-    cx.note(&format!("the boot interface keeps its name: {assignment}"))?;
+    cx.note(format!("the boot interface keeps its name: {assignment}"))?;
     Ok(change)
 }
 
@@ -275,7 +278,7 @@ fn trust_certificate(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<Stri
         return Ok(None);
     };
     let change = store(cx, node, vec![format!("{BMC_CERTIFICATE}={fingerprint}")], Vec::new())?;
-    cx.note(&format!("trusted the BMC's certificate {fingerprint}"))?;
+    cx.note(format!("trusted the BMC's certificate {fingerprint}"))?;
     Ok(change)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use collective_api::{Deployments, ErrorCode, NodeSettings, call};
+use collective_api::{Deployments, ErrorCode, NodeSettings, Note, call};
 use collective_boot::{Offer, RecentRequest, Status};
 use collective_nodes::interfaces::links::{Link, links};
 use collective_nodes::interfaces::{IpSettings, Method};
@@ -95,7 +95,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
         "stale": stale,
     });
     cx.print_document(&document, &sections.join("\n"))?;
-    problems.iter().try_for_each(|problem| cx.note(&format!("! {problem}")))?;
+    problems.iter().try_for_each(|problem| cx.note(Note::notice(problem)))?;
     Ok(0)
 }
 

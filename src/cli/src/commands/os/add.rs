@@ -99,7 +99,7 @@ fn download(cx: &mut Context<'_, '_>, url: &str) -> Result<tempfile::TempPath, F
     };
     let file =
         tempfile::NamedTempFile::new_in(temporary_dir(cx)).map_err(|error| failed(error.to_string()))?.into_temp_path();
-    cx.note(&format!("downloading {url}"))?;
+    cx.note(format!("downloading {url}"))?;
     let is_watched = cx.io.is_watched && !cx.quiet;
     let mut curl = Command::new("curl");
     curl.args(["--fail", "--location", "--show-error", "--proto", "=http,https", "--speed-time", "120"]);

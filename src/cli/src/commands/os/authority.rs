@@ -129,7 +129,7 @@ fn sync_all(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
 /// Generates the authority of all nodes, unless there is one. A blank value turns this off.
 pub(super) fn create(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     if create_common_secret(cx, SSH_AUTHORITY, generate_key)? {
-        cx.note(&format!("created an SSH certificate authority: {SSH_AUTHORITY} of the group {EVERYTHING}"))?;
+        cx.note(format!("created an SSH certificate authority: {SSH_AUTHORITY} of the group {EVERYTHING}"))?;
     }
     Ok(())
 }

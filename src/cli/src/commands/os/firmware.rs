@@ -58,7 +58,7 @@ impl FirmwareFile {
             publisher => publisher?,
         };
         publisher.publish(cx, &self.profile, &BTreeMap::from([(FIRMWARE_FILE.to_owned(), self.path.clone())]), true)?;
-        cx.note(&format!("the file is stored until: collective os remove {}", self.profile.name))
+        cx.note(format!("the file is stored until: collective os remove {}", self.profile.name))
     }
 }
 

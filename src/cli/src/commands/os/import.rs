@@ -157,7 +157,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     profile.templates.insert(GRUB_SCRIPT.to_owned(), image.grub_script.clone());
     let mib = profile.files.values().map(|file| file.bytes).sum::<u64>().div_ceil(1 << 20);
     let architecture = image.record.architecture.map(|it| format!(" for {it}")).unwrap_or_default();
-    cx.note(&format!("version {}: kernel {}{architecture}, {mib} MiB", profile.version(), image.record.kernel))?;
+    cx.note(format!("version {}: kernel {}{architecture}, {mib} MiB", profile.version(), image.record.kernel))?;
     image.notes.iter().try_for_each(|note| cx.note(note))?;
     publisher.publish(cx, &profile, &paths, !args.no_wait)
 }

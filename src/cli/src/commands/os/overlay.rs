@@ -130,7 +130,7 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
         nodes_of_image(cx, name)?
     };
     if !nodes.is_empty() && !args.stage {
-        cx.note(&format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
+        cx.note(format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
     }
     Ok(code)
 }
@@ -213,7 +213,7 @@ pub(super) fn seal(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Re
         key = read_common_secret(cx, OVERLAY_KEY)?.ok_or_else(no_key)?;
         let private = overlay.entries.iter().filter(|(_, entry)| entry.is_private());
         let paths: Vec<_> = private.map(|(path, _)| path.as_str()).collect();
-        cx.note(&format!("private, and sent only over SSH: {}", shortened(&paths.join(", "))))?;
+        cx.note(format!("private, and sent only over SSH: {}", shortened(&paths.join(", "))))?;
     }
     let mut file = NamedTempFile::new()?;
     let groups = groups_of(&overlay);

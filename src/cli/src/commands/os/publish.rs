@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{ErrorCode, OsProfile, Request, call};
+use collective_api::{ErrorCode, Note, OsProfile, Request, call};
 
 use super::authority;
 use super::availability::{Availability, poll, poll_servers};
@@ -92,7 +92,7 @@ impl Publisher {
             return Ok(0);
         }
         if let Err(Failure::Refused(refusal)) = authority::create(cx) {
-            cx.note(&format!("! no SSH certificate authority was created: {refusal}"))?;
+            cx.note(Note::caution(format!("no SSH certificate authority was created: {refusal}")))?;
         }
         cx.print_change(&added)
     }
@@ -195,9 +195,9 @@ fn wait_for_members(cx: &mut Context<'_, '_>, profile: &OsProfile, is_current: b
         sleep(POLL_EVERY);
     };
     drop(line);
-    cx.note(&format!("ready on {}", fold_for_people(found.ready.iter().map(|member| member.as_str()))))?;
+    cx.note(format!("ready on {}", fold_for_people(found.ready.iter().map(|member| member.as_str()))))?;
     if is_complete {
-        return found.missing.iter().try_for_each(|missing| cx.note(&format!("! {missing}")));
+        return found.missing.iter().try_for_each(|missing| cx.note(Note::notice(missing.to_string())));
     }
     let missing: Vec<_> = found.missing.iter().map(ToString::to_string).collect();
     let hint = if is_current {

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
 use collective_api::revision::Revision;
-use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
+use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, Note, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery, for_dry_run, for_renewal};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
@@ -176,7 +176,7 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
         let record = call::RecordAuthority { node: access.node.node.clone(), public_key: access.public_key.clone() };
         // The node has its files, so the delivery must not fail. `os ca retire` syncs it again.
         if cx.call(record, crate::timeouts::MANY_TIMEOUT).is_err() {
-            cx.note("! it has the new SSH authority, but that could not be recorded")?;
+            cx.note(Note::caution("it has the new SSH authority, but that could not be recorded"))?;
         }
     }
     if !notes.is_empty() {
@@ -187,7 +187,7 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
     {
         let omitted = omitted.join(",");
         if !omitted.is_empty() {
-            cx.note(&format!("! its files leave out {omitted}, whose attributes break a template"))?;
+            cx.note(Note::caution(format!("its files leave out {omitted}, whose attributes break a template")))?;
         }
         let record = call::RecordSync { node: access.node.node.clone(), revision: revision.to_string(), omitted };
         cx.call(record, crate::timeouts::MANY_TIMEOUT)?;
@@ -242,12 +242,13 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
         // The boot service takes the first line of a failed action for its cause.
         if part != Part::Boot {
             for unsent in &found.unsent {
-                cx.note(&format!("! it does not get the newest overlay of {unsent}"))?;
+                cx.note(Note::caution(format!("it does not get the newest overlay of {unsent}")))?;
             }
             for overlay in stripped {
-                cx.note(&format!(
-                    "! it gets no private files of {overlay} until: collective os allow {overlay} {name}"
-                ))?;
+                cx.note(
+                    Note::caution(format!("it gets no private files of {overlay} until"))
+                        .with_command(format!("collective os allow {overlay} {name}")),
+                )?;
             }
         }
         return Ok(preview.profile.is_image().then_some(Image { preview, revision, omitted: Vec::new() }));

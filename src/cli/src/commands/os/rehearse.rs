@@ -166,7 +166,7 @@ impl Rehearsal {
         };
         let architecture = self.download(cx, dir.path())?;
         if !machine.untested.is_empty() {
-            cx.note(&format!("not tested, because QEMU cannot emulate that: {}", machine.untested.join(", ")))?;
+            cx.note(format!("not tested, because QEMU cannot emulate that: {}", machine.untested.join(", ")))?;
         }
         let private_files = stand_ins(&self.preview.overlay);
         let overlay_detail = count(files.len() + private_files.len(), "file");

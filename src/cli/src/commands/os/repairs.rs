@@ -109,7 +109,7 @@ pub(super) fn suggest_repairs(cx: &mut Context<'_, '_>, name: &str, before: &Ver
     for ((repair, after), nodes) in repairs {
         let hint = repair.hint(&shell_word(&fold(nodes.iter().map(NodeName::as_str))));
         let option = after.map(|action| format!(" --after {}", shell_word(action))).unwrap_or_default();
-        cx.note(&format!("{hint}{option}"))?;
+        cx.note(format!("{hint}{option}"))?;
     }
     Ok(())
 }

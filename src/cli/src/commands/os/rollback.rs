@@ -1,7 +1,7 @@
 //! `collective os rollback` and `collective os release`: choose the version of a profile that nodes get.
 
 use clap::Args;
-use collective_api::{Done, Request, Response, call};
+use collective_api::{Done, Note, Request, Response, call};
 
 use super::repairs::suggest_repairs;
 use crate::context::{Context, Failure};
@@ -60,7 +60,7 @@ fn switch(cx: &mut Context<'_, '_>, request: &Request, name: &str) -> Result<u8,
     // The change is made, so a failure of the advice must not look like one of the command.
     match suggest_repairs(cx, name, &before) {
         Err(Failure::Refused(refusal)) => {
-            cx.warn(&format!("! cannot tell which nodes need a sync or a reboot: {refusal}"))?;
+            cx.note(Note::caution(format!("cannot tell which nodes need a sync or a reboot: {refusal}")))?;
         }
         suggested => suggested?,
     }

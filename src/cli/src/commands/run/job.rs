@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use collective_api::operation::{Circumstances, Execution, Operation};
-use collective_api::{
+use collective_api::{Subject, 
     ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Ran, Refusal, Response,
     RunSoFar, StoredJobs, call,
 };
@@ -72,11 +72,9 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     let question = Box::new(call::SubmitJob { job: Box::new(job), idempotency_key: None }.into());
     match cx.call(call::Preview { question }, MANY_TIMEOUT) {
         Ok(mut done) => {
-            done.notes.retain(|note| Some(note) != options.printed_note.as_ref());
-            if is_deployment && (options.dry_run || (is_interactive(cx) && !options.yes)) {
-                // The versions follow the lines with the number of nodes and the steps.
-                done.notes.extend(done.changes.into_iter().skip(2));
-            }
+            // The versions help to decide, so they precede only a prompt or the output of a dry run.
+let shows_versions = options.dry_run || (is_interactive(cx) && !options.yes);
+done.notes.retain(|note| shows_versions || note.subject != Subject::Version);
             done.notes.iter().try_for_each(|note| cx.note(note))
         }
         // Never ask the user to confirm a deployment that has not passed its checks.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar, call};
+use collective_api::{ActionResult, ErrorCode, Note, Ran, Request, Response, RunSoFar, call};
 use collective_client::Client;
 use collective_types::name::NodeName;
 
@@ -129,6 +129,11 @@ fn report_lost_manager(found: &RunSoFar, io: &mut Io<'_>) {
         && found.left > 0
     {
         let nodes = fold_for_people(lost.iter().map(|result| result.node.as_str()));
-        let _ = writeln!(io.stderr, "! {nodes}: {}; for details: collective log '{nodes}'", error.message);
+        let _ = writeln!(
+            io.stderr,
+            "{}",
+            Note::caution(format!("{nodes}: {}; for details", error.message))
+                .with_command(format!("collective log '{nodes}'"))
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Intercepts our own options among an action's trailing arguments, so that a user who wanted help, a preview or a slow
 //! pace does not run the action on all nodes at once.
 
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, Note};
 
 use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
@@ -40,9 +40,9 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
     for option in [DRY_RUN, FOLD].into_iter().filter(|option| is_asked(option)) {
-        cx.note(&format!(
-            "! {option} is passed to the nodes; to apply it to this command, put it before the noderange"
-        ))?;
+        cx.note(Note::caution(format!(
+            "{option} is passed to the nodes; to apply it to this command, put it before the noderange"
+        )))?;
     }
     Ok(true)
 }

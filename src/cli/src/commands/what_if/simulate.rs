@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use collective_api::{Check, ErrorCode, Refusal};
+use collective_api::{Check, ErrorCode, Note, Refusal};
 use collective_types::count::count;
 use serde::Deserialize;
 use serde_json::Value;
@@ -110,10 +110,12 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
 /// Warns of the present faults of members that the scenario lacks.
 fn note_unsimulated_faults(cx: &mut Context<'_, '_>, model: &Model) -> Result<(), Failure> {
     if let Some(faults) = model.faults.describe(|member, fault| fault.scenario_key(member).is_none()) {
-        cx.note(&format!("! not simulated: {faults}; add a bmc-link fault with those nodes to a file for --simulate"))?;
+        cx.note(Note::notice(format!(
+            "not simulated: {faults}; add a bmc-link fault with those nodes to a file for --simulate"
+        )))?;
     }
     for alert in model.status.health.iter().filter(|alert| UNSIMULATED_CHECKS.iter().any(|check| alert.is(*check))) {
-        cx.note(&format!("! not simulated: {}", alert.message))?;
+        cx.note(Note::notice(format!("not simulated: {}", alert.message)))?;
     }
     Ok(())
 }
@@ -148,7 +150,7 @@ fn partition(cx: &mut Context<'_, '_>, model: &Model, side: &str) -> Result<Stri
     // It must outlast the failovers that it causes.
     let seconds = CUT_LEASES * model.timing().lease_ms.div_ceil(1_000);
     let names = fold_for_people(members.iter().map(|member| member.as_str()));
-    cx.note(&format!("simulating a partition of {names} from {CUT_AT_S} s to {} s", CUT_AT_S + seconds))?;
+    cx.note(format!("simulating a partition of {names} from {CUT_AT_S} s to {} s", CUT_AT_S + seconds))?;
     Ok(format!(
         "[[fault]]\nat = \"{CUT_AT_S}s\"\nfor = \"{seconds}s\"\nsplit = [{}, {}]\n",
         list(&members),
@@ -187,7 +189,7 @@ fn forecast(cx: &mut Context<'_, '_>, model: &Model, scenario: &str, args: &What
         let page = play(scenario, file, "html")?.stdout;
         crate::output_file::confirm_replacement(cx, path, &page)?;
         std::fs::write(path, page).map_err(unwritten)?;
-        cx.note(&format!("the timeline is in {}", path.display()))?;
+        cx.note(format!("the timeline is in {}", path.display()))?;
     }
     match (cx.format, document.as_object_mut()) {
         (Format::Jsonl, _) => cx.io.stdout.write_all(&play(scenario, file, "jsonl")?.stdout)?,

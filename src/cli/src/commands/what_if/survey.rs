@@ -1,6 +1,6 @@
 //! Tries every single member failure and every partition of a site, and lists those that cause an outage.
 
-use collective_api::{ErrorCode, Forecast, MemberStatus, SiteState, SiteStatus, call};
+use collective_api::{ErrorCode, Forecast, MemberStatus, Note, SiteState, SiteStatus, call};
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::Serialize;
@@ -57,7 +57,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     }
     for site in &status.sites {
         if site.state != SiteState::Connected {
-            cx.note(&format!("! site {} is {} now, so its nodes are not considered", site.name, site.summary()))?;
+            cx.note(Note::caution(format!(
+                "site {} is {} now, so its nodes are not considered",
+                site.name,
+                site.summary()
+            )))?;
             continue;
         }
         // A site of all members has no link to lose.

@@ -198,5 +198,8 @@ fn removing_a_group_warns_if_a_node_loses_its_dhcp_lease() {
         lone.finish_saves();
     }
     let Some(Response::Done(done)) = lone.replies.last() else { panic!("{:?}", lone.replies) };
-    assert!(done.notes.iter().any(|note| note.starts_with("warning: this ends a DHCP lease of n1")), "{done:?}");
+    assert!(
+        done.notes.lines().iter().any(|note| note.starts_with("warning: this ends a DHCP lease of n1")),
+        "{done:?}"
+    );
 }

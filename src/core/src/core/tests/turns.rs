@@ -58,7 +58,7 @@ fn set(node: &str, assignment: &str) -> String {
 
 fn notes(response: &Response) -> String {
     let Response::Done(done) = response else { panic!("{response:?}") };
-    done.notes.join("\n")
+    done.notes.lines().join("\n")
 }
 
 fn code(response: &Response) -> Option<ErrorCode> {

@@ -12,7 +12,7 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use collective_api::{ErrorCode, Overview, Rack, RackedNode, Refusal, call};
+use collective_api::{ErrorCode, Note, Overview, Rack, RackedNode, Refusal, call};
 use collective_types::name::{GroupName, NodeName};
 use maud::{Html, html};
 
@@ -45,7 +45,7 @@ struct Selected {
     text: String,
     nodes: HashSet<NodeName>,
     /// The exclusions in it that are probably mistyped.
-    warnings: Vec<String>,
+    warnings: Vec<Note>,
 }
 
 impl Filter {
@@ -186,7 +186,7 @@ impl Filter {
                 }
             }
             @for warning in self.noderange.iter().flat_map(|selected| &selected.warnings) {
-                p .message.warning { (warning) }
+                p .message.warning { (warning.sentence()) }
             }
         }
     }

@@ -20,7 +20,7 @@ pub(in crate::admin) async fn nodes(api: &Api, caller: &Caller, uri: &Uri) -> Re
     let after = parameters.cursor()?;
     // The check reads all nodes, so only the first page has its warnings.
     let listing = Request::ListNodes(call::ListNodes { nodes: range.clone(), stale: true });
-    let warnings = if after.is_none() { exclusions::check(api, caller, &listing).await? } else { Vec::new() };
+    let warnings = if after.is_none() { exclusions::check(api, caller, &listing).await? } else { Notes::new() };
     let selection = ResourceSelection::Nodes { range, after, limit: parameters.limit()? };
     let found = api.read_resources(selection, parameters.flag("effective")?, parameters.flag("stale")?, caller).await?;
     let nodes: Vec<NodeName> = found.items.iter().filter_map(|node| node.name.parse().ok()).collect();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Notes, Refusal};
 use collective_provision::preflight::Preflight;
 use collective_provision::worker::{self, Message};
 use serde::Serialize;
@@ -33,7 +33,7 @@ pub(crate) fn main_if_child() -> Option<ExitCode> {
 }
 
 /// Runs the checks, and returns their notes. A request that cannot be checked is refused.
-pub(super) async fn run(delegate: &Delegate, preflight: Preflight) -> Result<Vec<String>, Refusal> {
+pub(super) async fn run(delegate: &Delegate, preflight: Preflight) -> Result<Notes, Refusal> {
     match tokio::time::timeout_at(delegate.deadline, converse(delegate, preflight)).await {
         Ok(Ok(verdict)) => verdict,
         Ok(Err(error)) => {
@@ -47,7 +47,7 @@ pub(super) async fn run(delegate: &Delegate, preflight: Preflight) -> Result<Vec
     }
 }
 
-async fn converse(delegate: &Delegate, preflight: Preflight) -> io::Result<Result<Vec<String>, Refusal>> {
+async fn converse(delegate: &Delegate, preflight: Preflight) -> io::Result<Result<Notes, Refusal>> {
     let _permit = PROCESSES.acquire().await;
     let mut command = Command::new(program());
     command.arg0("collectived").arg(FLAG).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);

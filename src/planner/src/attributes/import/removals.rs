@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Refusal, Request, Right, call};
+use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Note, Refusal, Request, Right, call};
 use collective_db::{Entity, ReservationRecord};
 use collective_import::{Coverage, Inventory, Pruning, Scope};
 use collective_nodes::attributes::{self, EVERYTHING, GROUPS, Owner, Source, listed};
@@ -150,8 +150,8 @@ impl Planner {
 
         // A dropped row may be that of a node which now seems to be missing.
         if inventory.has_dropped_rows {
-            let note = "! --prune removes no nodes, because the file has invalid entries";
-            inventory.warnings.push(note.to_owned());
+            let note = Note::caution("--prune removes no nodes, because the file has invalid entries");
+            inventory.warnings.push(note);
             return Ok(());
         }
 
@@ -174,7 +174,7 @@ impl Planner {
     }
 
     /// Takes the reserved nodes off the list and returns them, unless the user has asked for their removal.
-    fn take_reserved(&self, gone: &mut Vec<NodeName>, pruning: &Pruning, notes: &mut Vec<String>) -> Vec<NodeName> {
+    fn take_reserved(&self, gone: &mut Vec<NodeName>, pruning: &Pruning, notes: &mut Notes) -> Vec<NodeName> {
         let mut kept = BTreeMap::<_, Vec<_>>::new();
         gone.retain(|node| {
             if pruning.anyway || pruning.confirmed.contains(node) {
@@ -190,8 +190,9 @@ impl Planner {
         for ((by, reason), nodes) in &kept {
             let details = if may_look { format!(" by {by} ({reason})") } else { String::new() };
             let nodes = some_of(nodes);
-            notes
-                .push(format!("! {nodes}: missing from the file, but reserved{details}; not removed without --anyway"));
+            notes.push(Note::caution(format!(
+                "{nodes}: missing from the file, but reserved{details}; not removed without --anyway"
+            )));
         }
         kept.into_values().flatten().collect()
     }

@@ -3,7 +3,7 @@
 //! Each rename is a change of its own, which the client requests. An import is planned as if they were made, so that
 //! all its refusals precede the first of them.
 
-use collective_api::{ErrorCode, ImportReport, NodeRename, Refusal, Request, WARNING_PREFIX, call};
+use collective_api::{ErrorCode, ImportReport, NodeRename, Note, Notes, Refusal, Request, call};
 use collective_import::{Inventory, Rename};
 use collective_types::count::count;
 use collective_types::name::NodeName;
@@ -32,17 +32,18 @@ impl Planner {
         inventory.warnings.extend(wanted.iter().map(Rename::to_string));
         inventory.note_doubles(&self.values, &others);
         if may_rename && inventory.rename.is_none() && !others.is_empty() {
-            let note = "! known machines are imported as additional nodes; with -y, their existing nodes are renamed \
-                instead";
-            inventory.warnings.push(note.to_owned());
+            let note = Note::caution(
+                "known machines are imported as additional nodes; with -y, their existing nodes are renamed instead",
+            );
+            inventory.warnings.push(note);
         }
         Ok(wanted.into_iter().map(|it| NodeRename { reason: it.to_string(), from: it.from, to: it.to }).collect())
     }
 
     /// Returns the warnings or the refusal that the request for a rename would get. A check asks for no right.
-    fn check_import_rename(&self, Rename { from, to, .. }: &Rename, is_check: bool) -> Result<Vec<String>, Refusal> {
+    fn check_import_rename(&self, Rename { from, to, .. }: &Rename, is_check: bool) -> Result<Notes, Refusal> {
         if is_check {
-            return self.plan_rename(from, to).map(|_| Vec::new());
+            return self.plan_rename(from, to).map(|_| Notes::new());
         }
 
         let request = Request::RenameNode(call::RenameNode { node: from.clone(), to: to.clone() });
@@ -51,7 +52,7 @@ impl Planner {
         }
         let plan = self.plan_and_review(request)?;
         self.owners_written_by(&plan)?;
-        Ok(plan.notes.into_iter().filter(|note| note.starts_with(WARNING_PREFIX)).collect())
+        Ok(plan.notes.warnings().collect())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, Revision};
-use collective_api::{ErrorCode, JobSpec, Refusal, WARNING_PREFIX, stored_name};
+use collective_api::{ErrorCode, JobSpec, Note, Notes, Refusal, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
 use collective_nodes::attributes::Source;
@@ -256,7 +256,7 @@ fn has_sync_arrived(revisions: &Revisions<'_>, node: &NodeName, sync: &Assignmen
 }
 
 /// Returns a warning for each staged overlay that a deployment of the released versions takes from nodes that run it.
-pub(super) fn warn_about_staged_overlays(revisions: &Revisions<'_>, nodes: &[NodeName], profile: &str) -> Vec<String> {
+pub(super) fn warn_about_staged_overlays(revisions: &Revisions<'_>, nodes: &[NodeName], profile: &str) -> Notes {
     let mut losing: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
     for node in nodes {
         let Some(released) = revisions.to_deploy(node, profile, Channel::Released, None) else { continue };
@@ -265,13 +265,13 @@ pub(super) fn warn_about_staged_overlays(revisions: &Revisions<'_>, nodes: &[Nod
         }
     }
 
-    let mut warnings = Vec::new();
+    let mut warnings = Notes::new();
     for (name, nodes) in losing {
-        warnings.push(format!(
-            "{WARNING_PREFIX}this returns {} from the staged overlay of {name} to the released one, including any \
-             secret that was replaced since",
+        warnings.push(Note::warning(format!(
+            "this returns {} from the staged overlay of {name} to the released one, including any secret that \
+                 was replaced since",
             some_of(&nodes)
-        ));
+        )));
     }
     warnings
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use collective_api::revision::{Revision, is_same_overlay};
-use collective_api::{Phase, WARNING_PREFIX, is_same_system, stored_name};
+use collective_api::{Note, Phase, is_same_system, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::ASSIGNED_REVISION;
 use collective_types::name::NodeName;
@@ -26,7 +26,7 @@ pub(crate) struct Holds {
     pub(crate) puts: Vec<Put>,
     /// The versions that combine the system of a node with its overlay. They belong to the collective, not to a site.
     pub(crate) version_puts: Vec<Put>,
-    pub(crate) warning: Option<String>,
+    pub(crate) warning: Option<Note>,
 }
 
 struct Holder<'a> {
@@ -72,11 +72,11 @@ impl BootData<'_> {
             holds.version_puts.extend(holder.revisions.releases(name).expect("it is stored").put_former(old));
         }
         if !holder.uncombined.is_empty() {
-            holds.warning = Some(format!(
-                "{WARNING_PREFIX}until their turn, {} may return to an older overlay, because a partitioned site \
-                 cannot store their system with the newer one",
+            holds.warning = Some(Note::warning(format!(
+                "until their turn, {} may return to an older overlay, because a partitioned site cannot store \
+                 their system with the newer one",
                 some_of(&holder.uncombined)
-            ));
+            )));
         }
         holds
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use collective_api::revision::is_same_overlay;
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_same_system, is_sha256,
-    overlay_names, stored_name,
+    BOOT_SCRIPT, ErrorCode, Note, OVERLAYS, OsProfile, ProfileKind, Refusal, is_same_system, is_sha256, overlay_names,
+    stored_name,
 };
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
@@ -72,7 +72,8 @@ impl Deployer<'_> {
                 plan.message = format!("{kind} {name} {}", if old.is_some() { "is unchanged" } else { "added" });
                 plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text)));
                 if let Some(old) = old.filter(|old| old.is_staged()) {
-                    let hint = format!("it is still staged; to release it: collective os release {name}");
+                    let hint = Note::info("it is still staged; to release it")
+                        .with_command(format!("collective os release {name}"));
                     plan.notes.push(warn_about_failures(&old, &revisions.survey()).unwrap_or(hint));
                 }
             }
@@ -175,13 +176,13 @@ fn refuse_beside_staged_system(old: &Releases, profile: &OsProfile) -> Result<()
 }
 
 /// Returns a warning about an installer that seems never to report its end.
-pub(super) fn note_on_reports(profile: &OsProfile) -> Option<String> {
+pub(super) fn note_on_reports(profile: &OsProfile) -> Option<Note> {
     (profile.kind == ProfileKind::Install && !profile.reports()).then(|| {
-        format!(
-            "{WARNING_PREFIX}no template of {} reports `done`, so its installations will end as unconfirmed; \
-             see finish.sh in the example profiles",
+        Note::warning(format!(
+            "no template of {} reports `done`, so its installations will end as unconfirmed; see finish.sh in \
+                 the example profiles",
             profile.name
-        )
+        ))
     })
 }
 

@@ -2,7 +2,7 @@
 //! the request names that, too.
 
 use collective_api::revision::is_same_overlay;
-use collective_api::{ErrorCode, OsProfile, PRIVATE_MARK, Refusal, WARNING_PREFIX, older_overlay_warning, stored_name};
+use collective_api::{ErrorCode, Note, OsProfile, PRIVATE_MARK, Refusal, older_overlay_warning, stored_name};
 use collective_types::count::count;
 use collective_types::safeguards::ROLLBACK_SPARES;
 
@@ -163,7 +163,7 @@ pub(super) fn command_to_release(releases: &Releases, version: &str) -> String {
 }
 
 /// Warns if a rollback replaces an overlay by one that may have private files.
-fn warn_about_secrets(releases: &Releases, target: &OsProfile) -> Option<String> {
+fn warn_about_secrets(releases: &Releases, target: &OsProfile) -> Option<Note> {
     let version = target.version();
     // The database has only the hash of an image's overlay.
     let may_be_private = target.is_image() || target.templates.contains_key(PRIVATE_MARK);
@@ -172,30 +172,30 @@ fn warn_about_secrets(releases: &Releases, target: &OsProfile) -> Option<String>
     (may_be_private && (replaces_newest || replaces_released)).then(|| older_overlay_warning(target))
 }
 
-fn warn_about_undo(releases: &Releases, target: &str) -> Option<String> {
+fn warn_about_undo(releases: &Releases, target: &str) -> Option<Note> {
     let Releases { profile, former, log, .. } = releases;
     let follows_rollback = log.was_newest_good && log.rolled_back == log.last;
     (follows_rollback && former.first().is_some_and(|(left, _)| left == target)).then(|| {
-        format!(
-            "{WARNING_PREFIX}this undoes the last rollback; to go further back, name a version from: collective os \
-             show {}",
-            profile.name
-        )
+        Note::warning("this undoes the last rollback; to go further back, name a version from")
+            .with_command(format!("collective os show {}", profile.name))
     })
 }
 
 /// Warns if the released version beneath a staged one has failed, too.
-fn warn_about_release_beneath(change: &Change<'_>) -> Option<String> {
+fn warn_about_release_beneath(change: &Change<'_>) -> Option<Note> {
     let Change { releases, survey } = change;
     let Releases { profile: OsProfile { name, .. }, default, .. } = releases;
     if !releases.is_staged() {
         return None;
     }
     if change.has_common_overlay_failed() {
-        return Some(format!(
-            "{WARNING_PREFIX}{name}@{default} stays released, although the staged image has failed with its overlay; \
-             to revert that, too: collective os rollback {name} --overlay"
-        ));
+        return Some(
+            Note::warning(format!(
+                "{name}@{default} stays released, although the staged image has failed with its overlay; to revert \
+                 that, too"
+            ))
+            .with_command(format!("collective os rollback {name} --overlay")),
+        );
     }
 
     // Without an earlier version, the user could do nothing about it.
@@ -207,8 +207,8 @@ fn warn_about_release_beneath(change: &Change<'_>) -> Option<String> {
         0 => "nodes have not finished booting it".to_owned(),
         failures => format!("it has failed on {}", count(failures, "node")),
     };
-    Some(format!(
-        "{WARNING_PREFIX}{name}@{default} stays released, although {reason}; to revert it, too: {}",
-        command_to_release(releases, earlier)
-    ))
+    Some(
+        Note::warning(format!("{name}@{default} stays released, although {reason}; to revert it, too"))
+            .with_command(command_to_release(releases, earlier)),
+    )
 }

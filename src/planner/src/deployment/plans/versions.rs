@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::revision::Revision;
-use collective_api::{ErrorCode, Refusal, WARNING_PREFIX, is_same_system, stored_name};
+use collective_api::{ErrorCode, Note, Notes, Refusal, is_same_system, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::PROFILE_PREFIX;
 use collective_types::count::count;
@@ -37,7 +37,7 @@ pub(super) fn store(change: Change<'_>, revisions: &Revisions<'_>, plan: &mut Pl
     plan.puts.extend(new.put_former(&old));
     revisions.assume(new.clone());
     plan.notes.extend(if new.is_staged() {
-        vec![note_on_staging(&new, survey)]
+        [note_on_staging(&new, survey)].into()
     } else {
         notes_on_holds(revisions, &new)
     });
@@ -56,7 +56,7 @@ fn set_dates(data: BootData<'_>, old: &Releases, new: &mut Releases) {
 }
 
 /// Explains how to roll out the newest version, which is staged.
-fn note_on_staging(releases: &Releases, survey: &Survey) -> String {
+fn note_on_staging(releases: &Releases, survey: &Survey) -> Note {
     let Releases { profile, newest, default, .. } = releases;
     if let Some(warning) = warn_about_failures(releases, survey) {
         return warning;
@@ -66,25 +66,25 @@ fn note_on_staging(releases: &Releases, survey: &Survey) -> String {
     } else {
         format!("deploy NODES {}", profile.name)
     };
-    format!("version {newest} is staged, and not released; to roll it out: collective {command} --canary 1")
+    Note::info(format!("version {newest} is staged, and not released; to roll it out"))
+        .with_command(format!("collective {command} --canary 1"))
 }
 
 /// Returns a warning if the newest version is blocked, in which case no hint may propose to spread it.
-pub(super) fn warn_about_failures(releases: &Releases, survey: &Survey) -> Option<String> {
+pub(super) fn warn_about_failures(releases: &Releases, survey: &Survey) -> Option<Note> {
     let Releases { profile, newest, .. } = releases;
     let failed = survey.blocking_nodes(releases, newest, &[]);
     if failed.is_empty() {
         return None;
     }
-    Some(format!(
-        "{WARNING_PREFIX}version {newest} is staged, and a part of it has failed on {}; see: collective os show {}",
-        some_of(&failed),
-        profile.name
-    ))
+    Some(
+        Note::warning(format!("version {newest} is staged, and a part of it has failed on {}; see", some_of(&failed)))
+            .with_command(format!("collective os show {}", profile.name)),
+    )
 }
 
 /// Names the nodes that do not get the newest version, although it is released.
-fn notes_on_holds(revisions: &Revisions<'_>, releases: &Releases) -> Vec<String> {
+fn notes_on_holds(revisions: &Revisions<'_>, releases: &Releases) -> Notes {
     let mut held: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
     for node in revisions.data.values.nodes() {
         let Some(assigned) = revisions.assigned(node) else { continue };
@@ -96,7 +96,8 @@ fn notes_on_holds(revisions: &Revisions<'_>, releases: &Releases) -> Vec<String>
     }
     let note = |(holder, nodes): (String, Vec<NodeName>)| {
         let nodes = some_of(&nodes);
-        format!("{WARNING_PREFIX}{holder} keeps {nodes} on an earlier version; see: collective deploy --revisions")
+        Note::warning(format!("{holder} keeps {nodes} on an earlier version; see"))
+            .with_command("collective deploy --revisions")
     };
     held.into_iter().map(note).collect()
 }

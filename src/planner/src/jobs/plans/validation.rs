@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::operation::{FirmwareArguments, Operation};
-use collective_api::{ActionDescription, ErrorCode, JobSpec, Refusal, WARNING_PREFIX};
+use collective_api::{ActionDescription, ErrorCode, JobSpec, Note, Notes, Refusal};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -78,15 +78,14 @@ impl Planner {
     }
 
     /// Returns what the user should know before a job starts.
-    pub(super) fn notes_on_job(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName]) -> Vec<String> {
+    pub(super) fn notes_on_job(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName]) -> Notes {
         let mut notes = self.notes_on_other_jobs(spec, nodes);
         let steps = steps_of(spec, layout);
         let is_for_host =
             spec.run.iter().all(|run| !FirmwareArguments::new(&run.arguments).component.eq_ignore_ascii_case("BMC"));
         if spec.is_firmware_update() && is_for_host && !spec.is_reboot() && !spec.boot {
-            notes.push(format!(
-                "{WARNING_PREFIX}without --reboot, nothing has tried the new firmware when the next nodes get it"
-            ));
+            notes
+                .push(Note::warning("without --reboot, nothing has tried the new firmware when the next nodes get it"));
         }
         if spec.is_rollout() && steps.iter().any(Step::is_wait) {
             notes.extend(self.boot_data().note_on_failed_units(nodes));
@@ -101,20 +100,20 @@ impl Planner {
         };
         // A canary must prove its boot, so after it only the pace can depend on a guess.
         if awaits_boot && !has_check && (spec.is_paced() || (is_timed && spec.canary.is_none())) {
-            notes.push(format!(
-                "{WARNING_PREFIX}Collective may be unable to tell whether these nodes have booted, and then continues \
-                 {when}. To wait for each one, add: --check alive --check-timeout 10m"
-            ));
+            notes.push(Note::warning(format!(
+                "Collective may be unable to tell whether these nodes have booted, and then continues {when}. To \
+                 wait for each one, add: --check alive --check-timeout 10m"
+            )));
         }
         notes
     }
 
     /// Returns a warning for each unfinished job that has yet to finish some of these nodes.
-    fn notes_on_other_jobs(&self, spec: &JobSpec, nodes: &[NodeName]) -> Vec<String> {
+    fn notes_on_other_jobs(&self, spec: &JobSpec, nodes: &[NodeName]) -> Notes {
         let ids: BTreeSet<_> = nodes.iter().map(|node| self.values.node_id(node)).collect();
         let generation = self.roster.version.generation;
         let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         for job in jobs.filter(|job| job.status.is_unfinished()) {
             // The note on the withdrawal names such a job.
             if Withdrawal::caused_by(spec).is_some_and(|it| it.overrules(&job.definition)) {
@@ -129,10 +128,10 @@ impl Planner {
                 let (id, operation, state) = (job.name.id(), job.public_operation(), job.status.state().word());
                 let consequence =
                     if waits_for_other_jobs(spec) { "; both jobs run, and take turns on each node" } else { "" };
-                notes.push(format!(
-                    "{WARNING_PREFIX}job {id} ({operation}) is {state}, and has not finished {} of these{consequence}",
+                notes.push(Note::warning(format!(
+                    "job {id} ({operation}) is {state}, and has not finished {} of these{consequence}",
                     count(shared, "node")
-                ));
+                )));
             }
         }
         notes

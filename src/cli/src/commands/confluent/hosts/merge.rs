@@ -3,6 +3,7 @@
 //! A line loses the names that the entries have for its address family, and an entry takes the place of the first line
 //! that had one of its names. Everything else stays.
 
+use collective_api::Note;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -134,7 +135,7 @@ pub(super) fn merge(old: &[u8], entries: &[Entry], reserved: &Reserved) -> Vec<u
 
 /// Returns a warning for each entry that a merged file does not resolve as intended, because an earlier line of
 /// localhost or a member has its name, or because another node has its address.
-pub(super) fn conflicts(merged: &[u8], entries: &[Entry]) -> Vec<String> {
+pub(super) fn conflicts(merged: &[u8], entries: &[Entry]) -> Notes {
     let mut resolved = BTreeMap::new();
     for line in merged.split(|byte| *byte == b'\n').filter_map(Line::parse) {
         for name in line.names {
@@ -146,7 +147,7 @@ pub(super) fn conflicts(merged: &[u8], entries: &[Entry]) -> Vec<String> {
         intended.extend(entry.names.iter().map(|name| (key(entry.address, name), entry.address)));
     }
 
-    let mut warnings = Vec::new();
+    let mut warnings = Notes::new();
     let mut owners = BTreeMap::new();
     for Entry { node, address, names } in entries {
         for name in names {
@@ -155,14 +156,16 @@ pub(super) fn conflicts(merged: &[u8], entries: &[Entry]) -> Vec<String> {
                 && !intended.contains(&(key, first))
             {
                 let cause = "the lines of localhost and members are never changed, so edit that line";
-                warnings.push(format!("! {node}: {name} still resolves to {first} instead of {address}; {cause}"));
+                warnings.push(Note::caution(format!(
+                    "{node}: {name} still resolves to {first} instead of {address}; {cause}"
+                )));
                 break;
             }
         }
 
         let owner = *owners.entry(address).or_insert(node);
         if owner != node {
-            warnings.push(format!("! {node}: {address} is also the address of {owner}"));
+            warnings.push(Note::caution(format!("{node}: {address} is also the address of {owner}")));
         }
     }
     warnings
@@ -226,7 +229,7 @@ mod tests {
                 let new = merged(old.as_bytes(), &entries);
                 assert_eq!(new, format!("10.0.0.9 {names}\n10.0.0.2 n2\n10.0.0.1 n1\n"));
 
-                let warnings = conflicts(new.as_bytes(), &entries_of(&entries));
+                let warnings = conflicts(new.as_bytes(), &entries_of(&entries)).lines();
                 assert!(
                     matches!(&warnings[..], [only] if only.contains("n1 still resolves to 10.0.0.9")),
                     "{warnings:?}"
@@ -251,8 +254,8 @@ mod tests {
     fn only_a_renumbered_member_and_a_shared_address_cause_warnings() {
         let warnings = |entries: &[&str]| {
             let entries = entries_of(entries);
-            conflicts(&merge(b"10.0.0.100 mgt1\n10.0.0.9 n1\n", &entries, &reserved()), &entries)
-        };
+            conflicts(&merge(b"10.0.0.100 mgt1\n10.0.0.9 n1\n", &entries, &reserved()), &entries).lines()
+};
         let calm = ["10.0.9.100 mgt1", "10.0.0.100 mgt1", "fd00::1 mgt1", "10.0.0.1 n1", "10.1.0.1 n1"];
         assert_eq!(warnings(&calm), [""; 0]);
         assert!(warnings(&["10.0.9.100 mgt1"]).concat().contains("mgt1 still resolves to 10.0.0.100"));

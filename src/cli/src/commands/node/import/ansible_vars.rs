@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, Note};
 use collective_inventory::{Inventory, READ_AS_ANSIBLE, READ_AS_NAMES};
 use serde::de::IgnoredAny;
 
@@ -15,12 +15,12 @@ use crate::hints::shell_word;
 const DIRECTORIES: [&str; 2] = ["group_vars", "host_vars"];
 /// How many entries of each directory the message names.
 const LISTED_MAX: usize = 5;
-const PIPED_WARNING: &str = "! an inventory from stdin is imported without any group_vars and host_vars; to include \
+const PIPED_WARNING: &str = "an inventory from stdin is imported without any group_vars and host_vars; to include \
     them, import the output of: ansible-inventory -i FILE --list --export";
 
 /// Variable files that an import does not read.
 pub(super) struct Unread {
-    pub(super) warning: String,
+    pub(super) warning: Note,
     /// Whether they are known to exist.
     pub(super) are_dropped: bool,
 }
@@ -34,7 +34,7 @@ pub(super) fn may_exist(args: &ImportArgs) -> bool {
 pub(super) fn check(args: &ImportArgs, inventory: &Inventory, document: &str) -> Result<Option<Unread>, Failure> {
     // The directories may not exist, so this is no error even with `--strict`.
     if is_piped(args) && inventory.read_as == READ_AS_ANSIBLE && !is_export(document) {
-        return Ok(Some(Unread { warning: PIPED_WARNING.to_owned(), are_dropped: false }));
+        return Ok(Some(Unread { warning: Note::caution(PIPED_WARNING), are_dropped: false }));
     }
     // An inventory without groups is just a list of names.
     if is_piped(args) || ![READ_AS_ANSIBLE, READ_AS_NAMES].contains(&inventory.read_as) {
@@ -52,7 +52,7 @@ pub(super) fn check(args: &ImportArgs, inventory: &Inventory, document: &str) ->
     if args.strict {
         return Err(refuse(ErrorCode::BadData, format!("{message}; nothing was imported"), hint));
     }
-    Ok(Some(Unread { warning: format!("! {message}; {hint}"), are_dropped: true }))
+    Ok(Some(Unread { warning: Note::caution(format!("{message}; {hint}")), are_dropped: true }))
 }
 
 /// Names a directory with its first entries; none if it has nothing for Ansible.

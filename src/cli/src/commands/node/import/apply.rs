@@ -24,14 +24,15 @@ pub(super) fn send(cx: &mut Context<'_, '_>, import: Import) -> Result<Done, Fai
     for NodeRename { from, to, reason } in &renames {
         cx.note(reason)?;
         let done = cx.call(call::RenameNode { node: from.clone(), to: to.clone() }, BULK_TIMEOUT)?;
-        [&done.message].into_iter().chain(&done.notes).try_for_each(|line| cx.note(line))?;
+        cx.note(done.message)?;
+        done.notes.iter().try_for_each(|note| cx.note(note))?;
     }
 
     let mut done = request_import(cx, &request)?;
     let renamed = format!("{} renamed", count(renames.len(), "node"));
     done.message = if done.changed == Some(false) { renamed } else { format!("{renamed}; {}", done.message) };
     done.changed = Some(true);
-    done.changes.extend(renames.iter().map(|NodeRename { from, to, .. }| format!("node {from}: renamed to {to}")));
+    done.changes.extend(renames.iter().map(NodeRename::change_line));
     done.import.get_or_insert_default().renames = renames;
     Ok(done)
 }

@@ -116,6 +116,6 @@ impl Corrections {
         let text = format!("# Column mapping for: collective node import FILE --reading THIS_FILE\n{text}");
         confirm_replacement(cx, path, text.as_bytes())?;
         write_file(path, text.as_bytes(), 0o666).map_err(|error| failed(error.to_string()))?;
-        cx.note(&format!("saved the column mapping to {}", path.display()))
+        cx.note(format!("saved the column mapping to {}", path.display()))
     }
 }

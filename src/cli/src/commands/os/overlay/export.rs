@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use collective_api::text::shortened;
-use collective_api::{ErrorCode, Refusal, Response, stored_name};
+use collective_api::{ErrorCode, Note, Refusal, Response, stored_name};
 use collective_boot::overlay::{Content, Overlay};
 use collective_provision::layers::{load, unseal};
 use collective_provision::preview::stored_profile;
@@ -38,11 +38,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, name: &str, version: Option<String>,
 
     if !inexact.is_empty() {
         let paths = shortened(&inexact.join(", "));
-        cx.warn(&format!("! storing {shown} again would change the mode, owner or content of {paths}"))?;
+        cx.note(Note::caution(format!("storing {shown} again would change the mode, owner or content of {paths}")))?;
     }
     let private = overlay.entries.values().filter(|entry| entry.is_private()).count();
     if private > 0 {
-        cx.note(&format!("{shown} has {} in clear text", count(private, "private file")))?;
+        cx.note(format!("{shown} has {} in clear text", count(private, "private file")))?;
     }
     let files = overlay.entries.values().filter(|entry| !matches!(entry.content, Content::Directory { .. })).count();
     cx.print_change(&Response::done(format!(

@@ -67,7 +67,7 @@ impl Steps {
             json!({ "schema": "collective.os-test/1", "ok": ok, "steps": self.0, "console_log": console_log });
         cx.print_document(&document, "")?;
         if let Some(path) = console_log {
-            cx.note(&format!("console log: {path}"))?;
+            cx.note(format!("console log: {path}"))?;
         }
         Ok(u8::from(!ok))
     }

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
+use collective_api::Note;
 use collective_boot::overlay::Files;
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery};
 use collective_boot::rehearsal::Event;
@@ -157,7 +158,7 @@ impl Watch<'_> {
 
     fn on_running(&mut self, cx: &mut Context<'_, '_>, observed: Option<&str>) -> Result<(), Failure> {
         let Some(observed) = observed else {
-            return cx.note("! addresses and units are not checked until the image is imported again");
+            return cx.note(Note::notice("addresses and units are not checked until the image is imported again"));
         };
         self.steps.pass(cx, Step::Addresses, "as configured")?;
         match observed.trim_end().lines().collect::<Vec<_>>()[..] {

@@ -163,7 +163,8 @@ fn a_drain_warns_only_if_the_next_manager_is_unfit() {
             mesh.hang_disk(2);
             mesh.until(|mesh| mesh.fitness(2) == Fitness::Unfit);
         }
-        let notes = mesh.execute(Request::Drain(call::Drain { member: name(3), drain: true, now: false })).notes;
+        let notes =
+            mesh.execute(Request::Drain(call::Drain { member: name(3), drain: true, now: false })).notes.lines();
         assert_eq!(notes.concat().contains("n1, because m2 is unfit"), is_hung, "{notes:?}");
     }
 }

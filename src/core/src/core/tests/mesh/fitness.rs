@@ -372,7 +372,7 @@ fn a_move_to_an_unfit_member_waits_for_its_repair() {
     mesh.report(2, &[Fault::CannotStartPrograms]);
     mesh.until(|mesh| mesh.fitness(2) == Fitness::Unfit);
     mesh.member(1).set("n1", "collective.manager=m2");
-    assert!(mesh.await_reply().notes.concat().contains("m2 is unfit"));
+    assert!(mesh.await_reply().notes.lines().concat().contains("m2 is unfit"));
     mesh.assert_n1_stays(LEASE);
     mesh.report(2, &[]);
     mesh.until(|mesh| mesh.managed_by(2) == 1);
