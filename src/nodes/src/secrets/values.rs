@@ -35,11 +35,36 @@ pub fn is_secret(name: &str, value: &str) -> bool {
     is_secret_value(value) || is_meaningful(value) && is_secret_name(name)
 }
 
-/// Returns whether a value could be a secret at all. An empty value, `yes` or `no` reveals nothing.
+/// Returns whether a value could be a secret at all. An empty value, `yes`, `no`, a date or a small number is none.
 pub fn is_meaningful(value: &str) -> bool {
     const NOTHING: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "none", "~"];
     let value = value.trim();
-    !value.is_empty() && !NOTHING.iter().any(|word| word.eq_ignore_ascii_case(value))
+    !value.is_empty()
+        && !NOTHING.iter().any(|word| word.eq_ignore_ascii_case(value))
+        && !is_small_number(value)
+        && !is_date(value)
+}
+
+/// Returns whether a value is a number with fewer digits than the shortest PIN.
+fn is_small_number(value: &str) -> bool {
+    const DIGITS_MAX: usize = 3;
+    let digits = value.strip_prefix('-').unwrap_or(value).replacen('.', "", 1);
+    digits.len() <= DIGITS_MAX && digits.parse::<u16>().is_ok()
+}
+
+/// Returns whether a value is a date such as `2027-01-08`, `8.1.2027` or `01/08/2027`, perhaps with a time.
+fn is_date(value: &str) -> bool {
+    let (date, time) = value.split_once(['T', ' ']).unwrap_or((value, ""));
+    let is_time = |sign: char| sign.is_ascii_digit() || matches!(sign, ':' | '.' | '+' | '-' | 'Z');
+    if !time.trim_end_matches(" UTC").chars().all(is_time) {
+        return false;
+    }
+
+    let parts: Result<Vec<u16>, _> = date.splitn(4, ['-', '.', '/']).map(str::parse).collect();
+    matches!(
+        parts.as_deref(),
+        Ok([1970..2200, 1..=12, 1..=31] | [1..=31, 1..=12, 1970..2200] | [1..=12, 1..=31, 1970..2200])
+    )
 }
 
 /// Returns whether a text is or contains a secret: a key, a hash, a URL with a password, `password=...`.
@@ -126,6 +151,18 @@ fn has_login_options(value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_date_or_a_small_number_is_no_secret() {
+        let dates = ["2027-01-08", "2027-01-08T10:15:00Z", "2027/1/8 10:15 UTC", "31.12.2026", "12/31/2026"];
+        for value in dates.into_iter().chain(["0", "3", "365", "-1", "2.5"]) {
+            assert!(!is_secret("password_rotated", value), "{value}");
+            assert!(!is_secret_value(&format!("burn-in pass={value}")), "{value}");
+        }
+        for value in ["1234", "0000", "20270108", "2027-01-08!", "2027-01-08 calvin", "2027-13-40", "12-34-56", "a1"] {
+            assert!(is_secret("password", value), "{value}");
+        }
+    }
 
     #[test]
     fn a_long_value_is_examined_to_its_end_in_linear_time() {
