@@ -38,7 +38,7 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, audit: Arc<AuditBuff
                 for (number, event) in tracker.update(&status, overview.as_ref(), now_ms).into_iter().enumerate() {
                     let id = format!("outage-{}-{now_ms}-{number}", status.id);
                     let (collective, member) = (status.collective.clone(), status.me.clone());
-                    write(&audit, ChangeLine { id, collective, member, at_ms: now_ms, ..event });
+                    write(&audit, ChangeLine { id, collective, member, ..event });
                 }
             }
             tokio::time::sleep(POLL_EVERY).await;
@@ -94,7 +94,8 @@ impl Tracker {
         if self.collective != status.collective {
             *self = Self { collective: status.collective.clone(), ..Self::default() };
         }
-        let mut records = Vec::from_iter(self.update_quorum(status, overview, now_ms));
+        let of_quorum = self.update_quorum(status, overview, now_ms);
+        let mut records = Vec::new();
         if self.is_observer(status) {
             records.extend(self.update_members(status, now_ms));
             if let Some(overview) = overview {
@@ -103,7 +104,7 @@ impl Tracker {
             }
         }
         self.was_seated = status.standing == Standing::Seated;
-        records
+        of_quorum.into_iter().chain(records.into_iter().map(|record| ChangeLine { at_ms: now_ms, ..record })).collect()
     }
 
     fn update_quorum(&mut self, status: &Status, overview: Option<&Overview>, now_ms: u64) -> Option<ChangeLine> {
@@ -111,12 +112,14 @@ impl Tracker {
         if self.has_lost_quorum(status) {
             let own = overview.into_iter().flat_map(Overview::nodes).filter(|node| node.lost_manager == status.me);
             let nodes: Vec<_> = own.map(|node| node.name.clone()).collect();
-            self.quorum = Some((now_ms.saturating_sub(status.no_quorum_for_ms.unwrap_or_default()), nodes.clone()));
+            // A member that was frozen writes this record long after the event.
+            let at_ms = now_ms.saturating_sub(status.no_quorum_for_ms.unwrap_or_default());
+            self.quorum = Some((at_ms, nodes.clone()));
             let message = format!("{}, {} needed", votes(status), status.quorum.needed);
-            return Some(ChangeLine { nodes, ..of_member(outage(message), me, "lost quorum") });
+            return Some(ChangeLine { nodes, at_ms, ..of_member(outage(message), me, "lost quorum") });
         }
         let (since_ms, nodes) = self.quorum.take_if(|_| status.standing == Standing::Seated)?;
-        Some(ChangeLine { nodes, ..of_member(recovery(since_ms, now_ms), me, "regained quorum") })
+        Some(ChangeLine { nodes, at_ms: now_ms, ..of_member(recovery(since_ms, now_ms), me, "regained quorum") })
     }
 
     fn update_members(&mut self, status: &Status, now_ms: u64) -> Vec<ChangeLine> {

@@ -118,7 +118,10 @@ impl Core {
     /// Ends everything that needs the quorum of the collective.
     fn on_quorum_lost(&mut self) {
         let quorum = self.leases.holder.quorum(&self.cx.roster, self.cx.now.boot);
-        self.leases.isolated_since = Some(self.cx.now.boot);
+        // A member that was frozen notices the loss long after its grants have expired.
+        let now = self.cx.now.boot;
+        self.leases.isolated_since =
+            Some(self.leases.holder.quorum_until(&self.cx.roster).map_or(now, |end| end.min(now)));
         self.data.resynced.clear();
 
         let votes = match self.cx.removed {
