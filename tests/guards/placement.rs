@@ -125,6 +125,7 @@ fn forecast(planner: &Planner, lost: &[u8], without_quorum: &[u8]) -> String {
         managers: KnownManagers { claimed: vec![(node("n1"), id(2)), (node("n3"), id(3))], ..Default::default() },
         votes_then: Some(RemainingVotes { fewest: Votes::default(), most: Votes::default(), without_quorum }),
         live: planner.roster.ids().collect(),
+        handing_over: Default::default(),
     };
     let response = snapshot.answer(&Request::WhatIf(call::WhatIf { lose: lost.iter().copied().map(name).collect() }));
     let Response::Forecast(found) = response else { panic!("{response:?}") };

@@ -9,7 +9,7 @@
 //!
 //! A [`Health`] carries its code as a string, so that the checks of later releases pass through.
 
-use crate::{Health, Status};
+use crate::{Health, MemberName, Status};
 
 /// How urgent a finding is, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +43,8 @@ enum Role {
     Partition,
     /// It results from the loss of members.
     Effect,
+    /// It reports on nodes or their jobs, while the collective works as it should.
+    Nodes,
     Other,
 }
 
@@ -77,7 +79,7 @@ macro_rules! checks {
             pub const ALL: &'static [Self] = &[$(Self::$check),+];
 
             const fn row(self) -> Row {
-                use Role::{Cause, Effect, Other, Partition};
+                use Role::{Cause, Effect, Nodes, Other, Partition};
                 match self {
                     $(Self::$check => Row {
                         code: $code,
@@ -199,17 +201,17 @@ checks! {
     /// A dynamic group excludes a name that does not exist.
     UnknownExclusion    => "unknown-exclusion",    Warning,  Other,     Unaffected;
     /// The BIOS settings of a node differ from its attributes.
-    BiosDrift           => "bios-drift",           Warning,  Other,     Unaffected;
+    BiosDrift           => "bios-drift",           Warning,  Nodes,     Unaffected;
     /// The firmware of a node differs from its attributes.
-    FirmwareDrift       => "firmware-drift",       Warning,  Other,     Unaffected;
+    FirmwareDrift       => "firmware-drift",       Warning,  Nodes,     Unaffected;
     /// A BMC password change is unfinished.
-    BmcPasswordPending  => "bmc-password-pending", Warning,  Other,     Unaffected;
+    BmcPasswordPending  => "bmc-password-pending", Warning,  Nodes,     Unaffected;
     /// A job is paused.
-    JobStalled          => "job-stalled",          Warning,  Other,     Unaffected;
+    JobStalled          => "job-stalled",          Warning,  Nodes,     Unaffected;
     /// A rollout has ended with nodes that have not succeeded.
-    JobFailed           => "job-failed",           Warning,  Other,     Unaffected;
+    JobFailed           => "job-failed",           Warning,  Nodes,     Unaffected;
     /// A job has run `--before`, but not `--after`, on some nodes.
-    NodesLeftDrained    => "nodes-left-drained",   Warning,  Other,     Unaffected;
+    NodesLeftDrained    => "nodes-left-drained",   Warning,  Nodes,     Unaffected;
     /// A configured boot service does not answer.
     BootServiceDown     => "boot-service-down",    Warning,  Other,     Unaffected;
     /// A boot service runs another release than its daemon.
@@ -272,7 +274,7 @@ impl Check {
     pub const fn cause_rank(self) -> Option<usize> {
         match self.row().role {
             Role::Cause(rank) => Some(rank),
-            Role::Partition | Role::Effect | Role::Other => None,
+            Role::Partition | Role::Effect | Role::Nodes | Role::Other => None,
         }
     }
 
@@ -286,6 +288,11 @@ impl Check {
         self.row().role == Role::Effect
     }
 
+    /// Returns whether it reports on nodes or their jobs, and not on the collective or its services.
+    pub fn is_about_nodes(self) -> bool {
+        self.row().role == Role::Nodes
+    }
+
     /// Returns a finding of this check, with the default severity.
     pub fn finding(self, message: impl Into<String>, hint: impl Into<String>) -> Health {
         Health {
@@ -293,6 +300,7 @@ impl Check {
             severity: self.severity().word().to_owned(),
             message: message.into(),
             hint: hint.into(),
+            member: None,
         }
     }
 }
@@ -312,6 +320,12 @@ impl Health {
     pub fn level(&self) -> Severity {
         let known = [Severity::Critical, Severity::Info].into_iter().find(|level| level.word() == self.severity);
         known.unwrap_or(Severity::Warning)
+    }
+
+    /// Returns this finding with the member that it is about.
+    #[must_use]
+    pub fn about(self, member: &MemberName) -> Self {
+        Self { member: Some(member.clone()), ..self }
     }
 
     /// Returns this finding with another severity than the default of its check.

@@ -216,6 +216,7 @@ fn sample_status() -> Status {
         managed: 412,
         members: vec![sample_member("mgt1", "alive"), sample_member("mgt2", "alive"), down],
         health: vec![Health {
+            member: None,
             code: "member-down".to_owned(),
             severity: "warning".to_owned(),
             message: "mgt3 down: no answer, direct or through mgt2".to_owned(),

@@ -168,6 +168,9 @@ pub struct Health {
     pub message: String,
     /// The next command to type.
     pub hint: String,
+    /// The member that is down, stopped or not directly reachable. Other checks omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<MemberName>,
 }
 
 /// The vote count, and what it would be without some members.

@@ -111,6 +111,7 @@ fn without_quorum_the_managers_are_unknown_and_not_missing() {
 #[test]
 fn a_member_that_has_left_reports_it_first_and_only_once() {
     let finding = || Health {
+        member: None,
         code: "removed".to_owned(),
         severity: "critical".to_owned(),
         message: "this member has left the collective".to_owned(),
@@ -290,6 +291,7 @@ fn output_cannot_inject_lines_or_terminal_control_sequences() {
         }
         Request::Status => {
             let health = Health {
+                member: None,
                 code: "x".to_owned(),
                 severity: "warning".to_owned(),
                 message: forged.to_owned(),

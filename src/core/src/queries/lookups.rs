@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use collective_api::internal::Internal;
 use collective_api::{ManagerStatus, Needs, Request, Response, ServedBy, Standing, Target, call};
 use collective_db::retention::{HistoryExpiry, Retention};
 use collective_db::{ChangeHistory, Entity, ShardId};
@@ -94,6 +95,12 @@ impl CoreView<'_> {
                 Request::WhatIf { .. } => {
                     let storing = self.cx.roster.ids().filter(|id| !self.peers.condition(self.cx, *id).refuses_writes);
                     storing.filter(|id| self.is_live(*id)).collect()
+                }
+                _ => BTreeSet::new(),
+            },
+            handing_over: match request {
+                Request::Internal(Internal::Overview(_)) if !self.is_failover_overdue() => {
+                    self.cx.roster.ids().filter(|id| self.is_live(*id)).collect()
                 }
                 _ => BTreeSet::new(),
             },

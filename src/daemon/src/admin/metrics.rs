@@ -161,6 +161,7 @@ mod tests {
             code: "no-quorum".to_owned(),
             message: String::new(),
             hint: String::new(),
+            member: None,
         };
         let quorum = Votes { quorate: false, votes: 1, expected: 3, needed: 2, ..Votes::default() };
         let text = text(&Status { quorum, health: vec![finding], ..Status::default() }, &Counts::default());

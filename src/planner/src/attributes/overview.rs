@@ -10,6 +10,7 @@ use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT};
 use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
 use collective_nodes::machines::is_machine;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_protocols::election::Expressions;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{GroupName, MemberName, NodeName, natural_cmp};
 
@@ -36,17 +37,21 @@ impl ReadSnapshot {
         let mut summary = Summary::default();
         let mut racks: BTreeMap<[Cow<'_, str>; 3], Vec<RackedNode>> = BTreeMap::new();
         let mut deployments = Vec::new();
+        let mut expressions = Expressions::default();
         for (node, row) in self.values.rows() {
             let values = scan.read(node, row.iter());
             let known = reader.read(node, values);
             let is_managed = self.manager_of(node).is_some();
             let lacks_manager = !is_managed && !is_parked(values);
+            let lost_manager = if lacks_manager { last_manager(values) } else { None };
+            let is_handed_over =
+                lost_manager.as_ref().is_some_and(|from| self.is_handed_over(node, from, &mut expressions));
             let standing = self.standing_for(node);
             // The last known manager of a node behind a partition may have lost it.
             let manager = if standing == Standing::Seated { self.manager_name(node) } else { None };
             let is_polled = manager.is_some() && self.polling_manager(node).is_some();
             let condition = match standing {
-                Standing::Seated if is_polled => self.condition(node, &known),
+                Standing::Seated if is_polled || is_handed_over => self.condition(node, &known),
                 Standing::Seated if is_managed => Condition::Unknown,
                 Standing::Seated if lacks_manager => Condition::Unmanaged,
                 Standing::Seated => Condition::Unmonitored,
@@ -64,9 +69,9 @@ impl ReadSnapshot {
                 site: self.site_of(node).cloned(),
                 states: known.results().map(|(monitor, state)| (monitor.to_owned(), state.to_owned())).collect(),
                 deployment: deployment.as_ref().map(Deployment::phase),
-                lost_manager: if lacks_manager { last_manager(values) } else { None },
+                lost_manager,
             });
-            summary.add(node, known, is_polled);
+            summary.add(node, known, is_polled || is_handed_over);
             deployments.extend(deployment);
         }
         let racks = racks.into_iter().map(|(place, nodes)| {
@@ -80,6 +85,13 @@ impl ReadSnapshot {
         let groups = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
         let summary = MachineSummary { jobs: self.open_jobs(), ..summary.finish(Named::Problems) };
         Overview { racks, summary, groups, deployments }
+    }
+
+    /// Returns whether a node without a manager is on its way from a live member to another one, as during a drain.
+    /// Its last states are then still current.
+    fn is_handed_over(&self, node: &NodeName, from: &MemberName, expressions: &mut Expressions) -> bool {
+        self.election.roster.by_name(from).is_some_and(|member| self.handing_over.contains(&member.id))
+            && self.election.elect(&self.values, node, || None, expressions).desired.is_some()
     }
 
     /// Returns the most urgent condition that the monitors and services of a managed node report.

@@ -66,6 +66,8 @@ pub struct ReadSnapshot {
     pub votes_then: Option<RemainingVotes>,
     /// The live members; empty unless the request asks what would happen without some.
     pub live: BTreeSet<MemberId>,
+    /// The members whose released nodes are about to get another manager; empty unless the request is the overview.
+    pub handing_over: BTreeSet<MemberId>,
 }
 
 /// Returns whether a node and its groups have so little text that all of it can be read in the event loop.

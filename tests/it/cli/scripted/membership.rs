@@ -12,7 +12,13 @@ fn with_status(status: Status) -> ScriptedMember {
 }
 
 fn alert(code: &str, severity: &str) -> Health {
-    Health { code: code.into(), severity: severity.into(), message: format!("alert {code}"), hint: String::new() }
+    Health {
+        code: code.into(),
+        severity: severity.into(),
+        message: format!("alert {code}"),
+        hint: String::new(),
+        member: None,
+    }
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use collective_api::{
-    ArmedNodes, ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, ReservedNodes, STATE_UNKNOWN, call,
+    ArmedNodes, Check, ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, ReservedNodes, STATE_UNKNOWN,
+    call,
 };
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -61,6 +62,8 @@ struct Summary {
 struct Problem {
     severity: Verdict,
     message: String,
+    #[serde(skip)]
+    check: Option<Check>,
 }
 
 /// Prints the summary of a log. It leaves room on the screen for a number of `notes`.
@@ -88,15 +91,14 @@ pub(super) fn print(
     let (outages, others): (Vec<_>, Vec<_>) = log.lines.iter().flatten().cloned().partition(LogLine::is_outage);
     let lines = |is_meant: &dyn Fn(&LogLine) -> bool| others.iter().filter(|it| is_meant(it)).cloned().collect();
     let mut problems: Vec<_> =
-        problems(&status).into_iter().map(|(severity, message)| Problem { severity, message }).collect();
+        problems(&status).into_iter().map(|(severity, message, check)| Problem { severity, message, check }).collect();
     for found in machines.summary.troubles().into_iter().filter(|found| !found.has_health_check()) {
         let severity = if found.severity() == Some("critical") { Verdict::Critical } else { Verdict::Warning };
         let message = format!("{}: {} ({})", found.sentence(), table.nodes(&found.folded), found.command());
-        problems.push(Problem { severity, message });
+        problems.push(Problem { severity, message, check: None });
     }
     problems.sort_by_key(|problem| {
-        let check = status.health.iter().find(|check| problem.message.starts_with(check.message.as_str()));
-        (check.and_then(collective_api::Health::cause_rank).unwrap_or(usize::MAX), Reverse(problem.severity))
+        (problem.check.and_then(Check::cause_rank).unwrap_or(usize::MAX), Reverse(problem.severity))
     });
     let states = machines.summary.states;
     let is_known = |found: &&NodesInState| {

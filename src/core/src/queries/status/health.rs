@@ -213,7 +213,7 @@ impl CoreView<'_> {
             // Only leases need a direct link, and isolated segments have none by design.
             let needs_link = self.cx.roster.grants_to(self.cx.me, id) || self.cx.roster.grants_to(id, self.cx.me);
             let severity = if needs_link { Severity::Warning } else { Severity::Info };
-            return Some(Check::NoDirectWay.finding(message, hint).with_severity(severity));
+            return Some(Check::NoDirectWay.finding(message, hint).about(&member.name).with_severity(severity));
         }
         // Messages from the member arrive. It would have answered if this member's requests reached it.
         let answered = self.leases.holder.last_ack(id).map(|asked| now.since(asked));
@@ -405,7 +405,7 @@ impl CoreView<'_> {
         } else {
             String::new()
         };
-        Some(check.finding(message, hint))
+        Some(check.finding(message, hint).about(name))
     }
 }
 

@@ -133,6 +133,11 @@ impl CoreView<'_> {
         names
     }
 
+    /// Returns whether the elected managers have had enough time to take over their nodes.
+    pub(crate) fn is_failover_overdue(&self) -> bool {
+        self.ownership.last_placement_change() + FAILOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind()
+    }
+
     /// Returns why nodes have no manager, if `managed` have one, and the alert for that.
     pub(super) fn unmanaged(&self, managed: usize, sites: &[SiteStatus]) -> (Unmanaged, Option<Health>) {
         let nodes = self.data.documents.nodes().count();
@@ -166,8 +171,7 @@ impl CoreView<'_> {
         if missing == 0 {
             return (found, None);
         }
-        let is_overdue =
-            self.ownership.last_placement_change() + FAILOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind();
+        let is_overdue = self.is_failover_overdue();
         if is_overdue {
             found.stranded += std::mem::take(&mut found.moving);
         }

@@ -72,7 +72,7 @@ impl Alert {
 
     /// Returns whether this is a problem of the collective or its services, as opposed to one of nodes or a mere note.
     pub(super) fn is_about_collective(&self) -> bool {
-        self.is_finding && self.tone != Tone::Info
+        self.is_finding && self.tone != Tone::Info && !self.check.is_some_and(Check::is_about_nodes)
     }
 
     pub(super) fn is_effect(&self) -> bool {
@@ -140,7 +140,7 @@ fn of_intended_state(status: &Status, finding: &Health) -> Option<Alert> {
 }
 
 /// Returns whether all nodes without a manager are about to get one, and no member has failed.
-fn is_handing_over(status: &Status) -> bool {
+pub(super) fn is_handing_over(status: &Status) -> bool {
     let Unmanaged { moving, stranded, unassigned, .. } = status.unmanaged;
     moving > 0 && stranded + unassigned == 0 && status.members.iter().all(MemberStatus::is_alive)
 }

@@ -9,8 +9,14 @@ const NODE_ACTIONS: [(&str, &str); 4] =
     [("power", "Power"), ("identify", "Identify"), ("reserve", "Reserve"), ("release", "Release")];
 
 fn button(action: &str, label: &str, subject: &str) -> Html {
+    // A button that takes the place of its opposite also takes its focus.
+    let place = match action {
+        "undrain" => "drain",
+        "resume" => "pause",
+        other => other,
+    };
     html! {
-        button id={ (action) ":" (subject) } type="button" data-action=(action) data-subject=(subject)
+        button id={ (place) ":" (subject) } type="button" data-action=(action) data-subject=(subject)
             aria-label={ (label) " " (subject) } { (label) }
     }
 }

@@ -124,7 +124,8 @@ pub(super) fn sign_in() -> String {
                             code .whole { "collective token create NAME switch" }
                         }
                     }
-                    p #notice role="alert" {}
+                    // The script replaces this text, so it stays only if no script has loaded.
+                    p #notice role="alert" { "Loading… If this message stays, reload the page." }
                     button #sign-out type="button" hidden { "Sign out" }
                     noscript { "Signing in needs JavaScript." }
                 }

@@ -2,7 +2,7 @@
 
 use std::f64::consts::{PI, TAU};
 
-use collective_api::{MemberStatus, Status, View};
+use collective_api::{Check, MemberStatus, Status, View};
 use maud::{Html, html};
 
 use super::text::{self, Tone, number};
@@ -88,9 +88,9 @@ fn misses(observer: &MemberStatus, other: &MemberStatus, view: &View) -> bool {
     view.rows[row].sees.iter().any(|seen| seen.state != "alive" && seen.member == other.name)
 }
 
-/// Returns whether a member is only reachable through others. The health check names that member first.
+/// Returns whether a member is only reachable through others.
 fn has_no_direct_link(member: &MemberStatus, view: &View) -> bool {
-    view.health.iter().any(|check| check.message.split(' ').next() == Some(member.name.as_str()))
+    view.health.iter().any(|check| check.is(Check::NoDirectWay) && check.member.as_ref() == Some(&member.name))
 }
 
 /// Returns the CSS class of the link between two members, which is also its description.

@@ -25,13 +25,9 @@ pub(super) fn is_behind_partition(status: &Status, member: &MemberStatus) -> boo
 pub(super) fn explains(status: &Status, check: &Health) -> bool {
     match check.check() {
         Some(Check::NoQuorum) => status.partitioned_site().is_some(),
-        // The message begins with the name of the member.
         Some(Check::MemberDown) => {
-            let name = check.message.split(' ').next();
-            status
-                .members
-                .iter()
-                .any(|member| Some(member.name.as_str()) == name && is_behind_partition(status, member))
+            let down = status.members.iter().find(|member| check.member.as_ref() == Some(&member.name));
+            down.is_some_and(|member| is_behind_partition(status, member))
         }
         _ => false,
     }

@@ -157,7 +157,7 @@ impl Table {
                     @for (index, node) in self.nodes().enumerate() {
                         tr {
                             @if self.is_signed_in { td .select { (controls::checkbox(node.name.as_str())) } }
-                            @for (column, contents) in &columns { (cell(*column, &contents[index])) }
+                            @for (column, contents) in &columns { (cell(*column, self.is_extra(*column), &contents[index])) }
                         }
                     }
                 }
@@ -192,13 +192,18 @@ impl Table {
         }
     }
 
+    /// Returns whether a phone leaves a column out. It never hides the one that explains the order.
+    fn is_extra(&self, column: Column) -> bool {
+        column.is_extra() && column != self.order.column
+    }
+
     /// Returns the heading of a column. It links to the order by that column, or to the reverse of the present one.
     fn heading(&self, column: Column) -> Html {
         let is_sorted = self.order.column == column;
         let next = Order { column, is_descending: is_sorted && !self.order.is_descending };
         let direction = if self.order.is_descending { "descending" } else { "ascending" };
         html! {
-            th .extra[column.is_extra()] aria-sort=[is_sorted.then_some(direction)] {
+            th .extra[self.is_extra(column)] aria-sort=[is_sorted.then_some(direction)] {
                 a id={ "sort-" (column.key()) } href=(self.link(&self.selection.status, next, 1)) { (column.title()) }
             }
         }
@@ -222,13 +227,13 @@ fn without_nodes(rack: &Rack) -> Rack {
     Rack { room: rack.room.clone(), row: rack.row.clone(), name: rack.name.clone(), nodes: Vec::new() }
 }
 
-fn cell(column: Column, content: &Html) -> Html {
+fn cell(column: Column, is_extra: bool, content: &Html) -> Html {
     let is_name = matches!(column, Column::Manager | Column::Site);
     html! {
         @if column == Column::Node {
             th .name { (content) }
         } @else {
-            td .extra[column.is_extra()].name[is_name].value[column.is_attribute()] { (content) }
+            td .extra[is_extra].name[is_name].value[column.is_attribute()] { (content) }
         }
     }
 }

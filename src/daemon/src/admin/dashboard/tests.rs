@@ -15,7 +15,11 @@ fn member(name: &str, state: &str) -> MemberStatus {
 }
 
 fn check(code: &str, severity: &str, message: &str) -> Health {
-    Health { code: code.into(), severity: severity.into(), message: message.into(), hint: String::new() }
+    Health { code: code.into(), severity: severity.into(), message: message.into(), hint: String::new(), member: None }
+}
+
+fn member_down(name: &str) -> Health {
+    check("member-down", "warning", "a member is down: no response").about(&name.parse().expect("a name"))
 }
 
 pub(super) fn node(name: &str, unit: Option<u8>, height: u8, condition: Condition) -> RackedNode {
@@ -126,7 +130,7 @@ fn a_critical_node_leaves_the_collective_healthy_but_a_failed_service_does_not()
 #[test]
 fn the_nodes_of_an_unreachable_site_are_not_shown_as_healthy() {
     let health = vec![
-        check("member-down", "warning", "leeds1 is down: no response"),
+        member_down("leeds1"),
         check("site-unreachable", "warning", "site leeds is unreachable; its nodes can only be changed there"),
     ];
     let mut status =
@@ -140,14 +144,14 @@ fn the_nodes_of_an_unreachable_site_are_not_shown_as_healthy() {
         "tile unknown\"><h2>Health",
         "lds1: Unknown",
     ];
-    assert_shows(&render(status, vec![rack("L1", vec![behind])]), &shown, &["leeds1 is down", "OS deployment failed"]);
+    assert_shows(&render(status, vec![rack("L1", vec![behind])]), &shown, &["member is down", "OS deployment failed"]);
 }
 
 #[test]
 fn a_partitioned_site_shows_its_own_nodes() {
     let health = vec![
         check("no-quorum", "critical", "no quorum: 0 of 1 votes, 1 needed"),
-        check("member-down", "warning", "mgt1 is down: no response"),
+        member_down("mgt1"),
         check("site-partitioned", "warning", "site leeds is partitioned; it keeps managing its own nodes"),
     ];
     let mut status = with_site("partitioned", Some(0), ["down", "alive"], health);
@@ -155,7 +159,7 @@ fn a_partitioned_site_shows_its_own_nodes() {
     status.machines.states = vec![nodes_in_state("power", "on", true, 10), nodes_in_state("power", "on", false, 31)];
     let shown =
         ["collective warning", "<h1>Site partitioned</h1>", "10 <small>of 10 here", "10 <small>on", "31 unknown"];
-    assert_shows(&render(status, Vec::new()), &shown, &["mgt1 is down", "Unknown without quorum"]);
+    assert_shows(&render(status, Vec::new()), &shown, &["member is down", "Unknown without quorum"]);
 }
 
 #[test]
@@ -189,14 +193,25 @@ fn a_handover_is_no_degradation_unless_a_member_has_failed_or_nodes_are_stranded
 }
 
 #[test]
-fn a_paused_job_is_a_degradation_only_after_a_failure() {
-    for (failed, title) in [(0, "Healthy"), (1, "Degraded")] {
-        let counts = json!({"done": 1, "running": 0, "failed": failed, "unknown": 0, "waiting": 1});
+fn a_handover_is_no_failover() {
+    for (state, shown) in [("alive", "2 being handed over"), ("down", "2 failing over")] {
+        let mut status = seated();
+        status.members = vec![member("mgt1", "alive"), member("mgt2", state)];
+        status.unmanaged.moving = 2;
+        let tone = if state == "alive" { "good" } else { "warning" };
+        assert_shows(&render(status, Vec::new()), &[shown, &format!("tile {tone}\"><h2>Managed nodes")], &[]);
+    }
+}
+
+#[test]
+fn a_job_with_a_failed_node_is_an_alert_but_no_degradation() {
+    for code in ["job-stalled", "job-failed", "nodes-left-drained"] {
+        let counts = json!({"done": 1, "running": 0, "failed": 1, "unknown": 0, "waiting": 1});
         let job = json!({"id": "1a", "operation": "power on", "state": "paused", "counts": counts});
         let mut status = seated();
         status.machines.jobs = vec![serde_json::from_value(job).expect("a job")];
-        status.health = vec![check("job-stalled", "warning", "job 1a (power on) is paused")];
-        assert_shows(&render(status, Vec::new()), &[&format!("<h1>{title}</h1>"), "is paused"], &[]);
+        status.health = vec![check(code, "warning", "job 1a (power on) is paused")];
+        assert_shows(&render(status, Vec::new()), &["<h1>Healthy</h1>", "is paused", "1 active"], &[]);
     }
 }
 

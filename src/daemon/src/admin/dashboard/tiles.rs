@@ -6,7 +6,10 @@ use maud::{Html, html};
 
 use super::deployments::{self, Group};
 use super::text::{self, Tone, number};
-use super::{Nodes, sites};
+use super::{Nodes, alerts, sites};
+
+/// A longer figure is set in smaller type, so that its unit stays on the same line.
+const FIGURE_CHARS_MAX: usize = 3;
 
 /// One large figure with its context.
 struct Tile {
@@ -55,7 +58,7 @@ pub(super) fn all(status: &Status, nodes: Option<&Nodes>) -> Html {
         @for (title, tile) in tiles {
             div .tile.(tile.tone.class()) {
                 h2 { (title) (tile.tone.icon()) }
-                p .value { (tile.value) " " small { (tile.unit) } }
+                p .value.long[tile.value.len() > FIGURE_CHARS_MAX] { (tile.value) " " small { (tile.unit) } }
                 (text::bar(&tile.parts))
                 p .detail {
                     @for part in tile.detail.split_inclusive(" · ") {
@@ -103,7 +106,10 @@ fn managed(status: &Status) -> Tile {
         return managed_at_site(status, site);
     }
     let causes = status.unmanaged;
-    let waiting = causes.moving + causes.unassigned;
+    // A drain or a move is planned, so its nodes are no reason for alarm.
+    let (handed_over, failing_over) =
+        if alerts::is_handing_over(status) { (causes.moving, 0) } else { (0, causes.moving) };
+    let waiting = failing_over + causes.unassigned;
     let tone = match (causes.stranded, waiting) {
         (0, 0) if status.unknown_managers == 0 => Tone::Good,
         (0, _) => Tone::Warning,
@@ -112,7 +118,8 @@ fn managed(status: &Status) -> Tile {
     let counts = [
         (causes.stranded, "without a manager"),
         (status.unknown_managers, "at an unreachable site"),
-        (causes.moving, "failing over"),
+        (failing_over, "failing over"),
+        (handed_over, "being handed over"),
         (causes.unassigned, "unassigned"),
         (causes.parked, "parked"),
     ];
@@ -123,6 +130,7 @@ fn managed(status: &Status) -> Tile {
         detail: listed(&counts, "No failover in progress"),
         parts: vec![
             ("good", status.managed),
+            ("busy", handed_over),
             ("warning", waiting),
             ("critical", causes.stranded),
             ("unknown", status.unknown_managers),
