@@ -7,6 +7,7 @@ use collective_types::name::{AttributeName, GroupName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::change_line::{Change, ChangeLine};
 use crate::responses::schema;
 
 schema!(DeclaredInventorySchema, "collective.declared-inventory/1");
@@ -118,6 +119,14 @@ pub struct NodeRename {
     pub to: NodeName,
     /// Why both are the same machine, in one sentence.
     pub reason: String,
+}
+
+impl NodeRename {
+    /// Returns its line among the `changes` of an import.
+    pub fn change_line(&self) -> String {
+        let words = format!("renamed to {}", self.to);
+        ChangeLine { subject: &format!("node {}", self.from), change: Change::Other(&words) }.to_string()
+    }
 }
 
 /// The own attributes of nodes and groups as they were typed, without secrets, observed values and BMC fingerprints.

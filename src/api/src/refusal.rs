@@ -26,6 +26,9 @@ pub struct Refusal {
     /// Whether only the flag in the hint can override the refusal, and not a confirmation on the terminal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_flag: bool,
+    /// Whether the commands in the hint are to be run on another host than the one that has answered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub other_host: bool,
 }
 
 /// The JSON form of a [`Refusal`]. A cause is sent together with its general code, so that a client need not know all causes.
@@ -39,6 +42,8 @@ struct WireRefusal<Text> {
     needs_flag: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cause: Option<WireCause>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    other_host: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -53,16 +58,18 @@ impl Serialize for Refusal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let code = self.code.general();
         let cause = (code != self.code).then_some(WireCause::Known(self.code));
-        let Self { exit, message, hint, needs_flag, .. } = self;
-        WireRefusal { code, exit: *exit, message, hint, needs_flag: *needs_flag, cause }.serialize(serializer)
+        let Self { exit, message, hint, needs_flag, other_host, .. } = self;
+        WireRefusal { code, exit: *exit, message, hint, needs_flag: *needs_flag, cause, other_host: *other_host }
+            .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Refusal {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let WireRefusal { code, exit, message, hint, needs_flag, cause } = WireRefusal::deserialize(deserializer)?;
+        let WireRefusal { code, exit, message, hint, needs_flag, cause, other_host } =
+            WireRefusal::deserialize(deserializer)?;
         let code = if let Some(WireCause::Known(cause)) = cause { cause } else { code };
-        Ok(Self { code, exit, message, hint, needs_flag })
+        Ok(Self { code, exit, message, hint, needs_flag, other_host })
     }
 }
 
@@ -86,7 +93,20 @@ impl Refusal {
 
     /// Creates a refusal. The exit code follows from the kind.
     pub fn new(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }
+        Self {
+            code,
+            exit: code.exit(),
+            message: message.into(),
+            hint: hint.into(),
+            needs_flag: false,
+            other_host: false,
+        }
+    }
+
+    /// Marks the commands in the hint as meant for another host, so that no client adds its `--socket` or `--host`.
+    #[must_use]
+    pub fn for_other_host(self) -> Self {
+        Self { other_host: true, ..self }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Adjusts the commands suggested in hints and notes so that they work when pasted: shell quoting, and `--socket` or
-//! `--host`.
+//! `--host`. A refusal or a note says itself whether its commands are for another host; they then stay as they are.
 
 pub(super) use collective_api::text::{quoted, shell_word};
 
@@ -9,7 +9,7 @@ const BEFORE: [&str; 6] = [": ", "; ", ", ", "`", "then ", "or "];
 /// The commands that use no socket.
 const WITHOUT_DAEMON: [&str; 5] = ["help", "config", "gen", "demo", "recover"];
 
-/// Adds the option that selects the daemon to the commands in a text. Those for other servers stay.
+/// Adds the option that selects the daemon to the commands in a text.
 pub(super) fn with_option(text: &str, option: Option<&(&str, String)>, is_command: impl Fn(&str) -> bool) -> String {
     // A hint that repeats the user's command line already has the option.
     let is_missing = |(name, value): &&(&str, String)| !text.contains(if *name == "--socket" { value } else { *name });
@@ -21,9 +21,7 @@ pub(super) fn with_option(text: &str, option: Option<&(&str, String)>, is_comman
         let command = words.next().unwrap_or_default();
         let last_word = if command == "member" { words.next().unwrap_or_default() } else { command };
         let begins = before.trim_end() == "" || BEFORE.iter().any(|mark| before.ends_with(mark));
-        let mut clause = before.rsplit(';').next().unwrap_or_default().split([' ', ':']);
-        let is_elsewhere = clause.any(|word| matches!(word, "on" | "On" | "there"));
-        if begins && !WITHOUT_DAEMON.contains(&last_word) && !is_elsewhere && is_command(command) {
+        if begins && !WITHOUT_DAEMON.contains(&last_word) && is_command(command) {
             found.insert_str(at + PROGRAM.len(), &format!("{name} {} ", shell_word(value)));
         }
     }
@@ -45,8 +43,7 @@ mod tests {
             "collective %member delete mgt3, or collective member recover --keep mgt1",
             "on 2 of 4 nodes it is not known how it ended; what happened: collective %log n1",
             "look with `collective %status`, then: collective %@mgt2 events",
-            "To rejoin, on a member: collective invite mgt2; then here: collective %join -i TOKEN",
-            "on another member: collective jobs, then collective log n1",
+            "to power nodes on: collective %power NODES on",
             "this collective status is old: collective help noderange; collective is a word",
             "again: collective power n1 off -s '/a b/s'",
         ] {

@@ -150,7 +150,11 @@ pub fn run(
             Failure::Refused(refusal) => {
                 let command = TypedCommand::find(&args);
                 let refusal = misplaced::explain(refusal, &command, &mut |kind, name| is_named(&mut cx, kind, name));
-                Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
+                if refusal.other_host {
+                    refusal.into()
+                } else {
+                    Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
+                }
             }
             other @ Failure::Output(_) => other,
         })

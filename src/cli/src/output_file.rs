@@ -65,7 +65,10 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
                 return overwrite(file, content).map(|()| None);
             }
             let lost = if keeps_owner { "group" } else { "owner" };
-            note = Some(Note::info(format!("the {lost} of {} has changed: you do not have permission to preserve it", path.display())));
+            note = Some(Note::info(format!(
+                "the {lost} of {} has changed: you do not have permission to preserve it",
+                path.display()
+            )));
         }
         if !exposes_secrets(&old, mode) {
             copy_permissions(&target, &old, new.as_file(), keeps_group)?;

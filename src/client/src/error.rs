@@ -129,7 +129,7 @@ impl From<ClientError> for Refusal {
             ),
             ClientError::Io { .. } => (ErrorCode::Unreachable, OTHER),
         };
-        Self::new(code, error.to_string(), hint)
+        Self { other_host: matches!(error, ClientError::Hosts(_)), ..Self::new(code, error.to_string(), hint) }
     }
 }
 

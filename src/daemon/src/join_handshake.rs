@@ -121,7 +121,7 @@ struct Challenged {
 /// When the text is not a whole token.
 pub(super) fn parse_token(text: &str) -> Result<InviteToken, Refusal> {
     let hint = "create a new token on an existing member: collective invite NAME";
-    InviteToken::parse(text).map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), hint))
+    InviteToken::parse(text).map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), hint).for_other_host())
 }
 
 impl JoinPlan {
@@ -364,7 +364,7 @@ fn not_trusted(address: SocketAddr) -> Refusal {
     );
     let hint = "join through the member that created the token, or create a token on the other one: collective invite \
          NAME";
-    Refusal::new(ErrorCode::ProofFailed, message, hint)
+    Refusal::new(ErrorCode::ProofFailed, message, hint).for_other_host()
 }
 
 fn nonsense() -> Refusal {
@@ -384,7 +384,7 @@ fn join_refusal(code: u8, message: String) -> Refusal {
         110 => (ErrorCode::InviteSpent, "create a new token on an existing member: collective invite NAME"),
         _ => (ErrorCode::Failure, "see the log on that member: journalctl -u collectived"),
     };
-    Refusal::new(code, message, hint)
+    Refusal::new(code, message, hint).for_other_host()
 }
 
 fn refuse(error: &JoinError, places: &[String]) -> Refusal {

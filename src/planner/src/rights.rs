@@ -212,12 +212,16 @@ impl<'a> Held<'a> {
             let others: Vec<_> = others.iter().map(|right| format!("`{right}`")).collect();
             format!("this requires the right `{right}`, but {user} only has {}", others.join(", "))
         };
-        let hint = if user.starts_with(TOKEN_USER_PREFIX) {
+        let is_token = user.starts_with(TOKEN_USER_PREFIX);
+        let hint = if is_token {
             format!("use another token; on a member: collective token create NAME {right}")
         } else {
             format!("an administrator can grant it: collective rights grant user:{user} {right}")
         };
-        Refusal::new(ErrorCode::Permission, format!("{user} may not {what}: {why}"), hint)
+        Refusal {
+            other_host: is_token,
+            ..Refusal::new(ErrorCode::Permission, format!("{user} may not {what}: {why}"), hint)
+        }
     }
 }
 

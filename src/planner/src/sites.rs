@@ -33,7 +33,7 @@ impl UnreachableSite {
             node.map_or_else(|| format!("site {name}"), |node| format!("{node} belongs to site {name}, which"));
         if let Some(member) = &self.restored {
             let message = format!("{subject} has no quorum, because {member} runs from an old copy of its disk");
-            return Refusal::new(ErrorCode::NoQuorum, message, self.way_to_rebuild());
+            return Refusal::new(ErrorCode::NoQuorum, message, self.way_to_rebuild()).for_other_host();
         }
         let since = self.silent_for.map(|silent| format!(" for {}", age(millis(silent)))).unwrap_or_default();
         let hint = if self.is_alive {
@@ -44,7 +44,7 @@ impl UnreachableSite {
         } else {
             format!("wait until {name} reconnects, or control and edit its nodes on one of its members")
         };
-        Refusal::new(ErrorCode::NoQuorum, format!("{subject} is unreachable{since}"), hint)
+        Refusal::new(ErrorCode::NoQuorum, format!("{subject} is unreachable{since}"), hint).for_other_host()
     }
 
     /// Returns the steps that repair a site whose members were restored from disk images.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::path::Path;
 
 use clap::Args;
-use collective_api::{ErrorCode, Request, TokenText, call};
+use collective_api::{ErrorCode, Refusal, Request, TokenText, call};
 use collective_types::invite_token::{InviteToken, TokenError};
 
 use crate::context::{Context, Failure, refuse};
@@ -106,9 +106,9 @@ fn token(cx: &mut Context<'_, '_>, given: Option<String>) -> Result<TokenText, F
     let text = TokenText(text);
     let token = TokenText(text.0.trim().to_owned());
     if token.0.is_empty() {
-        let hint =
-            "create a token on an existing member: collective invite NAME; then: collective join MEMBER -i TOKEN";
-        return Err(refuse(ErrorCode::BadData, "the token is empty", hint));
+        let join = cx.hint("collective join MEMBER -i TOKEN");
+        let hint = format!("create a token on an existing member: collective invite NAME; then: {join}");
+        return Err(Refusal::new(ErrorCode::BadData, "the token is empty", hint).for_other_host().into());
     }
     Ok(token)
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use clap::{Args, Subcommand};
 use collective_api::{
-    ErrorCode, GrantedRight, Grantee, Note, Person, Request, Response, Right, Rights, TOKEN_USER_PREFIX, call,
+    ErrorCode, GrantedRight, Grantee, Note, Person, Refusal, Request, Response, Right, Rights, TOKEN_USER_PREFIX, call,
 };
 use collective_client::people::{Account, group_name, id_of};
 use collective_client::transport::ADMIN_SOCKET;
@@ -188,7 +188,9 @@ fn check(
     }
     if cx.hosts().is_some() {
         let message = "a user's groups can only be looked up locally on a member";
-        return Err(refuse(ErrorCode::Usage, message, "run this on the member: collective rights check"));
+        return Err(Refusal::new(ErrorCode::Usage, message, "run this on the member: collective rights check")
+            .for_other_host()
+            .into());
     }
     let own = || Account::of_process(Uid::effective().as_raw(), Some(Gid::effective().as_raw())).map(Some);
     let account = user.map_or_else(own, Account::named);

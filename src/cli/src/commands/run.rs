@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
 use collective_api::{
-    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Note, Ran, Request, Response,
-    call, only_read,
+    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Note, Ran, Refusal, Request,
+    Response, call, only_read,
 };
 use collective_nodes::noderange::exclusions::may_exclude_by_attribute;
 use collective_types::name::NodeName;
@@ -385,7 +385,7 @@ impl Run {
             {
                 let message = format!("{}; the action may still be running", refusal.message);
                 let hint = "check on another member: collective jobs, then collective log NODERANGE";
-                return Err(refuse(refusal.code, message, hint));
+                return Err(Refusal::new(refusal.code, message, hint).for_other_host().into());
             }
             Err(failure) => return Err(failure),
             Ok(response) => Ran::try_from(response)?,

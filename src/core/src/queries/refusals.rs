@@ -85,7 +85,7 @@ impl CoreView<'_> {
         // A hung disk may return by itself, but a full one needs a person.
         let with_space = voters.iter().filter(|id| !self.peers.condition(self.cx, **id).has(Fault::DiskFull));
         let code = if with_space.count() >= majority(voters.len()) { ErrorCode::TryAgain } else { ErrorCode::Failure };
-        Err(Refusal::new(code, message, "for the cause on each of them: collective status"))
+        Err(Refusal::new(code, message, "for the cause on each of them: collective status").for_other_host())
     }
 
     /// Refuses to take a vote away if the quorum would then depend on voters that cannot store the new roster.

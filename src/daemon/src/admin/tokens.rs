@@ -136,7 +136,9 @@ pub(super) async fn require_token(State(api): State<Api>, mut request: HttpReque
         None => {
             let hint = "set COLLECTIVE_API_TOKEN, or send the header `Authorization: Bearer TOKEN`; to create one, on \
                 a member: collective token create NAME RIGHT";
-            Err(Denied::Refused(Refusal::new(ErrorCode::Unauthenticated, "an API token is required", hint)))
+            Err(Denied::Refused(
+                Refusal::new(ErrorCode::Unauthenticated, "an API token is required", hint).for_other_host(),
+            ))
         }
     };
     match result {

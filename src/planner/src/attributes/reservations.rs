@@ -90,7 +90,8 @@ impl Planner {
             && released.is_empty()
         {
             return Err(Refusal::new(
-                ErrorCode::NeedsForce, &first.text,
+                ErrorCode::NeedsForce,
+                &first.text,
                 "to release the reservations of other users, add --anyway",
             ));
         }

@@ -202,6 +202,7 @@ pub(crate) fn check(values: &Values, text: &TokenText, now: WallTime) -> Result<
             message,
             "create a new one on a member: collective token create NAME RIGHT",
         )
+        .for_other_host()
     };
     let name =
         token_name(&text.0).ok_or_else(|| refuse(format!("not an API token, which begins with {TOKEN_PREFIX:?}")))?;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{ErrorCode, Note, OsProfile, Request, call};
+use collective_api::{ErrorCode, Note, OsProfile, Refusal, Request, call};
 
 use super::authority;
 use super::availability::{Availability, poll, poll_servers};
@@ -116,7 +116,7 @@ pub(crate) fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failur
                 ("is not enabled", "on each member, name the boot network: collective os enable NETWORK")
             };
             let message = format!("the boot service of {me}, which stores images and firmware, {state}");
-            return Err(refuse(ErrorCode::Unreachable, message, hint));
+            return Err(Refusal::new(ErrorCode::Unreachable, message, hint).for_other_host().into());
         }
         sleep(POLL_EVERY);
     }

@@ -156,7 +156,7 @@ fn in_doubt(refusal: Refusal) -> Refusal {
         return refusal;
     }
     let message = format!("{}; the action may still be running", refusal.message);
-    Refusal::new(ErrorCode::Indeterminate, message, "check on another member: collective jobs")
+    Refusal::new(ErrorCode::Indeterminate, message, "check on another member: collective jobs").for_other_host()
 }
 
 /// Shortens a time so that it ends by the deadline.

@@ -7,9 +7,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use collective_api::operation::{Circumstances, Execution, Operation};
-use collective_api::{Subject, 
+use collective_api::{
     ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Ran, Refusal, Response,
-    RunSoFar, StoredJobs, call,
+    RunSoFar, StoredJobs, Subject, call,
 };
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
@@ -73,8 +73,8 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     match cx.call(call::Preview { question }, MANY_TIMEOUT) {
         Ok(mut done) => {
             // The versions help to decide, so they precede only a prompt or the output of a dry run.
-let shows_versions = options.dry_run || (is_interactive(cx) && !options.yes);
-done.notes.retain(|note| shows_versions || note.subject != Subject::Version);
+            let shows_versions = options.dry_run || (is_interactive(cx) && !options.yes);
+            done.notes.retain(|note| shows_versions || note.subject != Subject::Version);
             done.notes.iter().try_for_each(|note| cx.note(note))
         }
         // Never ask the user to confirm a deployment that has not passed its checks.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::change_line::{Change, ChangeLine};
 use collective_api::{
     AttributeEffect, Difference, DifferenceKind, Done, ImportReport, NodeRename, Refusal, ValueChange,
 };
@@ -34,10 +33,7 @@ fn is_removal(put: &Put) -> bool {
 /// Returns the response to the dry run of an import.
 pub(crate) fn preview(plan: PlannedWrite, import: Option<Box<ImportReport>>) -> Done {
     let mut changes: Vec<_> = shown_puts(&plan.puts).filter_map(describe).collect();
-    for NodeRename { from, to, .. } in import.iter().flat_map(|report| &report.renames) {
-        let words = format!("renamed to {to}");
-        changes.push(ChangeLine { subject: &format!("node {from}"), change: Change::Other(&words) }.to_string());
-    }
+    changes.extend(import.iter().flat_map(|report| &report.renames).map(NodeRename::change_line));
 
     let changed = Some(!changes.is_empty());
     let PlannedWrite { message, notes, .. } = plan;

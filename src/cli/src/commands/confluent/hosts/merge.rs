@@ -255,7 +255,7 @@ mod tests {
         let warnings = |entries: &[&str]| {
             let entries = entries_of(entries);
             conflicts(&merge(b"10.0.0.100 mgt1\n10.0.0.9 n1\n", &entries, &reserved()), &entries).lines()
-};
+        };
         let calm = ["10.0.9.100 mgt1", "10.0.0.100 mgt1", "fd00::1 mgt1", "10.0.0.1 n1", "10.1.0.1 n1"];
         assert_eq!(warnings(&calm), [""; 0]);
         assert!(warnings(&["10.0.9.100 mgt1"]).concat().contains("mgt1 still resolves to 10.0.0.100"));
