@@ -40,6 +40,26 @@ fn each_part_of_the_core_imports_only_the_parts_below_it() {
 }
 
 #[test]
+fn only_printers_know_the_prefixes_of_notes() {
+    const PRINTERS: [&str; 6] = [
+        "src/types/src/note.rs",
+        "src/cli/src/format.rs",
+        "src/cli/src/render",
+        "src/cli/src/commands/log/summary.rs",
+        "src/cli/src/commands/run/preview.rs",
+        "src/cli/src/commands/what_if/simulate.rs",
+    ];
+    let mut wrong = Vec::new();
+    for (path, text) in sources() {
+        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+        if code.contains("\"! ") && !PRINTERS.iter().any(|printer| path.starts_with(printer)) {
+            wrong.push(path);
+        }
+    }
+    assert!(wrong.is_empty(), "use Note::notice or Note::caution in {wrong:?}");
+}
+
+#[test]
 fn an_upward_import_is_found() {
     for (file, code, expected) in [
         ("leases.rs", "use crate::ownership::Ownership;", &["ownership"][..]),

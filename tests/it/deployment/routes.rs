@@ -286,6 +286,11 @@ fn the_command_and_the_request_give_the_same_warnings() {
                 "a deployment is armed",
             ),
             (
+                format!("-q power {node} cycle"),
+                json!({ "request": "run", "nodes": node, "action": "power", "arguments": ["cycle"] }),
+                "a deployment is armed",
+            ),
+            (
                 format!("power {node} reset --at-once 1 --dry-run"),
                 json!({ "request": "preview", "question": { "request": "submit-job", "job": job } }),
                 "a deployment is armed",

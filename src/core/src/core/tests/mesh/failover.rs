@@ -1,6 +1,7 @@
 //! Tests of actions and assignments during and after a failover.
 
 use super::*;
+use collective_api::{Condition, RackedNode, internal};
 use collective_types::manager_record::ManagerRecord;
 
 use crate::calls::encoding::{RemoteCall, claim_first};
@@ -25,6 +26,43 @@ impl Mesh {
         });
         called.collect()
     }
+
+    /// Returns n1 as the dashboard of m1 gets it.
+    fn n1_in_overview(&self) -> RackedNode {
+        let response = self.view(1).answer_query(&internal::Overview.into());
+        let Response::Overview(overview) = response else { panic!("{response:?}") };
+        overview.nodes().next().expect("a node").clone()
+    }
+}
+
+#[test]
+fn a_node_without_a_manager_is_a_fault_unless_a_live_member_hands_it_over() {
+    for (is_drain, expected) in [(true, Condition::Unmonitored), (false, Condition::Unmanaged)] {
+        let mut mesh = Mesh::with_assigned_nodes(1);
+        mesh.pass(LEASE);
+        // The claim of the next manager does not arrive.
+        mesh.blocked.insert((3, 1));
+        if is_drain {
+            mesh.execute(Request::Drain(call::Drain { member: name(2), drain: true, now: true }));
+        } else {
+            mesh.stop(2);
+        }
+
+        mesh.until(|mesh| mesh.n1_in_overview().manager.is_none());
+        assert_eq!(mesh.n1_in_overview().condition, expected);
+        // The handover does not end, so it must not look calm for ever.
+        mesh.until(|mesh| mesh.n1_in_overview().condition == Condition::Unmanaged);
+    }
+}
+
+#[test]
+fn a_frozen_member_has_had_no_quorum_since_its_grants_expired() {
+    let mut mesh = Mesh::with_assigned_nodes(1);
+    mesh.member(2).wake_after(LEASE * 5);
+
+    let since = mesh.running[&2].core.leases.isolated_since.expect("it has no quorum");
+    let without = mesh.view(2).cx.now.boot.since(since);
+    assert!(LEASE * 4 <= without && without < LEASE * 5, "{without:?}");
 }
 
 #[test]
