@@ -5,7 +5,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::{ErrorCode, Level, Refusal, Request};
+use crate::{ErrorCode, Level, Note, Refusal, Request};
 
 /// The environment variable that stands for `--yes` after a mistyped exclusion. Confluent's commands lack that option.
 pub const ACCEPT_EXCLUSIONS: &str = "COLLECTIVE_ACCEPT_EXCLUSIONS";
@@ -135,7 +135,7 @@ mod tests {
     fn overrides_of(body: &Value) -> Result<Overrides, Refusal> {
         let json = body.to_string();
         let request = Request::from_json(json.as_bytes()).expect("a request");
-        assert_eq!(request.check_keys(json.as_bytes(), &[])?, Vec::<String>::new());
+        assert_eq!(request.check_keys(json.as_bytes(), &[])?, crate::Notes::new());
         Overrides::from_body(&request, json.as_bytes())
     }
 

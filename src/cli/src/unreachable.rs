@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, Refusal, SiteState, SiteStatus, call};
+use collective_api::{ErrorCode, Note, Refusal, SiteState, SiteStatus, call};
 use collective_nodes::noderange;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};

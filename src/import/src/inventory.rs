@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_nodes::attributes::{EVERYTHING, NODERANGE, Owner, Source};
 use collective_nodes::schema;
 use collective_types::name::{AttributeName, GroupName, NodeName};
+use collective_types::note::Notes;
 
 use crate::{Coverage, Pruning, Replace, Scope, UserRole};
 

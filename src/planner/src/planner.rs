@@ -11,7 +11,7 @@ use std::sync::Arc;
 use collective_api::internal::{ImportParsed, Internal};
 use collective_api::text::undo_note;
 use collective_api::{
-    DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy, call,
+    DiscoveredMachine, Done, ErrorCode, Lock, Notes, Person, ReadBarrier, Refusal, Request, Response, ServedBy, call,
 };
 use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Entity, LogicalTime, Put, Requester, Values, WriteOptions};

@@ -13,7 +13,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait, call};
+use collective_api::{ErrorCode, Notes, Refusal, Request, Target, UndoPlan, Wait, call};
 use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, ChangeId, Entity, Precondition, Values, Writing};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, PRESENT, Source};

@@ -146,7 +146,9 @@ pub fn unseal(session: &mut dyn Session, overlay: &mut Overlay) -> Result<(), Re
 pub(crate) fn try_unseal(session: &mut dyn Session, overlay: &mut Overlay) -> Result<(), Refusal> {
     match unseal(session, overlay) {
         Err(refusal) if refusal.code == ErrorCode::Permission => {
-            session.note("the private files of the overlay are not rendered, because that needs the right `secrets`");
+            session.note(Note::info(
+                "the private files of the overlay are not rendered, because that needs the right `secrets`",
+            ));
             Ok(())
         }
         unsealed => unsealed,

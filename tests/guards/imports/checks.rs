@@ -51,7 +51,7 @@ fn a_preview_shows_the_address_that_a_renamed_node_computes() {
     let found = json!(report(bench.import(ADMIN, table, json!({"check": true, "rename": true}))));
     assert_eq!(found["effects"][0]["examples"], json!([{"node": "n1", "old": "10.0.0.1", "new": "10.0.0.9"}]));
     let preview = bench.import(ADMIN, table, json!({"dry_run": true, "rename": true})).expect("valid");
-    assert!(preview.warnings().any(|warning| warning.contains("to 10.0.0.9")), "{preview:?}");
+    assert!(preview.warnings().any(|warning| warning.text.contains("to 10.0.0.9")), "{preview:?}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::relayed_output;
 use crate::call::unexpected_response;
-use crate::{Done, Notes, Refusal};
+use crate::{Done, Note, Notes, Refusal};
 
 /// How much of the audit log a member has, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]

@@ -77,7 +77,7 @@ fn the_warning_about_armed_deployments_names_only_the_nodes_that_would_be_instal
         parsed(json!({"node": node, "profile": "os", "state": state, "since_ms": 0, "detail": ""}))
     });
     assert_eq!(armed_note(&deployments[..1], "rack1"), None);
-    assert!(armed_note(&deployments, "rack1").is_some_and(|note| note.contains("armed on n2:")));
+    assert!(armed_note(&deployments, "rack1").is_some_and(|note| note.text.contains("armed on n2:")));
 }
 
 #[test]

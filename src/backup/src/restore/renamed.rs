@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::fold_for_people;
-use collective_api::{ErrorCode, Notes, Refusal, Renames, Target, call};
+use collective_api::{ErrorCode, Note, Notes, Refusal, Renames, Target, call};
 use collective_nodes::attributes::NODERANGE;
 use collective_types::name::GroupName;
 

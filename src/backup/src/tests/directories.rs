@@ -138,7 +138,7 @@ fn a_backup_of_the_same_collective_is_replaced_without_a_copy() {
     assert_eq!(previous.set_aside(&directory).expect("writable"), None);
     commit(&directory, "one", "other");
 
-    assert_eq!(set_aside::list(dir.path()), [""; 0]);
+    assert_eq!(set_aside::list(dir.path()).lines(), [""; 0]);
     assert_eq!(directory.stored_files(Kind::Boot).expect("readable").len(), 1);
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use collective_api::{ErrorCode, Request, parse_zones};
+use collective_api::{ErrorCode, Note, Request, parse_zones};
 use collective_config::{Config, ConfigError, KEYS, Origin, Origins, Overrides, Profile, QUIC_PORT};
 use collective_types::endpoint::{AdvertisedEntry, parse_seed};
 use serde::Serialize;

@@ -93,7 +93,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Fail
         }
         RightsAction::Grant { to, rights, nodes } => {
             let to = by_name(to);
-            let unknown: Vec<_> = if_unknown(&to).into_iter().chain(unknown_actions(cx, &rights)).collect();
+            let unknown: Vec<_> =
+                if_unknown(&to).into_iter().chain(unknown_actions(cx, &rights).into_iter().map(Note::info)).collect();
             let code = cx.change(&Request::Grant(call::Grant { to, rights, nodes }), WRITE_TIMEOUT)?;
             unknown.iter().try_for_each(|note| cx.note(note))?;
             Ok(code)

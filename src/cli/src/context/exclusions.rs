@@ -6,7 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ACCEPT_EXCLUSIONS, ErrorCode, Note, Refusal, Request, Subject, call, refuse_mistyped_exclusion};
+use collective_api::{
+    ACCEPT_EXCLUSIONS, ErrorCode, Level, Note, Refusal, Request, Subject, call, refuse_mistyped_exclusion,
+};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;

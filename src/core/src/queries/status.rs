@@ -21,8 +21,8 @@ mod tolerance;
 use std::collections::BTreeSet;
 
 use collective_api::{
-    DataSummary, Done, EventKind, Events, MemberStatus, Members, Needs, QuorumReport, Refusal, Response, Sees, Show,
-    Silent, SitePhase, SiteState, SiteStatus, Standing, Status, Subject, View, ViewRow, ViewSummary, VoterReport,
+    DataSummary, Done, EventKind, Events, MemberStatus, Members, Needs, Note, QuorumReport, Refusal, Response, Sees,
+    Show, Silent, SitePhase, SiteState, SiteStatus, Standing, Status, Subject, View, ViewRow, ViewSummary, VoterReport,
     Votes,
 };
 use collective_planner::rights::tokens::lifetimes;

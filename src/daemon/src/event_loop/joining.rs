@@ -1,6 +1,6 @@
 //! Handles the requests that restart the member in place: joining another collective, and rotating its key.
 
-use collective_api::{Done, ErrorCode, Refusal, Response, Standing};
+use collective_api::{Done, ErrorCode, Note, Refusal, Response, Standing};
 use collective_core::core::{Input, JoinPermit, Output};
 use collective_core::event::Event;
 use collective_core::life_cycle::{Milestone, SeedIntent};

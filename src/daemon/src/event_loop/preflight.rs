@@ -10,7 +10,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, ErrorCode, JobNodeState, JobOrder, JobState, Refusal, Request, Response, call};
+use collective_api::{Done, ErrorCode, JobNodeState, JobOrder, JobState, Notes, Refusal, Request, Response, call};
 use collective_provision::preflight::Preflight;
 
 use super::EventLoop;

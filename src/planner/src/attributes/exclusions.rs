@@ -1,6 +1,6 @@
 //! Decides what follows from an exclusion that matches no node: a note, a warning, or the refusal of a change.
 
-use collective_api::{ErrorCode, Named, Note, Notes, Refusal, Request, Subject};
+use collective_api::{ErrorCode, Level, Named, Note, Notes, Refusal, Request, Subject};
 use collective_db::{Put, Values};
 use collective_nodes::attributes::{Assignment, Changed, NODERANGE, NODES, Owner, PRESENT};
 use collective_nodes::noderange::exclusions::{Cause, Unmatched, has_dynamic_groups, unmatched, wrong_names_in_groups};

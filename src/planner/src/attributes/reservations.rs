@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Note, Refusal};
+use collective_api::{ErrorCode, Note, Notes, Refusal};
 use collective_db::ReservationRecord;
 use collective_types::count::count;
 use collective_types::name::NodeName;

@@ -193,7 +193,7 @@ impl Planner {
         let mut changes = vec![message.clone(), format!("{}: {}", fold(nodes), steps.join(", "))];
         if let Some(deployment) = &job.spec.deploy {
             let versions = self.boot_data().preview_versions(nodes, &deployment.profile, channel);
-            notes.extend(versions.iter().map(|line| Note::info(line).about(Subject::Version)));
+            notes.extend(versions.iter().map(|line| Note::info(line).about(collective_api::Subject::Version)));
             changes.extend(versions);
         }
         let done = Done { changes, changed: Some(true), message, notes, dry_run: true, ..Done::default() };

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use collective_api::{DiscoveredMachine, ErrorCode, Note, Person, Refusal, Right, SSH_AUTHORITY};
+use collective_api::{DiscoveredMachine, ErrorCode, Note, Notes, Person, Refusal, Right, SSH_AUTHORITY};
 use collective_db::internal_keys::{
     ACTION_PREFIX, HOOK_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
     PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,

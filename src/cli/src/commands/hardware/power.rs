@@ -80,7 +80,7 @@ impl RebootArgs {
 
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
-    let PowerArgs { machines: MachineArgs { mut run_options, noderange, word }, showprevious, reboot, rollout } = args;
+    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, reboot, rollout } = args;
     let operation = word.as_deref().map_or(PowerCommand::Status, PowerCommand::parse);
     let changes_power = operation != PowerCommand::Status;
     let options = reboot.words();

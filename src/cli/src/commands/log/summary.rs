@@ -162,7 +162,7 @@ impl Summary {
     }
 
     fn broken_now(&self) -> Section {
-        let line = |Problem { severity, message }: &Problem| {
+        let line = |Problem { severity, message, .. }: &Problem| {
             format!("{:<8}  {message}", if *severity == Verdict::Critical { "CRITICAL" } else { "WARNING" })
         };
         let critical = self.problems.iter().filter(|problem| problem.severity == Verdict::Critical).count();

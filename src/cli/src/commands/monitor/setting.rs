@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{AttributeValue, Done, EntityAttributes, Note, Target, Wait, call};
+use collective_api::{AttributeValue, Done, EntityAttributes, Note, Notes, Target, Wait, call};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, listed};
 use collective_nodes::noderange;
 use collective_nodes::schema::MONITOR_OFF;
@@ -225,7 +225,7 @@ impl Edit {
         done.changed = done.changed.max(outcome.changed);
         done.change = outcome.change.or(done.change.take());
         done.changes.extend(outcome.changes);
-        done.notes.extend(outcome.warnings());
+        done.notes.extend(outcome.notes.warnings());
         Ok(())
     }
 }

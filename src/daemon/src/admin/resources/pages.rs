@@ -3,7 +3,7 @@
 //! A cursor is the last name of the previous page. It needs no state, so it never expires and works on every member.
 
 use axum::http::{StatusCode, Uri};
-use collective_api::{FoundResources, GroupPage, Groups, NodePage, Nodes, Request, ResourceSelection, call};
+use collective_api::{FoundResources, GroupPage, Groups, NodePage, Nodes, Notes, Request, ResourceSelection, call};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Note, Refusal, Request, Right, call};
+use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Note, Notes, Refusal, Request, Right, call};
 use collective_db::{Entity, ReservationRecord};
 use collective_import::{Coverage, Inventory, Pruning, Scope};
 use collective_nodes::attributes::{self, EVERYTHING, GROUPS, Owner, Source, listed};

@@ -3,7 +3,7 @@
 //! A line loses the names that the entries have for its address family, and an entry takes the place of the first line
 //! that had one of its names. Everything else stays.
 
-use collective_api::Note;
+use collective_api::{Note, Notes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
