@@ -2,18 +2,8 @@
 //!
 //! [`Request::visit`] and [`Request::hand_to`] accept only a visitor that covers every row of the table. A visitor
 //! covers many rows at once, by one of their cells. For example, the one that checks rights covers each row with
-//! `Anyone`, and each row with `Admin` whose struct implements `Authorize`. A missing right is thus a compile error.
-//!
-//! | Cell | Kind | Trait that the struct needs | Crate |
-//! |---|---|---|---|
-//! | `Admin` | [`kind::Restricted`] | `Authorize` | planner |
-//! | `Writes`, `Revokes`, `Manages`, `Exposes` | [`kind::Audited`] | `Audit` | planner |
-//! | `Snapshot`, `Managers` | [`kind::Query`] | `Query` | planner |
-//! | `Nodes`, `Settings` | [`kind::Write`] | `Write` | planner |
-//! | `Jobs`, `Sites` | [`kind::Step`] | `NextStep` | planner |
-//! | `View` | [`kind::Lookup`] | `Lookup` | core |
-//! | `Skip`, `Wait` | [`kind::Command`] | `Execute` | core |
-//! | `Daemon` | [`kind::Daemon`] | `Serve` | daemon |
+//! a fixed right, and each row with `Checked` whose struct implements `Authorize`. A missing right is thus a compile
+//! error. `docs/internals/adding-a-command.md` lists the trait that each cell demands.
 
 use std::fmt;
 
@@ -25,8 +15,8 @@ pub trait Visitor {
     type Output;
 }
 
-/// The part of a visitor for the struct `C`, whose cells `served_by`, `asker` and `effect` are of these [`kind`]s.
-pub trait Visit<C, Handler, Asker, Effect>: Visitor {
+/// The part of a visitor for the struct `C`, whose cells `served_by`, `right` and `effect` are of these [`kind`]s.
+pub trait Visit<C, Handler, Access, Effect>: Visitor {
     /// Works on the struct.
     fn visit(self, call: &C) -> Self::Output;
 }
@@ -39,10 +29,10 @@ pub trait Take<C, Handler>: Visitor {
 
 /// The kinds of cells that visitors distinguish.
 pub mod kind {
-    /// Every user may send the request.
-    pub enum Public {}
-    /// A user who is not an administrator needs a right.
-    pub enum Restricted {}
+    /// The table has the right, if the request needs one.
+    pub enum Fixed {}
+    /// The right depends on the arguments.
+    pub enum Checked {}
 
     /// The request has an audit record.
     pub enum Audited {}
@@ -69,9 +59,9 @@ pub mod kind {
 pub(crate) mod kind_of {
     pub(crate) use super::kind::{
         Audited as Exposes, Audited as Manages, Audited as Revokes, Audited as Writes, Command as Skip,
-        Command as Wait, Daemon, Lookup as View, Pipeline as Import, Pipeline as Preview, Public as Anyone,
-        Query as Managers, Query as Snapshot, Restricted as Admin, Step as Jobs, Step as Sites, Unaudited as Notes,
-        Unaudited as Reads, Unaudited as Acts, Write as Nodes, Write as Settings,
+        Command as Wait, Daemon, Lookup as View, Pipeline as Import, Pipeline as Preview, Query as Managers,
+        Query as Snapshot, Step as Jobs, Step as Sites, Unaudited as Notes, Unaudited as Reads, Unaudited as Acts,
+        Write as Nodes, Write as Settings,
     };
 }
 
@@ -82,7 +72,7 @@ impl Visitor for Printer<'_, '_> {
     type Output = fmt::Result;
 }
 
-impl<C: fmt::Debug, Handler, Asker, Effect> Visit<C, Handler, Asker, Effect> for Printer<'_, '_> {
+impl<C: fmt::Debug, Handler, Access, Effect> Visit<C, Handler, Access, Effect> for Printer<'_, '_> {
     fn visit(self, call: &C) -> fmt::Result {
         call.fmt(self.0)
     }

@@ -89,7 +89,7 @@ pub use scope::Named;
 pub use sites::*;
 pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file, unknown_hook};
 pub use table::Request;
-pub use table::columns::{Lock, Needs, ReadBarrier, ServedBy};
+pub use table::columns::{Lock, Needs, Permission, ReadBarrier, ServedBy};
 pub use tokens::*;
 
 /// The maximum number of nodes that one command changes without a confirmation.

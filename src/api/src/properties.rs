@@ -2,7 +2,7 @@
 
 use crate::call::{self, Scope};
 use crate::internal::{ImportParsed, Internal};
-use crate::table::columns::{Asker, Concerns, DryRun, Effect, Load, QuorumOf, Reveals, Row, Server};
+use crate::table::columns::{Access, Concerns, DryRun, Effect, Load, Permission, QuorumOf, Reveals, Row, Server};
 use crate::table::{listed_row, set_flag, wrapped_scope};
 use crate::{ErrorCode, Lock, Named, Needs, ReadBarrier, Refusal, Request, ServedBy};
 
@@ -33,8 +33,8 @@ const fn row(request: &Request) -> Row {
 
         // A request that contains another one inherits some of its cells.
         Request::At(at) => {
-            let Row { asker, effect, response, load, .. } = row(&at.call);
-            Row { asker, effect, response, load, ..listed }
+            let Row { right, effect, response, load, .. } = row(&at.call);
+            Row { right, effect, response, load, ..listed }
         }
         Request::May(may) => Row { quorum: row(&may.question).quorum, ..listed },
         Request::Preview(preview) => {
@@ -76,7 +76,15 @@ impl Request {
 
     /// Returns whether the status socket answers this request, which every user may open.
     pub const fn is_read_only(&self) -> bool {
-        matches!(row(self).asker, Asker::Anyone)
+        matches!(row(self).right, Access::Anyone)
+    }
+
+    /// Returns what a user must be permitted to send this request, if its row names that.
+    pub const fn permission(&self) -> Option<Permission> {
+        match listed_row(self).right {
+            Access::Fixed(permission) => Some(permission),
+            Access::Anyone | Access::Checked => None,
+        }
     }
 
     /// Returns whether a partitioned site serves this request for its own nodes, although it needs quorum.

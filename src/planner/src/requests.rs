@@ -19,7 +19,6 @@ mod nodes;
 mod profiles;
 mod rights;
 mod sites;
-mod status;
 mod wrappers;
 
 use collective_api::call::{self, Call};
@@ -96,7 +95,7 @@ impl<T, F: FnOnce(Handler<'_>) -> T> Visitor for Caller<F> {
     type Output = T;
 }
 
-impl<T, F, C, Kind, Asker, Effect> Visit<C, Kind, Asker, Effect> for Caller<F>
+impl<T, F, C, Kind, Access, Effect> Visit<C, Kind, Access, Effect> for Caller<F>
 where
     F: FnOnce(Handler<'_>) -> T,
     Kind: HandlerOf<C>,

@@ -77,13 +77,68 @@ pub enum Lock {
     Site,
 }
 
-/// The users who may send a request.
+/// The right that a user needs who is not an administrator.
 #[derive(Clone, Copy)]
-pub(crate) enum Asker {
-    /// Administrators, and users with the right that its `Authorize` in the planner demands.
-    Admin,
-    /// Every user of the server, through the status socket.
+pub(crate) enum Access {
+    /// None. Every user of the server may send the request, through the status socket.
     Anyone,
+    /// One that depends on the arguments, which the request's `Authorize` in the planner checks.
+    Checked,
+    /// The same one whatever the arguments. The cell is the name of the [`Permission`].
+    Fixed(Permission),
+}
+
+/// Something that a right permits whatever the arguments. `User::check` in the planner has the right for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    /// Sending a request that no smaller right than `all` covers.
+    All,
+    /// Sending a request of the boot service.
+    Boot,
+    /// Administering members and sites.
+    Members,
+    /// Timing a round trip to a member.
+    Ping,
+    /// Changing the retention.
+    Retention,
+    /// Granting and revoking rights.
+    Rights,
+    /// Using API tokens.
+    Tokens,
+    /// Listing the actions.
+    Actions,
+    /// Reading or changing shared actions and hooks.
+    Programs,
+    /// Seeing running actions.
+    Runs,
+    /// Seeing the running actions of all nodes.
+    AllRuns,
+    /// Listing jobs.
+    Jobs,
+    /// Removing or renaming groups.
+    Groups,
+    /// Undoing changes.
+    Undo,
+    /// Restoring settings.
+    Settings,
+    /// Reading secrets.
+    Secrets,
+    /// Copying the database.
+    Database,
+    /// Copying the audit log.
+    AuditLog,
+    /// Changing OS profiles.
+    Profiles,
+    /// Trusting host keys.
+    HostKeys,
+    /// Giving private files to nodes.
+    Private,
+    /// Listing discovered machines.
+    Sightings,
+    /// Scanning for machines.
+    Scan,
+    /// Reporting machines.
+    Report,
 }
 
 /// The quorum that is sufficient for a request that needs one.
@@ -172,7 +227,7 @@ pub(crate) struct Row {
     pub(crate) name: &'static str,
     pub(crate) needs: Needs,
     pub(crate) served_by: Server,
-    pub(crate) asker: Asker,
+    pub(crate) right: Access,
     pub(crate) quorum: QuorumOf,
     pub(crate) member: Concerns,
     pub(crate) effect: Effect,

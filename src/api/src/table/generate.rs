@@ -87,7 +87,7 @@ macro_rules! struct_of {
 /// Defines the functions that have an arm for each row, given its pattern, its struct and its cells.
 macro_rules! matches_over_all {
     ($(
-        $pattern:pat => $call:expr, $type:ty, $name:literal, $needs:ident, $served_by:ident, $asker:ident,
+        $pattern:pat => $call:expr, $type:ty, $name:literal, $needs:ident, $served_by:ident, $right:ident,
         $quorum:ident, $member:ident, $effect:ident, $response:ident, $dry_run:ident, $load:ident;
     )+) => {
         use crate::dispatch::{Take, Visit, Visitor, kind_of};
@@ -100,7 +100,7 @@ macro_rules! matches_over_all {
                     name: $name,
                     needs: needs!($needs, $call),
                     served_by: columns::Server::$served_by,
-                    asker: columns::Asker::$asker,
+                    right: access!($right),
                     quorum: columns::QuorumOf::$quorum,
                     member: columns::Concerns::$member,
                     effect: columns::Effect::$effect,
@@ -125,11 +125,11 @@ macro_rules! matches_over_all {
             #[allow(clippy::needless_borrow, reason = "some arms create their struct")]
             pub fn visit<V>(&self, visitor: V) -> V::Output
             where
-                V: Visitor $(+ Visit<$type, kind_of::$served_by, kind_of::$asker, kind_of::$effect>)+,
+                V: Visitor $(+ Visit<$type, kind_of::$served_by, access_kind!($right), kind_of::$effect>)+,
             {
                 match self {
                     $($pattern => {
-                        Visit::<$type, kind_of::$served_by, kind_of::$asker, kind_of::$effect>::visit(visitor, &$call)
+                        Visit::<$type, kind_of::$served_by, access_kind!($right), kind_of::$effect>::visit(visitor, &$call)
                     })+
                 }
             }
@@ -155,6 +155,29 @@ macro_rules! needs {
     };
     ($needs:ident, $call:expr) => {
         columns::Needs::$needs
+    };
+}
+
+/// Reads the column `right`.
+macro_rules! access {
+    (Anyone) => {
+        columns::Access::Anyone
+    };
+    (Checked) => {
+        columns::Access::Checked
+    };
+    ($permission:ident) => {
+        columns::Access::Fixed(columns::Permission::$permission)
+    };
+}
+
+/// Returns the kind of a cell in the column `right`. Only `Checked` demands code.
+macro_rules! access_kind {
+    (Checked) => {
+        crate::dispatch::kind::Checked
+    };
+    ($other:ident) => {
+        crate::dispatch::kind::Fixed
     };
 }
 

@@ -1,25 +1,13 @@
 //! The requests about actions, hooks and consoles.
 
-use collective_api::Right::{Look, Programs, Switch};
-use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Refusal, Right, SYNC_ACTION, call, internal};
+use collective_api::Right::{Look, Switch};
+use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Refusal, Right, SYNC_ACTION, call};
 
 use crate::audit_text::AuditTarget;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 use crate::requests::{Audit, Authorize, Write};
 use crate::rights::needs::User;
-
-impl Authorize for call::Actions {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Look, "use actions")
-    }
-}
-
-impl Authorize for call::ShareAction {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Programs, "read or change shared actions and hooks")
-    }
-}
 
 impl Audit for call::ShareAction {
     fn audit_target(&self) -> AuditTarget {
@@ -30,12 +18,6 @@ impl Audit for call::ShareAction {
 impl Write for call::ShareAction {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.plan_share(&self.action, self.definition.as_ref())
-    }
-}
-
-impl Authorize for call::ShareHook {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Programs, "read or change shared actions and hooks")
     }
 }
 
@@ -70,30 +52,6 @@ impl Authorize for call::Run {
         };
         // The right for this one action is sufficient, too.
         user.on(right, &what, nodes).or_else(|refusal| user.on(Right::Run(action.clone()), "", nodes).or(Err(refusal)))
-    }
-}
-
-impl Authorize for call::Running {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Look, "see the actions on all nodes")
-    }
-}
-
-impl Authorize for call::RunSoFar {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Look, "see running actions")
-    }
-}
-
-impl Authorize for call::Changing {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Look, "see running actions")
-    }
-}
-
-impl Authorize for internal::Monitor {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
     }
 }
 

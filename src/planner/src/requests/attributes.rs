@@ -1,6 +1,6 @@
 //! The requests about the attributes of nodes and groups.
 
-use collective_api::Right::{Edit, Secrets};
+use collective_api::Right::Edit;
 use collective_api::{Refusal, Response, Target, call};
 use collective_db::Entity;
 use collective_nodes::schema;
@@ -17,12 +17,6 @@ use crate::rights::needs::User;
 impl QueryInParts for call::Attributes {
     fn answer_in_parts(&self, snapshot: ReadSnapshot) -> Result<Answer, Refusal> {
         snapshot.read_attributes(&self.clone().into(), &self.target, &self.names, self.blame)
-    }
-}
-
-impl Authorize for call::Reveal {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "read secrets")
     }
 }
 

@@ -1,6 +1,6 @@
 //! The requests about the audit log and its retention.
 
-use collective_api::Right::{Look, Members, Secrets};
+use collective_api::Right::Look;
 use collective_api::{Refusal, call};
 
 use crate::audit_text::AuditTarget;
@@ -21,39 +21,9 @@ impl Authorize for call::Log {
     }
 }
 
-impl Authorize for call::AuditFiles {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "copy the audit log")
-    }
-}
-
-impl Authorize for call::AuditFile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "copy the audit log")
-    }
-}
-
-impl Authorize for call::AuditRanges {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "copy the audit log")
-    }
-}
-
-impl Authorize for call::RestoreAuditFile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
-    }
-}
-
 impl Audit for call::RestoreAuditFile {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::none()
-    }
-}
-
-impl Authorize for call::FinishAuditRestore {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
     }
 }
 
@@ -66,12 +36,6 @@ impl Audit for call::FinishAuditRestore {
 impl Write for call::FinishAuditRestore {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         Ok(planner.plan_audit_restore())
-    }
-}
-
-impl Authorize for call::SetRetention {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Members, "change the retention")
     }
 }
 

@@ -10,8 +10,7 @@ use crate::deployment::plans::{candidates_with, register_server};
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
-use crate::requests::{Audit, Authorize, Query, Write};
-use crate::rights::needs::User;
+use crate::requests::{Audit, Query, Write};
 
 /// How much of a node's note is recorded.
 const NOTE_CHARS_MAX: usize = 200;
@@ -19,18 +18,6 @@ const NOTE_CHARS_MAX: usize = 200;
 impl Query for call::BootNodes {
     fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
         Ok(snapshot.boot_nodes(&self.member, &self.known))
-    }
-}
-
-impl Authorize for call::BootSettings {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
-    }
-}
-
-impl Authorize for call::StartInstallation {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
     }
 }
 
@@ -47,12 +34,6 @@ impl Write for call::StartInstallation {
     }
 }
 
-impl Authorize for call::StartBoot {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
-    }
-}
-
 impl Audit for call::StartBoot {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.node).argument(format!("from {}", self.client.address))
@@ -66,12 +47,6 @@ impl Write for call::StartBoot {
     }
 }
 
-impl Authorize for call::ExpireDeployment {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
-    }
-}
-
 impl Audit for call::ExpireDeployment {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.node)
@@ -81,12 +56,6 @@ impl Audit for call::ExpireDeployment {
 impl Write for call::ExpireDeployment {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         Ok(planner.deployer()?.expire(&self.node))
-    }
-}
-
-impl Authorize for call::ReportInstallation {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
     }
 }
 
@@ -110,12 +79,6 @@ impl Write for call::ReportInstallation {
     }
 }
 
-impl Authorize for call::LeaseAddress {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
-    }
-}
-
 impl Audit for call::LeaseAddress {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::none()
@@ -125,12 +88,6 @@ impl Audit for call::LeaseAddress {
 impl Write for call::LeaseAddress {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.plan_lease(self.hwaddr, self.address, self.declined)
-    }
-}
-
-impl Authorize for call::RegisterBootNetworks {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
     }
 }
 
@@ -148,12 +105,6 @@ impl Write for call::RegisterBootNetworks {
     }
 }
 
-impl Authorize for call::RegisterBootServer {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        is_for_boot_service(user)
-    }
-}
-
 impl Audit for call::RegisterBootServer {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::none()
@@ -164,10 +115,6 @@ impl Write for call::RegisterBootServer {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         register_server(planner.me, &self.addresses)
     }
-}
-
-fn is_for_boot_service(user: &User<'_>) -> Result<(), Refusal> {
-    if user.is_boot_service() { Ok(()) } else { user.has_all_rights() }
 }
 
 /// Refuses to start the boot of a node that this member is no candidate for.

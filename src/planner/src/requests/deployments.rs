@@ -1,6 +1,6 @@
 //! The requests about the deployments and revisions of nodes.
 
-use collective_api::Right::{Deploy, Secrets};
+use collective_api::Right::Deploy;
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{Refusal, call, internal};
 use collective_types::count::count;
@@ -54,12 +54,6 @@ impl Write for call::CancelDeployment {
     }
 }
 
-impl Authorize for internal::ArmForJob {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
-    }
-}
-
 impl Audit for internal::ArmForJob {
     fn audit_target(&self) -> AuditTarget {
         let target = AuditTarget::new(&self.nodes);
@@ -75,12 +69,6 @@ impl Audit for internal::ArmForJob {
 impl Write for internal::ArmForJob {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.plan_job_write(self)
-    }
-}
-
-impl Authorize for call::TrustHostKeys {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "trust host keys")
     }
 }
 
@@ -108,12 +96,6 @@ impl Query for call::Revisions {
     }
 }
 
-impl Authorize for call::RecordSync {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
-    }
-}
-
 impl Audit for call::RecordSync {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.node).argument(&self.revision)
@@ -123,12 +105,6 @@ impl Audit for call::RecordSync {
 impl Write for call::RecordSync {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.deployer()?.record_sync(&self.node, &self.revision, &self.omitted)
-    }
-}
-
-impl Authorize for call::AllowPrivateFiles {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "give private files to nodes")
     }
 }
 
@@ -145,12 +121,6 @@ impl Write for call::AllowPrivateFiles {
         let puts = private_files::allow(&planner.values, &planner.some_nodes(nodes)?, profile);
         let message = format!("the private files of {profile} are now allowed on {}", count(puts.len(), "more node"));
         Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
-    }
-}
-
-impl Authorize for call::RecordAuthority {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
     }
 }
 

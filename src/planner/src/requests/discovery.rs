@@ -1,6 +1,6 @@
 //! The requests about discovering and adopting machines.
 
-use collective_api::Right::{Edit, Look, Secrets};
+use collective_api::Right::{Edit, Secrets};
 use collective_api::{Refusal, call};
 use collective_nodes::noderange;
 
@@ -9,37 +9,6 @@ use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 use crate::requests::{Audit, Authorize, Write};
 use crate::rights::needs::User;
-
-impl Authorize for call::Discover {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Look, "list discovered machines")
-    }
-}
-
-impl Authorize for call::Sightings {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Look, "list discovered machines")
-    }
-}
-
-impl Authorize for call::ForgetSightings {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Edit, "scan for machines")
-    }
-}
-
-impl Authorize for call::ReportSightings {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        // A reported address decides where a BMC password is sent.
-        if user.is_boot_service() { Ok(()) } else { user.everywhere(Secrets, "report machines") }
-    }
-}
-
-impl Authorize for call::Scan {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Edit, "scan for machines")
-    }
-}
 
 impl Authorize for call::Adopt {
     fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {

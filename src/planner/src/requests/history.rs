@@ -1,7 +1,7 @@
 //! The requests about past values, and undoing changes.
 
-use collective_api::Right::{Edit, Secrets};
-use collective_api::{Refusal, Response, Target, call, internal};
+use collective_api::Right::Edit;
+use collective_api::{Refusal, Response, Target, call};
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 use collective_types::time::WallTime;
@@ -61,33 +61,15 @@ impl QueryInParts for call::PlanUndo {
     }
 }
 
-impl Authorize for call::Undo {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Edit, "undo changes")
-    }
-}
-
 impl Audit for call::Undo {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::none()
     }
 }
 
-impl Authorize for call::PastChanges {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Secrets, "copy the database")
-    }
-}
-
 impl QueryInParts for call::PastChanges {
     fn answer_in_parts(&self, mut snapshot: ReadSnapshot) -> Result<Answer, Refusal> {
         Ok(past_changes(&snapshot.take_past()?, self.after, self.if_whole).into())
-    }
-}
-
-impl Authorize for internal::CatchUp {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.has_all_rights()
     }
 }
 

@@ -48,12 +48,6 @@ impl NextStep for internal::SubmitDescribedJob {
     }
 }
 
-impl Authorize for call::Jobs {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.somewhere(Look, "list jobs")
-    }
-}
-
 impl Query for call::Jobs {
     fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
         snapshot.jobs(self.job.as_deref(), self.nodes)

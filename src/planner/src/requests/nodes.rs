@@ -183,12 +183,6 @@ impl Write for call::DefineGroups {
     }
 }
 
-impl Authorize for call::RenameGroup {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Edit, "remove or rename groups")
-    }
-}
-
 impl Audit for call::RenameGroup {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.group).argument(&self.to)
@@ -198,12 +192,6 @@ impl Audit for call::RenameGroup {
 impl Write for call::RenameGroup {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.plan_rename_group(&self.group, &self.to)
-    }
-}
-
-impl Authorize for call::RemoveGroups {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.everywhere(Edit, "remove or rename groups")
     }
 }
 

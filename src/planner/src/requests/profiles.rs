@@ -19,12 +19,6 @@ impl Query for call::Profiles {
     }
 }
 
-impl Authorize for call::AddProfile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
-    }
-}
-
 impl Audit for call::AddProfile {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.profile.name)
@@ -37,12 +31,6 @@ impl Write for call::AddProfile {
     }
 }
 
-impl Authorize for call::AddProfileForDeployment {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
-    }
-}
-
 impl Audit for call::AddProfileForDeployment {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.profile.name).argument("--stage")
@@ -52,12 +40,6 @@ impl Audit for call::AddProfileForDeployment {
 impl Write for call::AddProfileForDeployment {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.deployer()?.add_profile(&self.profile, Audience::Staged)
-    }
-}
-
-impl Authorize for call::StageProfile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
     }
 }
 
@@ -92,12 +74,6 @@ impl Query for call::ProfileSettings {
     }
 }
 
-impl Authorize for call::RemoveProfile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
-    }
-}
-
 impl Audit for call::RemoveProfile {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.profile)
@@ -107,12 +83,6 @@ impl Audit for call::RemoveProfile {
 impl Write for call::RemoveProfile {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.deployer()?.remove_profile(&self.profile)
-    }
-}
-
-impl Authorize for call::RollBackProfile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
     }
 }
 
@@ -130,12 +100,6 @@ impl Write for call::RollBackProfile {
     }
 }
 
-impl Authorize for call::ReleaseProfile {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
-    }
-}
-
 impl Audit for call::ReleaseProfile {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.profile)
@@ -145,12 +109,6 @@ impl Audit for call::ReleaseProfile {
 impl Write for call::ReleaseProfile {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
         planner.deployer()?.release(&self.profile)
-    }
-}
-
-impl Authorize for call::AddOverlayToAllVersions {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
     }
 }
 
@@ -172,12 +130,6 @@ impl Query for call::ProfileVersions {
     }
 }
 
-impl Authorize for call::RecordOverlayGroups {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        may_change_profiles(user)
-    }
-}
-
 impl Audit for call::RecordOverlayGroups {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.profile)
@@ -190,8 +142,4 @@ impl Write for call::RecordOverlayGroups {
         let message = format!("the overlay of {} reads {}", self.profile, count(self.groups.len(), "group"));
         Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
     }
-}
-
-fn may_change_profiles(user: &User<'_>) -> Result<(), Refusal> {
-    user.everywhere(Programs, "change OS profiles")
 }

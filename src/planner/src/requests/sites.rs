@@ -5,14 +5,7 @@ use collective_api::{Done, Refusal, Request, Response, call};
 use crate::audit_text::AuditTarget;
 use crate::planner::Planner;
 use crate::planning::{Plan, Resolved, SiteGoal};
-use crate::requests::{Audit, Authorize, NextStep};
-use crate::rights::needs::User;
-
-impl Authorize for call::AddSite {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.administers_members()
-    }
-}
+use crate::requests::{Audit, NextStep};
 
 impl Audit for call::AddSite {
     fn audit_target(&self) -> AuditTarget {
@@ -27,12 +20,6 @@ impl NextStep for call::AddSite {
     }
 }
 
-impl Authorize for call::ChangeSite {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.administers_members()
-    }
-}
-
 impl Audit for call::ChangeSite {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.site).option("--members", self.members.as_ref()).option("--nodes", self.nodes.as_ref())
@@ -44,12 +31,6 @@ impl NextStep for call::ChangeSite {
         let (members, nodes) = (self.members.as_deref(), self.nodes.as_deref());
         let (site, done) = planner.plan_changed_site(&self.site, members, nodes, request.is_dry_run())?;
         Ok(site_step(request, SiteGoal::Change(site), done))
-    }
-}
-
-impl Authorize for call::EndSite {
-    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
-        user.administers_members()
     }
 }
 

@@ -2,7 +2,7 @@
 //! checks the resulting changes.
 
 use collective_api::dispatch::{Visit, Visitor, kind};
-use collective_api::{BOOT_USER, Person, Refusal, Request, Right};
+use collective_api::{BOOT_USER, Permission, Person, Refusal, Request, Right};
 use collective_db::Values;
 use collective_nodes::attributes;
 use collective_types::name::NodeName;
@@ -118,13 +118,44 @@ impl User<'_> {
         self.held.check_somewhere(&right, what)
     }
 
-    /// Checks the right `all`, for a request that no smaller right covers.
-    pub(crate) fn has_all_rights(&self) -> Result<(), Refusal> {
-        self.everywhere(Right::All, &format!("send `{}`", self.request.kind()))
-    }
+    /// Checks the right for a permission of the table of requests.
+    pub(crate) fn check(&self, permission: Permission) -> Result<(), Refusal> {
+        match permission {
+            Permission::Boot | Permission::Report if self.is_boot_service() => Ok(()),
+            Permission::All | Permission::Boot => {
+                self.everywhere(Right::All, &format!("send `{}`", self.request.kind()))
+            }
 
-    pub(crate) fn administers_members(&self) -> Result<(), Refusal> {
-        self.everywhere(Right::Members, "administer members")
+            Permission::Members => self.everywhere(Right::Members, "administer members"),
+            Permission::Ping => self.somewhere(Right::Look, "query members"),
+            Permission::Retention => self.everywhere(Right::Members, "change the retention"),
+            Permission::Rights => self.everywhere(Right::All, "change rights"),
+            Permission::Tokens => self.somewhere(Right::Look, "use API tokens"),
+
+            Permission::Actions => self.somewhere(Right::Look, "use actions"),
+            Permission::Programs => self.everywhere(Right::Programs, "read or change shared actions and hooks"),
+            Permission::Runs => self.somewhere(Right::Look, "see running actions"),
+            Permission::AllRuns => self.everywhere(Right::Look, "see the actions on all nodes"),
+            Permission::Jobs => self.somewhere(Right::Look, "list jobs"),
+
+            Permission::Groups => self.everywhere(Right::Edit, "remove or rename groups"),
+            // The review decides by the values and settings that would change.
+            Permission::Undo => self.somewhere(Right::Edit, "undo changes"),
+            Permission::Settings => self.somewhere(Right::Edit, "restore settings"),
+
+            Permission::Secrets => self.everywhere(Right::Secrets, "read secrets"),
+            Permission::Database => self.everywhere(Right::Secrets, "copy the database"),
+            Permission::AuditLog => self.everywhere(Right::Secrets, "copy the audit log"),
+
+            Permission::Profiles => self.everywhere(Right::Programs, "change OS profiles"),
+            Permission::HostKeys => self.everywhere(Right::Secrets, "trust host keys"),
+            Permission::Private => self.everywhere(Right::Secrets, "give private files to nodes"),
+
+            Permission::Sightings => self.somewhere(Right::Look, "list discovered machines"),
+            Permission::Scan => self.everywhere(Right::Edit, "scan for machines"),
+            // A reported address decides where a BMC password is sent.
+            Permission::Report => self.everywhere(Right::Secrets, "report machines"),
+        }
     }
 
     /// Checks the right for another request, which this one contains or leads to.
@@ -171,13 +202,13 @@ impl Visitor for User<'_> {
     type Output = Result<(), Refusal>;
 }
 
-impl<C, Handler, Effect> Visit<C, Handler, kind::Public, Effect> for User<'_> {
+impl<C, Handler, Effect> Visit<C, Handler, kind::Fixed, Effect> for User<'_> {
     fn visit(self, _: &C) -> Result<(), Refusal> {
-        Ok(())
+        self.request.permission().map_or(Ok(()), |permission| self.check(permission))
     }
 }
 
-impl<C: Authorize, Handler, Effect> Visit<C, Handler, kind::Restricted, Effect> for User<'_> {
+impl<C: Authorize, Handler, Effect> Visit<C, Handler, kind::Checked, Effect> for User<'_> {
     fn visit(self, call: &C) -> Result<(), Refusal> {
         call.authorize(&self)
     }
