@@ -1,5 +1,6 @@
 //! Shared actions and hooks, and the attributes that an action receives.
 
+mod access;
 pub mod hooks;
 pub mod read_only;
 pub mod shared;

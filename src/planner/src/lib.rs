@@ -1,8 +1,8 @@
 //! The rules for stored data: what a request may do, what it writes, and what a read returns.
 //!
-//! Everything here is a function of a snapshot, which the core takes. Start at `requests`, which has the right, the
-//! audit target and the handler of each request. Writes go on in `planner`, and reads in `lookups`. Each subject has
-//! one directory with its records, plans and reads.
+//! Everything here is a function of a snapshot, which the core takes. A write enters through `planner`, and a read
+//! through `lookups`. Each subject has one directory with its records, and with the handlers of its requests, which
+//! implement the traits in `requests`.
 //!
 //! This crate must never know a live component of the core, and is deterministic like the core.
 
@@ -12,12 +12,14 @@
 pub mod action_results;
 pub mod actions;
 pub mod attributes;
+mod audit_log;
 pub mod audit_text;
 pub mod caches;
 pub mod deployment;
 pub mod discovery;
 pub mod jobs;
 pub mod lookups;
+mod members;
 pub mod placement;
 pub mod planner;
 pub mod planning;

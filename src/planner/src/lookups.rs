@@ -1,5 +1,6 @@
 //! Answers read requests about nodes and groups from a snapshot.
 
+mod reads;
 pub mod snapshot;
 pub mod streaming;
 

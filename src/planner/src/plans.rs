@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::Right::Edit;
 use collective_api::change_line::{self, ChangeLine};
 use collective_api::internal::Internal;
 use collective_api::{
-    ErrorCode, Note, Notes, Refusal, Request, Response, StateChange, Target, Wait, internal, refuse_mistyped_exclusion,
+    ErrorCode, Note, Notes, Refusal, Request, Response, StateChange, Target, Wait, call, internal,
+    refuse_mistyped_exclusion,
 };
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, Put, Values};
@@ -15,7 +17,7 @@ use collective_nodes::schema::{self, MANAGER};
 use collective_nodes::secrets;
 use collective_types::count::count;
 use collective_types::manager_record::ManagerRecord;
-use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
+use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use crate::attributes::advice::{note_on_profile, notes_on_change, notes_on_expressions, notes_on_letter_case};
 use crate::attributes::credentials::Replay;
@@ -25,12 +27,14 @@ use crate::attributes::overridden::notes_on_overrides;
 use crate::attributes::plain_secrets::refuse_plain_secrets;
 use crate::attributes::replacement::note_on_replacement;
 use crate::attributes::restore::called;
+use crate::audit_text::AuditTarget;
 use crate::deployment as boot;
 use crate::lookups::{owners, place, some_of};
 use crate::placement::manager_records::put_record;
 use crate::planner::{Planner, footprint};
 use crate::refusals::{member_named, refuse_attribute};
-use crate::requests::{Handler, with_handler};
+use crate::requests::{Audit, Authorize, Handler, Write, with_handler};
+use crate::rights::needs::User;
 use crate::rights::review::{Compared, ReviewContext, review};
 
 /// What a request would write.
@@ -86,6 +90,172 @@ pub(crate) enum ValueSource {
     File,
     /// The history or a backup.
     Past,
+}
+
+impl Authorize for call::SetAttributes {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_set(user, &self.target, &self.assignments)
+    }
+}
+
+impl Audit for call::SetAttributes {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::owner(&self.target).assignments(&self.assignments).arguments(cleared(&self.clear))
+    }
+}
+
+impl Write for call::SetAttributes {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let options = RequestOptions::new(self.yes, dry_run);
+        let plan = planner.plan_set(&self.target, &self.assignments, &self.clear, options)?;
+        Ok(PlannedWrite { wait: self.wait, ..plan })
+    }
+}
+
+impl Authorize for call::SetAttributesIf {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_set(user, &self.target, &self.assignments)
+    }
+}
+
+impl Audit for call::SetAttributesIf {
+    fn audit_target(&self) -> AuditTarget {
+        let target = AuditTarget::owner(&self.target).assignments(&self.assignments);
+        target.arguments(cleared(&self.clear)).conditions(&self.conditions)
+    }
+}
+
+impl Write for call::SetAttributesIf {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let options = RequestOptions::new(self.yes, dry_run);
+        let mut plan = planner.plan_set(&self.target, &self.assignments, &self.clear, options)?;
+        plan.notes.extend(planner.check_conditions(&self.target, &self.conditions)?);
+        Ok(PlannedWrite { wait: self.wait, ..plan })
+    }
+}
+
+impl Authorize for call::DefineNodes {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.may_define(&self.assignments)
+    }
+}
+
+impl Audit for call::DefineNodes {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes).assignments(&self.assignments)
+    }
+}
+
+impl Write for call::DefineNodes {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.plan_define(&self.nodes, &self.assignments, true)
+    }
+}
+
+impl Authorize for call::DefineGroups {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.may_define(&self.assignments)
+    }
+}
+
+impl Audit for call::DefineGroups {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.groups).assignments(&self.assignments)
+    }
+}
+
+impl Write for call::DefineGroups {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.plan_define(&self.groups, &self.assignments, false)
+    }
+}
+
+impl Authorize for call::Move {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.on(Edit, "move", &self.nodes)
+    }
+}
+
+impl Audit for call::Move {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes).argument(format!("to {}", self.to))
+    }
+}
+
+impl Write for call::Move {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { nodes, to, .. } = self;
+        let target = member_named(&planner.roster, to)?;
+        let owners = planner.select_nodes(nodes)?.owners();
+        for entity in owners.iter().map(place) {
+            if let Entity::Node(node) = entity
+                && let Some(site) = planner.site_of(&node).filter(|site| !site.members.contains(&target))
+            {
+                let message = format!("{node} belongs to site {}, but {to} does not", site.name);
+                return Err(Refusal::new(ErrorCode::BadData, message, "list the sites: collective site list"));
+            }
+        }
+        let assignment =
+            Assignment::Set { attribute: AttributeName::new(MANAGER).expect("a valid name"), value: to.to_string() };
+        let will = if dry_run { "would" } else { "to" };
+        let mut plan = planner.plan_of(
+            attributes::plan(&planner.values, &owners, std::slice::from_ref(&assignment))
+                .map_err(|error| refuse_attribute(&error))?,
+            format!("{} {will} be managed by {to}", count(owners.len(), "node")),
+        )?;
+        plan.unchanged = planner.unchanged_values(&owners, &[assignment], &plan.puts);
+        Ok(plan)
+    }
+}
+
+impl Authorize for call::RemoveNodes {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.on(Edit, "remove", &self.nodes)
+    }
+}
+
+impl Audit for call::RemoveNodes {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes)
+    }
+}
+
+impl Write for call::RemoveNodes {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let nodes = &self.nodes;
+        let ask = RequestOptions::new(self.yes, dry_run);
+
+        let meant = planner.select_nodes(nodes)?;
+        meant.ask_about_groups(ask.yes)?;
+        meant.require_confirmation(ask.yes)?;
+        planner.refuse_rebooting(&meant.nodes)?;
+        let owners = meant.owners();
+        planner.memory.spend(footprint::of_removal(&planner.values, &owners))?;
+        let changes = attributes::plan_remove(&planner.values, &owners).map_err(|error| refuse_attribute(&error))?;
+        let mut plan = planner.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
+        plan.puts.extend(meant.nodes.iter().filter_map(|node| planner.mark_as_gone(node)));
+        plan.bookkeeping.extend(planner.remember_credentials(&plan.puts));
+        plan.notes.extend(planner.notes_on_ended(&meant.nodes));
+        Ok(plan)
+    }
+}
+
+impl Audit for call::RemoveGroups {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.groups)
+    }
+}
+
+impl Write for call::RemoveGroups {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let groups = &self.groups;
+        let ask = RequestOptions::new(true, dry_run);
+
+        let owners = owners_of(&spelt_names(groups)?, GroupName::new, Owner::Group)?;
+        let changes = attributes::plan_remove(&planner.values, &owners).map_err(|error| refuse_attribute(&error))?;
+        let plan = planner.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
+        Ok(PlannedWrite { bookkeeping: planner.remember_credentials(&plan.puts), ..plan })
+    }
 }
 
 impl Planner {
@@ -287,51 +457,6 @@ impl Planner {
         Ok(plan)
     }
 
-    pub(crate) fn plan_remove_nodes(&self, nodes: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
-        let meant = self.select_nodes(nodes)?;
-        meant.ask_about_groups(ask.yes)?;
-        meant.require_confirmation(ask.yes)?;
-        self.refuse_rebooting(&meant.nodes)?;
-        let owners = meant.owners();
-        self.memory.spend(footprint::of_removal(&self.values, &owners))?;
-        let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
-        let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
-        plan.puts.extend(meant.nodes.iter().filter_map(|node| self.mark_as_gone(node)));
-        plan.bookkeeping.extend(self.remember_credentials(&plan.puts));
-        plan.notes.extend(self.notes_on_ended(&meant.nodes));
-        Ok(plan)
-    }
-
-    pub(crate) fn plan_remove_groups(&self, groups: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
-        let owners = owners_of(&spelt_names(groups)?, GroupName::new, Owner::Group)?;
-        let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
-        let plan = self.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
-        Ok(PlannedWrite { bookkeeping: self.remember_credentials(&plan.puts), ..plan })
-    }
-
-    pub(crate) fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
-        let target = member_named(&self.roster, to)?;
-        let owners = self.select_nodes(nodes)?.owners();
-        for entity in owners.iter().map(place) {
-            if let Entity::Node(node) = entity
-                && let Some(site) = self.site_of(&node).filter(|site| !site.members.contains(&target))
-            {
-                let message = format!("{node} belongs to site {}, but {to} does not", site.name);
-                return Err(Refusal::new(ErrorCode::BadData, message, "list the sites: collective site list"));
-            }
-        }
-        let assignment =
-            Assignment::Set { attribute: AttributeName::new(MANAGER).expect("a valid name"), value: to.to_string() };
-        let will = if ask.dry_run { "would" } else { "to" };
-        let mut plan = self.plan_of(
-            attributes::plan(&self.values, &owners, std::slice::from_ref(&assignment))
-                .map_err(|error| refuse_attribute(&error))?,
-            format!("{} {will} be managed by {to}", count(owners.len(), "node")),
-        )?;
-        plan.unchanged = self.unchanged_values(&owners, &[assignment], &plan.puts);
-        Ok(plan)
-    }
-
     /// Starts the changes of a request that names its values. An undo may name any that were once stored.
     fn draft(&self) -> Draft<'_, Values> {
         Draft::new(&self.values).restoring(self.is_undo())
@@ -454,4 +579,17 @@ pub(crate) fn describe(put: &Put) -> Option<String> {
         (name, None) => Cleared(name),
     };
     Some(ChangeLine { subject: &entity.to_string(), change }.to_string())
+}
+
+fn may_set(user: &User<'_>, target: &Target, assignments: &[String]) -> Result<(), Refusal> {
+    match target {
+        Target::Nodes(nodes) => user.on(Edit, "change", nodes)?,
+        // The review checks the nodes that inherit the values.
+        Target::Group(_) => user.somewhere(Edit, "change groups")?,
+    }
+    user.may_assign(assignments)
+}
+
+fn cleared(names: &[String]) -> impl Iterator<Item = String> {
+    names.iter().map(|name| format!("--clear {}", schema::canonical(name)))
 }

@@ -1,25 +1,7 @@
-//! The code of each request that the planner knows: its right, its audit target, and its plan or its answer.
+//! The traits that hold the code of a request: its right, its audit target, and its plan or its answer.
 //!
-//! The files below have the same subjects as those in `collective_api::call`. The row of a request in the table decides
-//! which of these traits the compiler demands; see `collective_api::dispatch`. No method has a default.
-
-mod actions;
-mod attributes;
-mod audit_log;
-mod backups;
-mod boot;
-mod deployments;
-mod discovery;
-mod history;
-mod jobs;
-mod machines;
-mod managers;
-mod members;
-mod nodes;
-mod profiles;
-mod rights;
-mod sites;
-mod wrappers;
+//! Their implementations are in the file of each request's subject; `git grep 'for call::NAME'` finds them. The row of a
+//! request in the table decides which of them the compiler demands; see `collective_api::dispatch`.
 
 use collective_api::call::{self, Call};
 use collective_api::dispatch::{Visit, Visitor, kind};
@@ -33,7 +15,7 @@ use crate::planning::Plan;
 use crate::plans::PlannedWrite;
 use crate::rights::needs::User;
 
-/// A request that needs a right, unless an administrator sends it.
+/// A request whose arguments decide the right that it needs, unless an administrator sends it.
 pub(crate) trait Authorize {
     /// Checks the right for what the request names. The review of a write also checks what it changes.
     fn authorize(&self, user: &User<'_>) -> Result<(), Refusal>;

@@ -2,13 +2,15 @@
 
 use std::ops::RangeInclusive;
 
-use collective_api::{ErrorCode, Note, Refusal, Response, answers};
+use collective_api::{ErrorCode, Note, Refusal, Response, answers, call};
 use collective_db::internal_keys::{AUDIT_LOG_DAYS, AUDIT_LOG_MIB, HISTORY_DAYS};
 use collective_db::retention::Retention;
 use collective_db::{Put, Values};
 
+use crate::audit_text::AuditTarget;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 const DAYS: RangeInclusive<u64> = 1..=36_500;
 const MIB: RangeInclusive<u64> = 16..=4_096;
@@ -37,14 +39,19 @@ pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::BadData, message, "nothing was changed"))
 }
 
-impl Planner {
-    pub(crate) fn plan_retention(
-        &self,
-        history_days: Option<u64>,
-        audit_log_days: Option<u64>,
-        audit_log_mib: Option<u64>,
-    ) -> Result<PlannedWrite, Refusal> {
-        let mut retention = Retention::of(&self.values);
+impl Audit for call::SetRetention {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+            .option("--history", self.history_days.map(|days| format!("{days}d")))
+            .option("--audit-log", self.audit_log_days.map(|days| format!("{days}d")))
+            .option("--audit-log-mib", self.audit_log_mib)
+    }
+}
+
+impl Write for call::SetRetention {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { history_days, audit_log_days, audit_log_mib } = *self;
+        let mut retention = Retention::of(&planner.values);
         let mut plan = PlannedWrite::default();
         let mut is_reduced = false;
         for (name, current, wanted) in [

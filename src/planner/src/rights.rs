@@ -26,14 +26,18 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use collective_api::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights, TOKEN_USER_PREFIX};
+use collective_api::{
+    ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights, Standing, TOKEN_USER_PREFIX, call,
+};
 use collective_db::internal_keys::RIGHT_PREFIX;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{self, EVERYTHING, NODERANGE, Source};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
+use crate::lookups::snapshot::ReadSnapshot;
 use crate::lookups::{fold, nodes_of, some_of};
+use crate::requests::Query;
 
 /// One right of a group or user, for one noderange.
 #[derive(Clone, Debug)]
@@ -257,6 +261,13 @@ pub(crate) fn report(
         GrantedRight { to, right, noderange, nodes: nodes.clone().unwrap_or_default(), problem: nodes.err() }
     };
     Ok(Rights { rights: grants.into_iter().map(listed).collect(), nodes: all, ..Rights::default() })
+}
+
+impl Query for call::Rights {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let found = report(&snapshot.values, self.person.as_ref(), self.right.as_ref(), self.nodes.as_deref())?;
+        Ok(Rights { stale: snapshot.standing != Standing::Seated, ..found })
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub mod history;
 pub mod newest;
 pub(crate) mod past_values;
+mod reads;
 pub mod renames;
 pub mod summary;
 #[cfg(test)]

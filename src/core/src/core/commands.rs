@@ -2,7 +2,7 @@
 
 mod actions;
 mod barriers;
-mod dispatch;
+pub(super) mod dispatch;
 mod members;
 pub(crate) mod pipeline;
 mod remote_queries;

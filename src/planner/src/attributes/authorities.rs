@@ -4,17 +4,19 @@
 //! could have received it has that record.
 
 use collective_api::operation::DeployMode;
-use collective_api::{DeploymentState, ErrorCode, Note, Notes, OLD_SSH_AUTHORITY, Refusal, SSH_AUTHORITY};
+use collective_api::{DeploymentState, ErrorCode, Note, Notes, OLD_SSH_AUTHORITY, Refusal, SSH_AUTHORITY, call};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{EVERYTHING, Source, effective};
 use collective_nodes::ssh::public_key;
 use collective_types::name::{GroupName, NodeName};
 use zeroize::Zeroizing;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::{put, short_hash, value_of};
 use crate::lookups::some_of;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// The internal attribute of a node with the hash of the public key that it has received during the last rotation.
 const RECEIVED_AUTHORITY: &str = "!received-authority";
@@ -30,15 +32,24 @@ enum Dependence {
     Deployed,
 }
 
-impl Planner {
-    pub(crate) fn plan_authority_record(&self, node: &NodeName, key: &str) -> Result<PlannedWrite, Refusal> {
-        if !self.values.node_exists(node) {
+impl Audit for call::RecordAuthority {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node)
+    }
+}
+
+impl Write for call::RecordAuthority {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { node, public_key: key } = self;
+        if !planner.values.node_exists(node) {
             return Err(Refusal::new(ErrorCode::NotFound, format!("node {node} not found"), "collective node list"));
         }
         let puts = vec![put(node, RECEIVED_AUTHORITY, Some(&short_hash(key.as_bytes())))];
         Ok(PlannedWrite { puts, message: format!("{node} trusts the authority"), ..PlannedWrite::default() })
     }
+}
 
+impl Planner {
     /// Refuses to delete the old authority of `everything` too early, unless that is confirmed. Returns a warning for
     /// each authority that the puts take from nodes. Their values must not be sealed yet.
     pub(crate) fn guard_authorities(&self, puts: &[Put], is_confirmed: bool) -> Result<Notes, Refusal> {

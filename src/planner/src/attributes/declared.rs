@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{DeclaredInventory, Refusal};
+use collective_api::{DeclaredInventory, Refusal, call};
 use collective_db::Values;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner, Source, groups_of, list_text};
 use collective_nodes::schema::{self, INDEX};
@@ -13,17 +13,19 @@ use crate::attributes::indexes::uses_index;
 use crate::attributes::observed::{is_bmc_record, is_observed, numbers_nodes};
 use crate::deployment::LOCK;
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 
 const AUTOLOCK: &str = "autolock";
 
-impl ReadSnapshot {
-    /// Answers [`Request::DeclaredInventory`](collective_api::Request::DeclaredInventory).
-    pub(crate) fn declared_inventory(&self, noderange: Option<&str>) -> Result<DeclaredInventory, Refusal> {
-        let values = &self.values;
-        let nodes = self.nodes_or_all(noderange)?;
+impl Query for call::DeclaredInventory {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let noderange = self.nodes.as_deref();
+
+        let values = &snapshot.values;
+        let nodes = snapshot.nodes_or_all(noderange)?;
         let mut inventory = DeclaredInventory {
-            stale: self.is_stale_for(&[]),
-            stale_for_ms: self.stale_for.map(millis),
+            stale: snapshot.is_stale_for(&[]),
+            stale_for_ms: snapshot.stale_for.map(millis),
             ..DeclaredInventory::default()
         };
 

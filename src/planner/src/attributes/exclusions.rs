@@ -1,11 +1,13 @@
 //! Decides what follows from an exclusion that matches no node: a note, a warning, or the refusal of a change.
 
-use collective_api::{ErrorCode, Level, Named, Note, Notes, Refusal, Request, Subject};
+use collective_api::{Done, ErrorCode, Level, Named, Note, Notes, Refusal, Request, Subject, call};
 use collective_db::{Put, Values};
 use collective_nodes::attributes::{Assignment, Changed, NODERANGE, NODES, Owner, PRESENT};
 use collective_nodes::noderange::exclusions::{Cause, Unmatched, has_dynamic_groups, unmatched, wrong_names_in_groups};
 
 use crate::lookups::owner_of;
+use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 
 /// Maximum number of warnings about dynamic groups for one write.
 const GROUP_WARNINGS_MAX: usize = 10;
@@ -87,4 +89,11 @@ pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Notes {
 fn describe(term: &Unmatched) -> Note {
     let level = if term.cause.is_likely_slip() { Level::Warning } else { Level::Info };
     Note::new(level, term.to_string()).about(Subject::Exclusion)
+}
+
+impl Query for call::CheckExclusions {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let notes = check_noderange(&snapshot.values, &self.nodes, self.for_change)?;
+        Ok(Done { message: "exclusions checked".to_owned(), notes, ..Done::default() })
+    }
 }

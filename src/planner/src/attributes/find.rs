@@ -3,12 +3,15 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use collective_api::{Refusal, call};
 use collective_nodes::attributes::Scan;
 use collective_nodes::schema;
 use collective_nodes::search_key::{Prefilter, SearchKey};
 use collective_types::name::NodeName;
 
-use crate::lookups::snapshot::{Chosen, ReadSnapshot};
+use crate::lookups::Answer;
+use crate::lookups::snapshot::{Chosen, Question, ReadSnapshot};
+use crate::requests::QueryInParts;
 
 /// The length from which it is cheaper to remember the result for a value than to examine it again, in bytes.
 const REMEMBERED_BYTES_MIN: usize = 64;
@@ -19,6 +22,14 @@ enum Likeness {
     Unrelated,
     Contains,
     Equal,
+}
+
+impl QueryInParts for call::FindNodes {
+    fn answer_in_parts(&self, snapshot: ReadSnapshot) -> Result<Answer, Refusal> {
+        let chosen = Chosen::new(&self.names, false)?;
+        let nodes = snapshot.find_nodes(&self.text, &chosen, self.partial);
+        snapshot.stream(&self.clone().into(), Question::Attributes(chosen), nodes)
+    }
 }
 
 impl ReadSnapshot {

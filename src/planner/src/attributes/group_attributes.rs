@@ -2,24 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{AttributeValue, Attributes, EntityAttributes};
+use collective_api::{AttributeValue, EntityAttributes, Refusal, call};
 use collective_nodes::attributes::{EVERYTHING, NODERANGE, NODES, Nodes, Source};
 use collective_nodes::noderange::Universe;
 use collective_nodes::{schema, secrets};
 use collective_types::name::{AttributeName, GroupName};
 
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 
-impl ReadSnapshot {
-    /// Answers [`Request::GroupAttributes`](collective_api::Request::GroupAttributes).
-    pub(crate) fn group_attributes(&self) -> Attributes {
-        let universe = Nodes::new(&self.values);
+impl Query for call::GroupAttributes {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let universe = Nodes::new(&snapshot.values);
         let names = universe.names();
-        let groups: BTreeSet<_> = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
+        let groups: BTreeSet<_> = snapshot.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
         let mut entries = Vec::with_capacity(groups.len());
         for group in groups {
             let mut values = BTreeMap::new();
-            for (name, value) in self.values.group_attributes(&group).filter(|(name, _)| !schema::is_internal(name)) {
+            for (name, value) in snapshot.values.group_attributes(&group).filter(|(name, _)| !schema::is_internal(name))
+            {
                 values.insert(name, with_value(secrets::shown(name, value).to_owned()));
             }
             if values.contains_key(NODERANGE) {
@@ -35,7 +36,7 @@ impl ReadSnapshot {
             let values = values.into_iter().filter_map(|(name, value)| Some((AttributeName::new(name).ok()?, value)));
             entries.push(EntityAttributes { node: group.to_string(), attributes: values.collect() });
         }
-        self.with_entries(entries)
+        Ok(snapshot.with_entries(entries))
     }
 }
 

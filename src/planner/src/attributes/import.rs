@@ -1,5 +1,6 @@
 //! Plans an inventory import. It is validated as a whole before any of it is written.
 
+mod access;
 mod computed;
 pub(crate) mod differences;
 mod removals;

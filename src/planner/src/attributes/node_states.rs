@@ -7,7 +7,7 @@ use std::num::NonZeroUsize;
 use collective_api::revision::STATE_INCOMPLETE;
 use collective_api::{
     ArmedNodes, BOOT_MONITOR, KnownState, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
-    ReservedNodes, SERVICE_STATE, STATE_AWAITED, STATE_UNTRUSTED, severity_of_state,
+    ReservedNodes, SERVICE_STATE, STATE_AWAITED, STATE_UNTRUSTED, call, severity_of_state,
 };
 use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT, RESERVATION_PREFIX, STATE_PREFIX};
 use collective_db::{Entity, ReservationRecord};
@@ -20,36 +20,41 @@ use collective_types::time::{WallTime, millis, time_text};
 
 use crate::attributes::state_records::{Polling, StateRecord, reservation_of};
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 
 /// The maximum number of nodes in one state for which the summary includes details.
 const DETAILS_MAX: usize = 3;
 
-impl ReadSnapshot {
-    /// Answers [`Request::Machines`](collective_api::Request::Machines).
-    pub(crate) fn machines(&self, nodes: Option<&str>, each: bool) -> Result<Machines, Refusal> {
-        let selected = nodes.map(|range| self.nodes_or_all(Some(range))).transpose()?;
+impl Query for call::Machines {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let nodes = self.nodes.as_deref();
+        let each = self.each;
+
+        let selected = nodes.map(|range| snapshot.nodes_or_all(Some(range))).transpose()?;
         let mut machines =
-            Machines { stale: self.is_stale_for(selected.as_deref().unwrap_or_default()), ..Machines::default() };
-        let mut reader = StateReader::new(self, selected.is_none());
+            Machines { stale: snapshot.is_stale_for(selected.as_deref().unwrap_or_default()), ..Machines::default() };
+        let mut reader = StateReader::new(snapshot, selected.is_none());
         let selected = selected.unwrap_or_else(|| reader.nodes_with_states());
         let mut summary = Summary::default();
-        let mut scan = Scan::new(&self.values, StateReader::needs);
+        let mut scan = Scan::new(&snapshot.values, StateReader::needs);
         for node in &selected {
-            let known = reader.read(node, scan.read(node, self.values.node_attributes(node)));
+            let known = reader.read(node, scan.read(node, snapshot.values.node_attributes(node)));
             if known.is_empty() && (each || !known.is_armed) {
                 continue;
             }
-            let manager = self.polling_manager(node);
+            let manager = snapshot.polling_manager(node);
             if each {
                 machines.nodes.push(known.into_status(node, manager));
             } else {
                 summary.add(node, known, manager.is_some());
             }
         }
-        let jobs = if nodes.is_none() && !each { self.open_jobs() } else { Vec::new() };
+        let jobs = if nodes.is_none() && !each { snapshot.open_jobs() } else { Vec::new() };
         Ok(Machines { summary: MachineSummary { jobs, ..summary.finish(Named::All) }, ..machines })
     }
+}
 
+impl ReadSnapshot {
     /// Returns the manager of a node if it can run monitors and store their results. Otherwise the states are stale.
     pub(crate) fn polling_manager(&self, node: &NodeName) -> Option<&MemberName> {
         self.manager_name(node).filter(|name| !self.election.candidates.fitness(name).is_disabled())

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use collective_api::{
-    Condition, Deployment, MachineSummary, Overview, Rack, RackedNode, SERVICE_STATE, Standing, severity_of_state,
+    Condition, Deployment, MachineSummary, Overview, Rack, RackedNode, Refusal, SERVICE_STATE, Standing, internal,
+    severity_of_state,
 };
 use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT};
 use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
@@ -16,6 +17,7 @@ use collective_types::name::{GroupName, MemberName, NodeName, natural_cmp};
 
 use crate::attributes::node_states::{Named, NodeStates, StateReader, Summary};
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 
 /// The attributes that identify a rack.
 const RACK: [&str; 3] = ["location.room", "location.row", "location.rack"];
@@ -26,38 +28,37 @@ const HEALTH: &str = "health";
 /// How long a deployment is listed after it has ended.
 const DEPLOYMENT_SHOWN_MS: u64 = 86_400_000;
 
-impl ReadSnapshot {
-    /// Answers [`Request::Overview`](collective_api::Request::Overview).
-    pub(crate) fn overview(&self) -> Overview {
-        let mut scan = Scan::new(&self.values, |name| {
+impl Query for internal::Overview {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let mut scan = Scan::new(&snapshot.values, |name| {
             let others = [UNIT, HEIGHT, CANDIDATES, MANAGER, ManagerRecord::ATTRIBUTE];
             RACK.contains(&name) || others.contains(&name) || StateReader::needs(name)
         });
-        let mut reader = StateReader::new(self, true);
+        let mut reader = StateReader::new(snapshot, true);
         let mut summary = Summary::default();
         let mut racks: BTreeMap<[Cow<'_, str>; 3], Vec<RackedNode>> = BTreeMap::new();
         let mut deployments = Vec::new();
         let mut expressions = Expressions::default();
-        for (node, row) in self.values.rows() {
+        for (node, row) in snapshot.values.rows() {
             let values = scan.read(node, row.iter());
             let known = reader.read(node, values);
-            let is_managed = self.manager_of(node).is_some();
+            let is_managed = snapshot.manager_of(node).is_some();
             let lacks_manager = !is_managed && !is_parked(values);
             let lost_manager = if lacks_manager { last_manager(values) } else { None };
             let is_handed_over =
-                lost_manager.as_ref().is_some_and(|from| self.is_handed_over(node, from, &mut expressions));
-            let standing = self.standing_for(node);
+                lost_manager.as_ref().is_some_and(|from| snapshot.is_handed_over(node, from, &mut expressions));
+            let standing = snapshot.standing_for(node);
             // The last known manager of a node behind a partition may have lost it.
-            let manager = if standing == Standing::Seated { self.manager_name(node) } else { None };
-            let is_polled = manager.is_some() && self.polling_manager(node).is_some();
+            let manager = if standing == Standing::Seated { snapshot.manager_name(node) } else { None };
+            let is_polled = manager.is_some() && snapshot.polling_manager(node).is_some();
             let condition = match standing {
-                Standing::Seated if is_polled || is_handed_over => self.condition(node, &known),
+                Standing::Seated if is_polled || is_handed_over => snapshot.condition(node, &known),
                 Standing::Seated if is_managed => Condition::Unknown,
                 Standing::Seated if lacks_manager => Condition::Unmanaged,
                 Standing::Seated => Condition::Unmonitored,
                 Standing::Isolated | Standing::Rejoining => Condition::Unknown,
             };
-            let deployment = self.recent_deployment(node, values);
+            let deployment = snapshot.recent_deployment(node, values);
             let rack = RACK.map(|name| value(values, name).cloned().unwrap_or_default());
             racks.entry(rack).or_default().push(RackedNode {
                 name: node.clone(),
@@ -66,7 +67,7 @@ impl ReadSnapshot {
                 condition,
                 is_reserved: !known.reserved.is_empty(),
                 manager: manager.cloned(),
-                site: self.site_of(node).cloned(),
+                site: snapshot.site_of(node).cloned(),
                 states: known.results().map(|(monitor, state)| (monitor.to_owned(), state.to_owned())).collect(),
                 deployment: deployment.as_ref().map(Deployment::phase),
                 lost_manager,
@@ -82,11 +83,13 @@ impl ReadSnapshot {
         racks.sort_by(|a, b| {
             natural_cmp(&a.room, &b.room).then(natural_cmp(&a.row, &b.row)).then(natural_cmp(&a.name, &b.name))
         });
-        let groups = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
-        let summary = MachineSummary { jobs: self.open_jobs(), ..summary.finish(Named::Problems) };
-        Overview { racks, summary, groups, deployments }
+        let groups = snapshot.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
+        let summary = MachineSummary { jobs: snapshot.open_jobs(), ..summary.finish(Named::Problems) };
+        Ok(Overview { racks, summary, groups, deployments })
     }
+}
 
+impl ReadSnapshot {
     /// Returns whether a node without a manager is on its way from a live member to another one, as during a drain.
     /// Its last states are then still current.
     fn is_handed_over(&self, node: &NodeName, from: &MemberName, expressions: &mut Expressions) -> bool {

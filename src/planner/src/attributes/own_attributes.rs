@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{AttributeValue, EntityAttributes};
+use collective_api::{AttributeValue, EntityAttributes, Refusal, call};
 use collective_db::Values;
 use collective_nodes::attributes::{GROUPS, Owner, Source, groups_of};
 use collective_nodes::{schema, secrets};
 use collective_types::name::{AttributeName, NodeName};
+
+use crate::lookups::Answer;
+use crate::lookups::snapshot::ReadSnapshot;
+use crate::lookups::streaming::AnswerStream;
+use crate::requests::QueryInParts;
 
 /// Returns the groups from which some nodes inherit, followed by those nodes.
 pub(crate) fn groups_and_nodes(values: &Values, nodes: Vec<NodeName>) -> Vec<Owner> {
@@ -32,4 +37,12 @@ pub(crate) fn own_attributes(values: &Values, owner: &Owner) -> EntityAttributes
         Some((AttributeName::new(name).ok()?, AttributeValue { value, ..AttributeValue::default() }))
     });
     EntityAttributes { node, attributes: attributes.collect() }
+}
+
+impl QueryInParts for call::OwnAttributes {
+    fn answer_in_parts(&self, mut snapshot: ReadSnapshot) -> Result<Answer, Refusal> {
+        let nodes = snapshot.nodes_or_all(Some(&self.nodes))?;
+        snapshot.narrow_to(&self.clone().into(), &nodes)?;
+        Ok(Answer::Parts(AnswerStream::of_own_attributes(snapshot, nodes)))
+    }
 }

@@ -1,6 +1,7 @@
 //! Plans the rename of a node or group. It needs only one put, because everything is stored under a stable ID (R19).
 
-use collective_api::{ErrorCode, Refusal, Target};
+use collective_api::Right::Edit;
+use collective_api::{ErrorCode, Refusal, Target, call};
 use collective_db::internal_keys::{NAME, RENAMED_FROM};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{
@@ -8,14 +9,69 @@ use collective_nodes::attributes::{
 };
 use collective_nodes::{noderange, schema};
 use collective_types::manager_record::ManagerRecord;
-use collective_types::name::{GroupName, NodeName};
+use collective_types::name::NodeName;
 
 use crate::attributes::names::{note_on_case, refuse_range_as_name, refuse_shared_name};
+use crate::audit_text::AuditTarget;
 use crate::lookups::owners;
 use crate::placement::manager_records::{put_record, raised};
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 use crate::refusals::refuse_attribute;
+use crate::requests::{Audit, Authorize, Write};
+use crate::rights::needs::User;
+
+impl Authorize for call::RenameNode {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.on(Edit, "rename", self.node.as_str())
+    }
+}
+
+impl Audit for call::RenameNode {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node).argument(&self.to)
+    }
+}
+
+impl Write for call::RenameNode {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.plan_rename(&self.node, &self.to)
+    }
+}
+
+impl Audit for call::RenameGroup {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.group).argument(&self.to)
+    }
+}
+
+impl Write for call::RenameGroup {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { group, to } = self;
+        let stored = &planner.values;
+        owners(stored, &Target::Group(group.clone()))?;
+        if group.as_str() == EVERYTHING {
+            let entity = Some(Owner::Group(group.clone()));
+            return Err(refuse_attribute(&AttributeError { entity, attribute: None, problem: Problem::Everything }));
+        }
+        if group_exists(stored, to) {
+            return Err(name_in_use("group", group.as_str(), to.as_str()));
+        }
+        refuse_range_as_name(to.as_str())?;
+        refuse_shared_name(stored, &Owner::Group(to.clone()))?;
+        let mut plan = planner.plan_new_name(&Entity::Group(group.clone()), &Entity::Group(to.clone()));
+        for (node, row) in stored.rows() {
+            // Parsing every list would take most of the time.
+            let Some(list) = row.get(GROUPS).filter(|list| list.contains(group.as_str())) else { continue };
+            let groups = listed(list);
+            if groups.contains(group) {
+                let groups = groups.iter().map(|name| if name == group { to } else { name });
+                plan.puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(groups)));
+            }
+        }
+        Ok(PlannedWrite { notes: notes_on_noderanges(stored, group.as_str(), to.as_str()).into(), ..plan })
+    }
+}
 
 impl Planner {
     pub(crate) fn plan_rename(&self, node: &NodeName, to: &NodeName) -> Result<PlannedWrite, Refusal> {
@@ -45,31 +101,6 @@ impl Planner {
             plan.notes.extend(note_on_case(stored, &[Owner::Node(to.clone())]));
         }
         Ok(plan)
-    }
-
-    pub(crate) fn plan_rename_group(&self, group: &GroupName, to: &GroupName) -> Result<PlannedWrite, Refusal> {
-        let stored = &self.values;
-        owners(stored, &Target::Group(group.clone()))?;
-        if group.as_str() == EVERYTHING {
-            let entity = Some(Owner::Group(group.clone()));
-            return Err(refuse_attribute(&AttributeError { entity, attribute: None, problem: Problem::Everything }));
-        }
-        if group_exists(stored, to) {
-            return Err(name_in_use("group", group.as_str(), to.as_str()));
-        }
-        refuse_range_as_name(to.as_str())?;
-        refuse_shared_name(stored, &Owner::Group(to.clone()))?;
-        let mut plan = self.plan_new_name(&Entity::Group(group.clone()), &Entity::Group(to.clone()));
-        for (node, row) in stored.rows() {
-            // Parsing every list would take most of the time.
-            let Some(list) = row.get(GROUPS).filter(|list| list.contains(group.as_str())) else { continue };
-            let groups = listed(list);
-            if groups.contains(group) {
-                let groups = groups.iter().map(|name| if name == group { to } else { name });
-                plan.puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(groups)));
-            }
-        }
-        Ok(PlannedWrite { notes: notes_on_noderanges(stored, group.as_str(), to.as_str()).into(), ..plan })
     }
 
     /// Plans the put of a new name. Its effect, which is reviewed and recorded, is that all values move to that name.

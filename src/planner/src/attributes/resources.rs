@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use collective_api::{
     FoundResources, RESOURCE_ID_PREFIX, Refusal, Request, Resource, ResourceSelection, ResourceVersion, Standing,
+    internal,
 };
 use collective_db::Precondition;
 use collective_nodes::attributes::derived::may_be_derived;
@@ -15,43 +16,46 @@ use collective_types::name::{GroupName, NodeName};
 use crate::attributes::reader::AttributeReader;
 use crate::lookups::snapshot::{Chosen, ReadSnapshot};
 use crate::lookups::{owner_name, owner_of, place};
+use crate::requests::Query;
 
 /// A page ends early once its names and values have this many bytes, so that large values cannot exhaust the memory.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
-impl ReadSnapshot {
-    /// Answers [`Request::Resources`], whose arguments these are.
-    pub(crate) fn resources(
-        &self,
-        request: &Request,
-        selection: &ResourceSelection,
-        effective: bool,
-    ) -> Result<FoundResources, Refusal> {
+impl Query for internal::Resources {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let Self { ref selection, effective, .. } = *self;
+        let request = &self.clone().into();
+
         match selection {
-            ResourceSelection::Name(owner) => self.one_resource(request, owner, owner.exists(&self.values), effective),
-            ResourceSelection::Id(id) => match self.owner_with_id(id) {
-                Some(owner) => self.one_resource(request, &owner, true, effective),
-                None => self.one_resource(request, id, false, effective),
+            ResourceSelection::Name(owner) => {
+                snapshot.one_resource(request, owner, owner.exists(&snapshot.values), effective)
+            }
+            ResourceSelection::Id(id) => match snapshot.owner_with_id(id) {
+                Some(owner) => snapshot.one_resource(request, &owner, true, effective),
+                None => snapshot.one_resource(request, id, false, effective),
             },
             ResourceSelection::Nodes { range, after, limit } => {
-                let nodes = self.nodes_after(range.as_deref(), after.as_ref(), limit + 1)?;
+                let nodes = snapshot.nodes_after(range.as_deref(), after.as_ref(), limit + 1)?;
                 let on_page = &nodes[..nodes.len().min(*limit)];
-                let stale = self.is_selection_stale(range.as_deref(), on_page);
-                self.check_served(request, on_page)?;
+                let stale = snapshot.is_selection_stale(range.as_deref(), on_page);
+                snapshot.check_served(request, on_page)?;
                 // A site may have defined a node that belongs on this page.
-                let concerns_site = self.election.roster.sites().iter().any(|site| self.is_connected(&site.name));
-                let page = self.page(nodes.into_iter().map(Owner::Node).collect(), *limit, effective)?;
+                let concerns_site =
+                    snapshot.election.roster.sites().iter().any(|site| snapshot.is_connected(&site.name));
+                let page = snapshot.page(nodes.into_iter().map(Owner::Node).collect(), *limit, effective)?;
                 Ok(FoundResources { stale, concerns_site, ..page })
             }
             ResourceSelection::Groups { after, limit } => {
-                let all: BTreeSet<_> = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
+                let all: BTreeSet<_> = snapshot.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
                 let rest = all.into_iter().filter(|group| Some(group) > after.as_ref());
-                let page = self.page(rest.take(limit + 1).map(Owner::Group).collect(), *limit, false)?;
-                Ok(FoundResources { stale: self.standing != Standing::Seated, ..page })
+                let page = snapshot.page(rest.take(limit + 1).map(Owner::Group).collect(), *limit, false)?;
+                Ok(FoundResources { stale: snapshot.standing != Standing::Seated, ..page })
             }
         }
     }
+}
 
+impl ReadSnapshot {
     fn one_resource(
         &self,
         request: &Request,

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, LostSite, Note, Refusal};
+use collective_api::{ErrorCode, LostSite, Note, Refusal, call};
 use collective_db::internal_keys::AUDIT_RESTORED;
 use collective_db::restore::kind_of;
 use collective_db::{Entity, Put};
 use collective_types::count::count;
 
+use crate::audit_text::AuditTarget;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 use crate::sites::lost;
 
 /// Returns the display name of a setting: `action fans`.
@@ -17,25 +19,37 @@ pub(crate) fn called(name: &str) -> Option<String> {
     kind_of(name).map(|(kind, rest)| format!("{} {rest}", kind.word))
 }
 
-impl Planner {
-    /// Plans the write that makes all members copy the audit log again, also from this one.
-    pub(crate) fn plan_audit_restore(&self) -> PlannedWrite {
-        let puts = vec![Put::setting(AUDIT_RESTORED, Some(format!("{} {}", self.me, self.time.0)))];
-        PlannedWrite { puts, message: "audit log restored".to_owned(), ..PlannedWrite::default() }
+impl Audit for call::FinishAuditRestore {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
     }
+}
 
+impl Write for call::FinishAuditRestore {
+    /// Plans the write that makes all members copy the audit log again, also from this one.
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let puts = vec![Put::setting(AUDIT_RESTORED, Some(format!("{} {}", planner.me, planner.time.0)))];
+        Ok(PlannedWrite { puts, message: "audit log restored".to_owned(), ..PlannedWrite::default() })
+    }
+}
+
+impl Audit for call::RestoreSettings {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+    }
+}
+
+impl Write for call::RestoreSettings {
     /// Plans the write that gives settings the values that they have in a backup.
-    pub(crate) fn plan_restore_settings(
-        &self,
-        settings: &BTreeMap<String, String>,
-        dry_run: bool,
-    ) -> Result<PlannedWrite, Refusal> {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let settings = &self.settings;
+
         let mut plan = PlannedWrite::default();
         let (mut counts, mut replaced) = (BTreeMap::<_, usize>::new(), Vec::new());
-        let stored = &self.values;
+        let stored = &planner.values;
         for (name, value) in settings {
             if name.starts_with(LostSite::SETTING_PREFIX) {
-                if self.add_lost_site(&mut plan, value)? {
+                if planner.add_lost_site(&mut plan, value)? {
                     *counts.entry("site").or_default() += 1;
                 }
                 continue;
@@ -69,7 +83,9 @@ impl Planner {
         };
         Ok(plan)
     }
+}
 
+impl Planner {
     /// Adds the site that a setting describes to a plan, as a lost one. Returns false if this collective knows it.
     fn add_lost_site(&self, plan: &mut PlannedWrite, json: &str) -> Result<bool, Refusal> {
         let site = serde_json::from_str::<LostSite>(json).ok().filter(|site| !lost::node_names(site).is_empty());

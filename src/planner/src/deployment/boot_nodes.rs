@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::Ipv4Addr;
 
 use collective_api::operation::Artifact;
-use collective_api::{BootBucket, BootNode, BootNodes, DEPLOYMENT_ID_CHARS, SECURE_BOOT};
+use collective_api::{BootBucket, BootNode, BootNodes, DEPLOYMENT_ID_CHARS, Refusal, SECURE_BOOT, call};
 use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT};
 use collective_db::{NodeCache, Values};
 use collective_nodes::attributes::PRESENT;
@@ -26,6 +26,7 @@ use crate::deployment::{candidates_of, short_hash};
 use crate::discovery::leases::temporary_leases;
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::placement::inputs::affects_placement;
+use crate::requests::Query;
 use crate::sites::lost::reserved_members;
 
 /// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
@@ -82,15 +83,17 @@ fn is_evaluated(attribute: &str) -> bool {
     is_of_interfaces(attribute) || [DOMAIN, DNS_SERVERS, NTP_SERVERS, SECURE_BOOT].contains(&attribute)
 }
 
-impl ReadSnapshot {
+impl Query for call::BootNodes {
     /// Returns the buckets whose digests differ from the known ones.
-    pub(crate) fn boot_nodes(&self, member: &MemberName, known: &[u64]) -> BootNodes {
-        let mut reader = BootNodeReader::new(self, member);
-        let common = reader.fingerprint();
-        let mut found = BootNodes { leases: temporary_leases(&self.values).collect(), ..BootNodes::default() };
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let Self { member, known } = self;
 
-        let mut cache = lock(&self.caches.boot);
-        cache.update(&self.values);
+        let mut reader = BootNodeReader::new(snapshot, member);
+        let common = reader.fingerprint();
+        let mut found = BootNodes { leases: temporary_leases(&snapshot.values).collect(), ..BootNodes::default() };
+
+        let mut cache = lock(&snapshot.caches.boot);
+        cache.update(&snapshot.values);
         let mut listed = 0;
         for (index, bucket) in cache.buckets.iter().enumerate() {
             let digest = hash((common, bucket.digest));
@@ -102,18 +105,18 @@ impl ReadSnapshot {
                 break;
             }
             listed += bucket.nodes.len();
-            let nodes = bucket.nodes.keys().filter_map(|node| self.values.node_name(self.values.node_id(node)));
+            let nodes = bucket.nodes.keys().filter_map(|node| snapshot.values.node_name(snapshot.values.node_id(node)));
             found.buckets.push(BootBucket { index, digest, nodes: nodes.map(|node| reader.read(node)).collect() });
         }
 
         // The boot service uses only the leases in the last response.
-        let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
+        let members = MemberNetworks::all(&snapshot.values, &snapshot.election.roster, &BTreeMap::new());
         if !found.more
             && let Some(own) = members.iter().find(|networks| networks.name == *member)
         {
-            found.leases.extend(lock(&self.caches.pool_addresses).reservations(&self.values, &own.pools));
+            found.leases.extend(lock(&snapshot.caches.pool_addresses).reservations(&snapshot.values, &own.pools));
         }
-        found
+        Ok(found)
     }
 }
 

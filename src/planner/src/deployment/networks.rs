@@ -4,16 +4,24 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use collective_api::{ErrorCode, NameServer, Refusal, parse_zones};
+use collective_api::{ErrorCode, NameServer, Refusal, call, parse_zones};
 use collective_db::internal_keys::BOOT_SERVER_PREFIX;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::addresses::Managers;
+use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::roster::Roster;
 use collective_types::subnet::Subnet;
 use serde::{Deserialize, Serialize};
 
+use crate::audit_text::AuditTarget;
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
+
+/// The maximum number of addresses of one boot service.
+const ADDRESSES_MAX: usize = 256;
 /// The maximum number of networks of one boot service, and that of its pools.
 const NETWORKS_MAX: usize = 1_024;
 
@@ -130,4 +138,38 @@ fn has_host(network: Subnet, address: Ipv4Addr) -> bool {
     let Some(all) = network.ipv4_addresses() else { return false };
     let is_point_to_point = all.end().to_bits() - all.start().to_bits() < 2;
     all.contains(&address) && (is_point_to_point || ![all.start(), all.end()].contains(&&address))
+}
+
+impl Audit for call::RegisterBootNetworks {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+    }
+}
+
+impl Write for call::RegisterBootNetworks {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let puts = vec![put_networks(planner.me, &self.networks, &self.pools, self.dns.as_ref())?];
+        let message = format!("the boot service serves {}", count(self.networks.len(), "network"));
+        Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
+    }
+}
+
+impl Audit for call::RegisterBootServer {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+    }
+}
+
+impl Write for call::RegisterBootServer {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let addresses = &self.addresses;
+        if addresses.len() > ADDRESSES_MAX {
+            let message = format!("a boot service may have at most {ADDRESSES_MAX} addresses");
+            return Err(Refusal::new(ErrorCode::BadData, message, "list fewer networks in `boot`"));
+        }
+        let text = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" ");
+        let message = format!("the boot service listens on {text}");
+        let puts = vec![Put::setting(format!("{BOOT_SERVER_PREFIX}{}", planner.me), Some(text))];
+        Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
+    }
 }

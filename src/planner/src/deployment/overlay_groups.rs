@@ -5,12 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, OVERLAY_FILE, Refusal, is_sha256};
+use collective_api::{ErrorCode, OVERLAY_FILE, Refusal, call, is_sha256};
 use collective_db::Put;
 use collective_db::internal_keys::PROFILE_CHANGES_PREFIX;
+use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::BootData;
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// Separates the name of the profile from the hash in a key.
 const INFIX: &str = "/groups/";
@@ -20,23 +25,6 @@ fn prefix_of(profile: &str) -> String {
 }
 
 impl<'a> BootData<'a> {
-    /// Returns the puts that record the groups of an overlay, and delete the records of versions that are gone.
-    pub(crate) fn put_overlay_groups(
-        self,
-        profile: &str,
-        sha256: &str,
-        groups: &[GroupName],
-    ) -> Result<Vec<Put>, Refusal> {
-        if NodeName::new(profile).is_err() || !is_sha256(sha256) {
-            return Err(Refusal::new(ErrorCode::BadData, "the name or the hash of the overlay is invalid", ""));
-        }
-        let mut kept = self.overlay_hashes(profile);
-        kept.insert(sha256.to_owned());
-        let mut puts = self.remove_overlay_groups(profile, &kept);
-        puts.push(Put::setting(prefix_of(profile) + sha256, serde_json::to_string(groups).ok()));
-        Ok(puts)
-    }
-
     /// Returns the puts that delete the records of a profile, except those of these hashes.
     pub(crate) fn remove_overlay_groups(self, profile: &str, kept: &BTreeSet<String>) -> Vec<Put> {
         let prefix = prefix_of(profile);
@@ -62,5 +50,29 @@ impl<'a> BootData<'a> {
         let Some(releases) = self.releases(profile) else { return BTreeSet::new() };
         let versions = releases.former.iter().map(|(_, stored)| &stored.profile).chain([&releases.profile]);
         versions.filter_map(|version| Some(version.files.get(OVERLAY_FILE)?.sha256.clone())).collect()
+    }
+}
+
+impl Audit for call::RecordOverlayGroups {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile)
+    }
+}
+
+impl Write for call::RecordOverlayGroups {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { profile, sha256, groups } = self;
+        if NodeName::new(profile).is_err() || !is_sha256(sha256) {
+            return Err(Refusal::new(ErrorCode::BadData, "the name or the hash of the overlay is invalid", ""));
+        }
+
+        let data = planner.boot_data();
+        let mut kept = data.overlay_hashes(profile);
+        kept.insert(sha256.to_owned());
+        let mut puts = data.remove_overlay_groups(profile, &kept);
+        puts.push(Put::setting(prefix_of(profile) + sha256, serde_json::to_string(groups).ok()));
+
+        let message = format!("the overlay of {profile} reads {}", count(groups.len(), "group"));
+        Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
     }
 }

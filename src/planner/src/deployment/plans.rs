@@ -18,25 +18,23 @@ pub mod trials;
 pub mod versions;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
+use collective_api::Right::Deploy;
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
     BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, Notes,
     OVERLAYS, OsProfile, Person, Phase, Refusal, StateChange, call, internal, overlay_names,
 };
-use collective_db::internal_keys::{
-    BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
-};
+use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY};
 use collective_db::{Put, ReservationRecord, Values};
 use collective_nodes::attributes::Source;
 use collective_protocols::election::Expressions;
 use collective_types::count::count;
-use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::consent::{Consent, WIPE_DISKS};
 use crate::deployment::interfaces::{interfaces_of, without_bootable_interface};
 use crate::deployment::plans::reports::{FailureReport, host_key, one_line};
@@ -52,50 +50,106 @@ use crate::lookups::some_of;
 use crate::placement::candidates::ElectionSnapshot;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Authorize, Write};
+use crate::rights::needs::User;
 use crate::rights::private_files;
 
 /// How often a node receives the installer of one deployment. The next start ends the deployment as failed.
 const STARTS_MAX: usize = 2;
-/// The maximum number of addresses of one boot service.
-const ADDRESSES_MAX: usize = 256;
 const HOST_KEY: &str = "pubkeys.ssh";
 const STATE_DETAIL: &str = "deployment.state_detail";
 
-impl Planner {
+impl Authorize for call::CancelDeployment {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.on(Deploy, "deploy", &self.nodes)
+    }
+}
+
+impl Audit for call::CancelDeployment {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes).argument("--cancel")
+    }
+}
+
+impl Write for call::CancelDeployment {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let nodes = planner.some_nodes(&self.nodes)?;
+        let mut plan = planner.deployer()?.cancel(&nodes);
+        planner.withdraw_from_jobs(Withdrawal::Cancellation, &nodes, &mut plan);
+        Ok(plan)
+    }
+}
+
+impl Authorize for call::Deploy {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.on(Deploy, "deploy", &self.nodes)?;
+        user.may_deploy_private_files(Channel::split(&self.profile).0)
+    }
+}
+
+impl Audit for call::Deploy {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes).argument(&self.profile).flag(self.anyway, "--anyway")
+    }
+}
+
+impl Write for call::Deploy {
     /// Plans the arming of nodes by a user.
-    pub(crate) fn plan_deployment(&self, request: &call::Deploy) -> Result<PlannedWrite, Refusal> {
-        let call::Deploy { nodes, profile, anyway, dry_run } = request;
-        let deployer = self.deployer()?;
-        let nodes = self.some_machines(nodes)?;
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { nodes, profile, anyway, dry_run } = self;
+        let deployer = planner.deployer()?;
+        let nodes = planner.some_machines(nodes)?;
         // A dry run may be that of a job which waits for the nodes.
         if !(*anyway || *dry_run) {
-            self.refuse_held(&nodes)?;
+            planner.refuse_held(&nodes)?;
         }
 
         let (profile, channel) = Channel::split(profile);
         let mut plan = deployer.arm(&nodes, profile, channel, *anyway, *dry_run)?;
-        self.check_versions(&nodes, profile, channel, false)?;
+        planner.check_versions(&nodes, profile, channel, false)?;
         if *dry_run {
             // The preview of that job names the older jobs itself.
             plan.changes.extend(deployer.data.preview_versions(&nodes, profile, channel));
         } else {
-            self.withdraw_from_jobs(Withdrawal::by_deployment(deployer.data.is_diskless(profile)), &nodes, &mut plan);
+            let withdrawal = Withdrawal::by_deployment(deployer.data.is_diskless(profile));
+            planner.withdraw_from_jobs(withdrawal, &nodes, &mut plan);
         }
         Ok(plan)
     }
+}
 
+impl Audit for internal::ArmForJob {
+    fn audit_target(&self) -> AuditTarget {
+        let target = AuditTarget::new(&self.nodes);
+        match self.write {
+            JobWrite::Arm => target.arguments(&self.profile),
+            JobWrite::Disarm => target.argument("--cancel"),
+            JobWrite::Reject => target.argument("(failed check)"),
+            JobWrite::Promote => target.argument("(passed check)"),
+        }
+    }
+}
+
+impl Write for internal::ArmForJob {
     /// Plans what a job stores on its next nodes.
-    pub(crate) fn plan_job_write(&self, request: &internal::ArmForJob) -> Result<PlannedWrite, Refusal> {
-        let internal::ArmForJob { nodes, job, write, .. } = request;
-        let nodes = self.some_nodes(nodes)?;
-        let job = find_job(&self.values, job, self.roster.version.generation, self.now)?;
-        let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..self.deployer()? };
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { nodes, job, write, .. } = self;
+        let nodes = planner.some_nodes(nodes)?;
+        let job = find_job(&planner.values, job, planner.roster.version.generation, planner.now)?;
+        let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..planner.deployer()? };
         match write {
             JobWrite::Arm => deployer.arm_for_job(&job, &nodes),
             JobWrite::Disarm => Ok(deployer.disarm_for_job(&job, &nodes)),
             JobWrite::Reject => Ok(deployer.reject_revisions(&job, &nodes)),
             JobWrite::Promote => Ok(deployer.promote_checked(&nodes)),
         }
+    }
+}
+
+impl Planner {
+    /// Refuses to start the boot of a node that this member is no candidate for.
+    fn check_may_serve(&self, node: &NodeName) -> Result<(), Refusal> {
+        candidates_with(&self.name, self.election()?, &self.values, node).map(drop)
     }
 
     /// Refuses the deployment of a job unless all of its nodes can be armed. Returns the notes for the user.
@@ -189,6 +243,85 @@ pub(crate) struct Deployer<'a> {
     /// The job whose step is planned.
     job: Option<&'a StoredJob>,
     is_partitioned_site: bool,
+}
+
+impl Audit for call::StartInstallation {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node).argument(format!("from {}", self.client.address))
+    }
+}
+
+impl Write for call::StartInstallation {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { ref node, client, .. } = *self;
+        let ticket = &self.ticket.0;
+        planner.check_may_serve(node)?;
+        let deployer = planner.deployer()?;
+
+        let refuse =
+            |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot start the installer on {node}: {why}"), "");
+        let record = deployer.data.armed(node).ok_or_else(|| refuse("no deployment is armed"))?;
+        deployer.check_client(node, client).map_err(refuse)?;
+        let is_reserved = deployer.reservations_of_others(node, &record.by).any(|found| !record.overrides(&found));
+        if RESERVATION_STOPS_INSTALLER.forbids(is_reserved) {
+            return Err(refuse("it was reserved after the deployment was armed"));
+        }
+        let mut progress = deployer.data.progress(node, &record);
+        if deployer.data.digest_of(&record.profile) != record.digest {
+            return Ok(deployer.fail(node, record, "the profile was changed"));
+        }
+        // A change of the machine or its disks disarms the node, but it may have been concurrent with the deployment.
+        if let Some(why) =
+            record.consent.as_ref().and_then(|it| it.why_void(deployer.data.values, node, &record.profile))
+        {
+            return Ok(deployer.fail(node, record, why));
+        }
+        if deployer.data.has_job_given_up(node, &record) {
+            return Ok(deployer.fail(node, record, "its job was cancelled"));
+        }
+        // This is probably the reboot after the installation, and a second one would erase it.
+        if progress.has_fetched && deployer.data.is_silent_installer(node) {
+            let reason = "the installer does not report its result, and the node has booted again";
+            return Ok(deployer.presume(node, record, Phase::Unconfirmed, reason));
+        }
+        if progress.tickets.len() >= STARTS_MAX {
+            let reason = format!("the installer started {STARTS_MAX} times and did not finish");
+            return Ok(deployer.fail(node, record, &reason));
+        }
+        progress.tickets.push(short_hash(ticket.as_bytes()));
+        progress.member = Some(deployer.me.clone());
+        progress.since_ms = deployer.data.now.0;
+        progress.note.clear();
+        // The new OS will have another host key.
+        let mut puts = vec![put_json(node, DEPLOYMENT_PROGRESS, &progress), put(node, HOST_KEY, None)];
+        puts.extend(deployer.state_attributes(node, Phase::Installing, ""));
+        let message = format!("{node} started the installer of {} from {}", record.profile, client.address);
+        Ok(deployer.announce(plan(puts, message), node, Phase::Installing.word(), ""))
+    }
+}
+
+impl Audit for call::ExpireDeployment {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node)
+    }
+}
+
+impl Write for call::ExpireDeployment {
+    /// Stores the end of a state that has missed its deadline, so that it is announced once and no clock can undo it.
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let node = &self.node;
+        let deployer = planner.deployer()?;
+        let data = deployer.data;
+
+        let deadline_ms = data.stored_deployment(node).and_then(|it| it.deadline_ms);
+        let is_overdue = deadline_ms.is_some_and(|ms| ms <= data.now.0);
+        let ended = if is_overdue { data.deployment(node) } else { None };
+        Ok(match (ended, data.last_boot(node), data.record(node)) {
+            (Some(ended), Some(boot), _) => deployer.move_boot(node, boot, ended.phase(), &ended.detail),
+            (Some(ended), None, Some(record)) => deployer.presume(node, record, ended.phase(), &ended.detail),
+            _ => plan(Vec::new(), format!("{node} has missed no deadline")),
+        })
+    }
 }
 
 impl Deployer<'_> {
@@ -372,51 +505,6 @@ impl Deployer<'_> {
         plan
     }
 
-    pub(crate) fn start_installer(
-        &self,
-        node: &NodeName,
-        client: BootClient,
-        ticket: &str,
-    ) -> Result<PlannedWrite, Refusal> {
-        let refuse =
-            |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot start the installer on {node}: {why}"), "");
-        let record = self.data.armed(node).ok_or_else(|| refuse("no deployment is armed"))?;
-        self.check_client(node, client).map_err(refuse)?;
-        let is_reserved = self.reservations_of_others(node, &record.by).any(|found| !record.overrides(&found));
-        if RESERVATION_STOPS_INSTALLER.forbids(is_reserved) {
-            return Err(refuse("it was reserved after the deployment was armed"));
-        }
-        let mut progress = self.data.progress(node, &record);
-        if self.data.digest_of(&record.profile) != record.digest {
-            return Ok(self.fail(node, record, "the profile was changed"));
-        }
-        // A change of the machine or its disks disarms the node, but it may have been concurrent with the deployment.
-        if let Some(why) = record.consent.as_ref().and_then(|it| it.why_void(self.data.values, node, &record.profile)) {
-            return Ok(self.fail(node, record, why));
-        }
-        if self.data.has_job_given_up(node, &record) {
-            return Ok(self.fail(node, record, "its job was cancelled"));
-        }
-        // This is probably the reboot after the installation, and a second one would erase it.
-        if progress.has_fetched && self.data.is_silent_installer(node) {
-            let reason = "the installer does not report its result, and the node has booted again";
-            return Ok(self.presume(node, record, Phase::Unconfirmed, reason));
-        }
-        if progress.tickets.len() >= STARTS_MAX {
-            let reason = format!("the installer started {STARTS_MAX} times and did not finish");
-            return Ok(self.fail(node, record, &reason));
-        }
-        progress.tickets.push(short_hash(ticket.as_bytes()));
-        progress.member = Some(self.me.clone());
-        progress.since_ms = self.data.now.0;
-        progress.note.clear();
-        // The new OS will have another host key.
-        let mut puts = vec![put_json(node, DEPLOYMENT_PROGRESS, &progress), put(node, HOST_KEY, None)];
-        puts.extend(self.state_attributes(node, Phase::Installing, ""));
-        let message = format!("{node} started the installer of {} from {}", record.profile, client.address);
-        Ok(self.announce(plan(puts, message), node, Phase::Installing.word(), ""))
-    }
-
     fn check_client(&self, node: &NodeName, client: BootClient) -> Result<(), &'static str> {
         let is_own = interfaces_of(self.data.values, node).iter().any(|interface| interface.is_client(client));
         if is_own { Ok(()) } else { Err("the request did not come from one of the node's network interfaces") }
@@ -516,18 +604,6 @@ impl Deployer<'_> {
         self.announce(plan(puts, format!("{node}: {reason}")), node, phase.word(), reason)
     }
 
-    /// Stores the end of a state that has missed its deadline, so that it is announced once and no clock can undo it.
-    pub(crate) fn expire(&self, node: &NodeName) -> PlannedWrite {
-        let is_overdue =
-            self.data.stored_deployment(node).and_then(|it| it.deadline_ms).is_some_and(|ms| ms <= self.data.now.0);
-        let ended = if is_overdue { self.data.deployment(node) } else { None };
-        match (ended, self.data.last_boot(node), self.data.record(node)) {
-            (Some(ended), Some(boot), _) => self.move_boot(node, boot, ended.phase(), &ended.detail),
-            (Some(ended), None, Some(record)) => self.presume(node, record, ended.phase(), &ended.detail),
-            _ => plan(Vec::new(), format!("{node} has missed no deadline")),
-        }
-    }
-
     fn end(&self, node: &NodeName, record: DeploymentRecord, phase: Phase, detail: &str) -> Vec<Put> {
         let mut puts = self.state_attributes(node, phase, detail);
         puts.extend(self.end_record(node, record, phase.state(), detail));
@@ -590,16 +666,6 @@ impl Deployer<'_> {
             consent: None,
         }
     }
-}
-
-pub(crate) fn register_server(me: MemberId, addresses: &[SocketAddr]) -> Result<PlannedWrite, Refusal> {
-    if addresses.len() > ADDRESSES_MAX {
-        let message = format!("a boot service may have at most {ADDRESSES_MAX} addresses");
-        return Err(Refusal::new(ErrorCode::BadData, message, "list fewer networks in `boot`"));
-    }
-    let text = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" ");
-    let message = format!("the boot service listens on {text}");
-    Ok(plan(vec![Put::setting(format!("{BOOT_SERVER_PREFIX}{me}"), Some(text))], message))
 }
 
 pub fn invalid_ticket(node: &NodeName) -> Refusal {

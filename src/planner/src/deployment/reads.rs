@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::Right::{Deploy, Look, Programs};
 use collective_api::revision::Revision;
 use collective_api::{
     BootSettings, Deployments, ErrorCode, NODE_SECRETS, NodeSettings, OsProfile, ProfileSettings, ProfileVersion,
-    Profiles, Refusal, SSH_AUTHORITY, Standing, VersionRole, is_same_system, stored_name,
+    Profiles, Refusal, SSH_AUTHORITY, Standing, VersionRole, call, is_same_system, stored_name,
 };
 use collective_db::internal_keys::{BOOT_SERVER_PREFIX, TRUSTED_HOST_KEY};
 use collective_db::{Entity, Values};
@@ -22,6 +23,8 @@ use crate::deployment::networks::MemberNetworks;
 use crate::deployment::{BootData, candidates_of};
 use crate::lookups::nodes_of;
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::{Authorize, Query};
+use crate::rights::needs::User;
 
 /// A version of a profile, and the revision that it is part of.
 pub type Served = (OsProfile, Revision);
@@ -70,14 +73,28 @@ impl ReadSnapshot {
     pub(crate) fn boot_data(&self) -> BootData<'_> {
         BootData { values: &self.values, generation: self.election.roster.version.generation, now: self.time }
     }
+}
 
-    pub(crate) fn profile_settings(
-        &self,
-        profile: Option<&str>,
-        version: Option<&str>,
-        nodes: Option<&str>,
-    ) -> Result<ProfileSettings, Refusal> {
-        let data = self.boot_data();
+impl Authorize for call::ProfileSettings {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        match (&self.profile, &self.nodes) {
+            (None, None) => user.somewhere(Look, "read the SSH authority"),
+            // Whoever may change the profiles may read them.
+            _ if user.has_everywhere(&Programs) => Ok(()),
+            (None, Some(nodes)) => user.on(Look, "show", nodes),
+            (Some(_), Some(nodes)) => user.on(Deploy, "read the OS settings of", nodes),
+            (Some(_), None) => user.somewhere(Deploy, "read OS profiles"),
+        }
+    }
+}
+
+impl Query for call::ProfileSettings {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let profile = self.profile.as_deref();
+        let version = self.version.as_deref();
+        let nodes = self.nodes.as_deref();
+
+        let data = snapshot.boot_data();
         let mut found = ProfileSettings {
             profile: profile.map(|name| data.profile_named(name)).transpose()?,
             ..Default::default()
@@ -87,16 +104,16 @@ impl ReadSnapshot {
             let missing = Refusal::new(ErrorCode::NotFound, message, format!("collective os show {name}"));
             found.profile = Some(data.profile_version(name, version).ok_or(missing)?);
         }
-        let keyring = self.keyring.as_ref().expect("the snapshot for this request has the keys");
+        let keyring = snapshot.keyring.as_ref().expect("the snapshot for this request has the keys");
         let everything = Entity::Group(GroupName::new(EVERYTHING).expect("a valid name"));
         found.ssh_authority =
-            self.values.get(&everything, SSH_AUTHORITY).and_then(|stored| authority_of(keyring, stored));
+            snapshot.values.get(&everything, SSH_AUTHORITY).and_then(|stored| authority_of(keyring, stored));
         let mut expressions = Expressions::default();
-        let name_servers = NameServers::of(&self.values, &self.election.roster);
-        let mut scan = Scan::new(&self.values, |_| true);
+        let name_servers = NameServers::of(&snapshot.values, &snapshot.election.roster);
+        let mut scan = Scan::new(&snapshot.values, |_| true);
         let mut authorities = Authorities::new();
-        for node in nodes.map(|range| nodes_of(&self.values, range)).transpose()?.unwrap_or_default() {
-            let candidates = candidates_of(&self.election, &self.values, &node, &mut expressions);
+        for node in nodes.map(|range| nodes_of(&snapshot.values, range)).transpose()?.unwrap_or_default() {
+            let candidates = candidates_of(&snapshot.election, &snapshot.values, &node, &mut expressions);
             let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
             let attributes = scan.show(&node);
             let secrets = attributes.iter().filter(|(name, shown)| {
@@ -105,13 +122,13 @@ impl ReadSnapshot {
             let secrets = secrets.map(|(name, _)| (*name).to_owned()).collect();
             let mut settings = BootSettings {
                 candidates,
-                ..settings_from(&self.values, &node, attributes, keyring, false, &mut authorities)
+                ..settings_from(&snapshot.values, &node, attributes, keyring, false, &mut authorities)
             };
-            name_servers.add_to(&mut settings, &self.values, &node);
+            name_servers.add_to(&mut settings, &snapshot.values, &node);
             found.nodes.push(NodeSettings {
                 secrets,
                 settings,
-                trusted_host_key: self.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
+                trusted_host_key: snapshot.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
                 untrusted_host_key: data.withheld_host_key(&node),
                 log: log.unwrap_or_default(),
                 node,
@@ -119,10 +136,12 @@ impl ReadSnapshot {
         }
         Ok(found)
     }
+}
 
-    pub(crate) fn profiles(&self) -> Profiles {
-        let mut found = Profiles { stale: self.standing != Standing::Seated, ..Profiles::default() };
-        for (role, mut profile) in self.boot_data().versions() {
+impl Query for call::Profiles {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let mut found = Profiles { stale: snapshot.standing != Standing::Seated, ..Profiles::default() };
+        for (role, mut profile) in snapshot.boot_data().versions() {
             let version = profile.version();
             profile.templates.clear();
             if role == VersionRole::Current {
@@ -130,27 +149,31 @@ impl ReadSnapshot {
             }
             found.versions.push(ProfileVersion { version, role, profile });
         }
-        for member in self.election.roster.members() {
-            if let Some(text) = self.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
+        for member in snapshot.election.roster.members() {
+            if let Some(text) = snapshot.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
                 found.servers.insert(member.name.clone(), text.split(' ').filter_map(|it| it.parse().ok()).collect());
             }
         }
-        for member in MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new()) {
+        for member in MemberNetworks::all(&snapshot.values, &snapshot.election.roster, &BTreeMap::new()) {
             found.name_servers.extend(member.name_server.map(|server| (member.name, server)));
         }
-        found
+        Ok(found)
     }
+}
 
-    pub(crate) fn deployments(&self, nodes: Option<&str>) -> Result<Deployments, Refusal> {
+impl Query for call::Deployments {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let nodes = self.nodes.as_deref();
         let is_whole_list = nodes.is_none();
-        let data = self.boot_data();
-        let selected = if is_whole_list { data.nodes_with_os().cloned().collect() } else { self.nodes_or_all(nodes)? };
+        let data = snapshot.boot_data();
+        let selected =
+            if is_whole_list { data.nodes_with_os().cloned().collect() } else { snapshot.nodes_or_all(nodes)? };
         let mut nodes: Vec<_> = selected.iter().filter_map(|node| data.deployment(node)).collect();
-        let stale = match &self.sites.alone_at {
-            _ if !is_whole_list => self.is_stale_for(&selected),
+        let stale = match &snapshot.sites.alone_at {
+            _ if !is_whole_list => snapshot.is_stale_for(&selected),
             // A partitioned site knows its own deployments.
-            Some(_) => !nodes.iter().all(|found| self.is_at_own_site(&found.node)),
-            None => self.is_stale_for(&[]),
+            Some(_) => !nodes.iter().all(|found| snapshot.is_at_own_site(&found.node)),
+            None => snapshot.is_stale_for(&[]),
         };
         let revisions = data.revisions();
         for found in &mut nodes {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Phase, Refusal};
+use collective_api::{ErrorCode, Phase, Refusal, call};
 use collective_db::internal_keys::{
     ASSIGNED_REVISION, DEPLOYMENT, LAST_BOOT, PRIVATE_FILES, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
 };
@@ -13,31 +13,36 @@ use collective_nodes::attributes::Source;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::{BootRecord, put, put_json};
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 use crate::rights::private_files;
 
 type Records = BTreeMap<String, String>;
 
-impl Planner {
-    pub(crate) fn plan_restore_revisions(
-        &self,
-        settings: &Records,
-        nodes: &BTreeMap<NodeName, Records>,
-        dry_run: bool,
-    ) -> Result<PlannedWrite, Refusal> {
+impl Audit for call::RestoreRevisions {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+    }
+}
+
+impl Write for call::RestoreRevisions {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { settings, records: nodes, .. } = self;
+
         let mut plan = PlannedWrite::default();
-        let profiles = self.restore_profiles(settings, &mut plan)?;
+        let profiles = planner.restore_profiles(settings, &mut plan)?;
         let mut restored_nodes = 0;
         let mut restricted_nodes = 0;
         for (node, records) in nodes {
-            let puts = self.restore_node_records(node, records)?;
+            let puts = planner.restore_node_records(node, records)?;
             restored_nodes += usize::from(!puts.is_empty());
             plan.puts.extend(puts);
 
             let saved = records.get(PRIVATE_FILES);
-            let restriction = saved.and_then(|saved| private_files::restore(&self.values, node, saved));
+            let restriction = saved.and_then(|saved| private_files::restore(&planner.values, node, saved));
             restricted_nodes += usize::from(restriction.is_some());
             plan.puts.extend(restriction);
         }
@@ -59,7 +64,9 @@ impl Planner {
         };
         Ok(plan)
     }
+}
 
+impl Planner {
     /// Adds the missing records of profiles to a plan, and returns the number of these profiles.
     fn restore_profiles(&self, settings: &Records, plan: &mut PlannedWrite) -> Result<usize, Refusal> {
         let mut restored = BTreeSet::new();

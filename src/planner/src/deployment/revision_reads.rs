@@ -2,7 +2,7 @@
 
 use collective_api::answers::{self, NodeRevisions, ProfileVersions};
 use collective_api::revision::{Revision, VersionState, VersionStatus};
-use collective_api::{JobState, Phase, Refusal, is_same_system};
+use collective_api::{JobState, Phase, Refusal, call, is_same_system};
 use collective_types::name::NodeName;
 
 use crate::deployment::releases::Releases;
@@ -11,25 +11,28 @@ use crate::deployment::{BootData, BootRecord};
 use crate::jobs::reads::find_job;
 use crate::jobs::record::StoredJob;
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 use crate::rights::private_files::withheld_from;
 
-impl ReadSnapshot {
-    /// Answers [`Request::Revisions`](collective_api::Request::Revisions).
-    pub(crate) fn revisions(&self, nodes: Option<&str>) -> Result<answers::Revisions, Refusal> {
-        let selected = self.nodes_or_all(nodes)?;
-        let revisions = self.boot_data().revisions();
+impl Query for call::Revisions {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let nodes = self.nodes.as_deref();
+        let selected = snapshot.nodes_or_all(nodes)?;
+        let revisions = snapshot.boot_data().revisions();
         let candidates: Vec<_> = match nodes {
             Some(_) => selected.iter().collect(),
-            None => self.boot_data().nodes_with_os().collect(),
+            None => snapshot.boot_data().nodes_with_os().collect(),
         };
         let nodes = candidates.into_iter().filter_map(|node| describe(&revisions, node)).collect();
-        Ok(answers::Revisions { nodes, stale: self.is_stale_for(&selected), ..Default::default() })
+        Ok(answers::Revisions { nodes, stale: snapshot.is_stale_for(&selected), ..Default::default() })
     }
+}
 
-    /// Answers [`Request::ProfileVersions`](collective_api::Request::ProfileVersions).
-    pub(crate) fn profile_versions(&self, job: Option<&str>) -> Result<ProfileVersions, Refusal> {
-        let data = self.boot_data();
-        let job = job.map(|id| find_job(&self.values, id, data.generation, self.time)).transpose()?;
+impl Query for call::ProfileVersions {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let job = self.job.as_deref();
+        let data = snapshot.boot_data();
+        let job = job.map(|id| find_job(&snapshot.values, id, data.generation, snapshot.time)).transpose()?;
         let revisions = data.revisions();
         let survey = revisions.survey();
         let mut listed = Vec::new();
@@ -42,7 +45,7 @@ impl ReadSnapshot {
                 None => listed.extend(versions),
             }
         }
-        Ok(ProfileVersions { versions: listed, stale: self.is_stale_for(&[]), ..Default::default() })
+        Ok(ProfileVersions { versions: listed, stale: snapshot.is_stale_for(&[]), ..Default::default() })
     }
 }
 

@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Adoption, ErrorCode, Refusal};
+use collective_api::Right::{Edit, Secrets};
+use collective_api::{Adoption, ErrorCode, Refusal, call};
 use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, Source, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key};
+use collective_nodes::noderange;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::count::count;
 use collective_types::name::{AttributeName, MemberName, NodeName};
 
 use crate::attributes::names::refuse_shared_name;
+use crate::audit_text::AuditTarget;
 use crate::deployment::put;
 use crate::discovery::{AdoptedValues, KnownMachines, keys_of_several_nodes};
 use crate::lookups::fold;
@@ -18,17 +21,33 @@ use crate::placement::eligibility::RosterPlacement;
 use crate::planner::Planner;
 use crate::plans::{PlannedWrite, parse_all};
 use crate::refusals::refuse_attribute;
+use crate::requests::{Audit, Authorize, Write};
+use crate::rights::needs::User;
 
-impl Planner {
-    pub(crate) fn plan_adoption(
-        &self,
-        machines: &[Adoption],
-        replace: bool,
-        dry_run: bool,
-    ) -> Result<PlannedWrite, Refusal> {
-        let placement = RosterPlacement::new(&self.roster, &self.values);
+impl Authorize for call::Adopt {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.somewhere(Edit, "adopt machines")?;
+        // The address of a BMC decides where its password is sent.
+        let has_bmc = self.machines.iter().any(|machine| machine.sighting.kind.is_bmc());
+        if has_bmc { user.everywhere(Secrets, "adopt a BMC") } else { Ok(()) }
+    }
+}
+
+impl Audit for call::Adopt {
+    fn audit_target(&self) -> AuditTarget {
+        let nodes = noderange::fold(self.machines.iter().map(|machine| machine.node.as_str()));
+        let labels = self.machines.iter().map(|machine| machine.sighting.label());
+        AuditTarget::new(nodes).flag(self.replace, "--replace").arguments(labels)
+    }
+}
+
+impl Write for call::Adopt {
+    fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { ref machines, replace, .. } = *self;
+
+        let placement = RosterPlacement::new(&planner.roster, &planner.values);
         let sightings = machines.iter().map(|machine| &machine.sighting);
-        let mut known = KnownMachines::new(&self.values, &self.addresses, &placement, sightings);
+        let mut known = KnownMachines::new(&planner.values, &planner.addresses, &placement, sightings);
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
         let mut uuids = BTreeMap::new();
@@ -71,7 +90,8 @@ impl Planner {
                 }
             }
             known.identities.insert(node, keys);
-            let AdoptedValues { mut values, replaced, other_nics } = AdoptedValues::of(&self.values, node, &sighting);
+            let AdoptedValues { mut values, replaced, other_nics } =
+                AdoptedValues::of(&planner.values, node, &sighting);
             if let Some(attribute) = replaced
                 && !replace
             {
@@ -80,7 +100,7 @@ impl Planner {
                     Refusal::new(ErrorCode::NeedsForce, message, "if its hardware was replaced, add --replace");
                 return Err(Refusal { needs_flag: true, ..refusal });
             }
-            values.extend(self.first_candidates(node, seen_by).map(|list| (CANDIDATES.to_owned(), list)));
+            values.extend(planner.first_candidates(node, seen_by).map(|list| (CANDIDATES.to_owned(), list)));
             let adopted = nodes.entry(node).or_default();
             if let Some((attribute, hwaddrs)) = other_nics
                 && !replace
@@ -97,31 +117,47 @@ impl Planner {
                 }
             }
         }
-        let mut draft = Draft::new(&self.values);
+        let mut draft = Draft::new(&planner.values);
         for (node, values) in &nodes {
-            let owner = self.owner_to_define(node)?;
+            let owner = planner.owner_to_define(node)?;
             draft.define(&owner);
             for (name, value) in values {
                 draft.assign(&owner, &set(name, value)?).map_err(|error| refuse_attribute(&error))?;
             }
         }
         let verb = if dry_run { "would be adopted" } else { "adopted" };
-        let plan = self.plan_of(draft.changes(), format!("{} {verb}", count(nodes.len(), "node")))?;
+        let plan = planner.plan_of(draft.changes(), format!("{} {verb}", count(nodes.len(), "node")))?;
         let changed = nodes.iter().filter(|(_, values)| !values.is_empty());
         let marks = changed.map(|(node, _)| put(node, identity::ADOPTED, Some("1")));
         Ok(PlannedWrite { bookkeeping: marks.collect(), ..plan })
     }
+}
 
-    pub(crate) fn plan_claim(&self, node: &NodeName, assignments: &[String]) -> Result<PlannedWrite, Refusal> {
-        let preferred = self.effective_value(node, MANAGER);
-        if !preferred.is_empty() && preferred != self.name.as_str() {
+impl Authorize for call::Claim {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.may_define(&self.assignments)
+    }
+}
+
+impl Audit for call::Claim {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node).assignments(&self.assignments)
+    }
+}
+
+impl Write for call::Claim {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { node, assignments } = self;
+
+        let preferred = planner.effective_value(node, MANAGER);
+        if !preferred.is_empty() && preferred != planner.name.as_str() {
             let hint = format!("to reassign it: collective move --to MEMBER {node}");
             return Err(Refusal::new(ErrorCode::Exists, format!("{node} is already assigned to {preferred}"), hint));
         }
         let mut assignments = parse_all(assignments)?;
-        let claim = set(MANAGER, self.name.as_str())?;
+        let claim = set(MANAGER, planner.name.as_str())?;
         if assignments.iter().any(|assignment| assignment.attribute() == MANAGER && *assignment != claim) {
-            let message = format!("a claim sets {MANAGER} to this member, {}", self.name);
+            let message = format!("a claim sets {MANAGER} to this member, {}", planner.name);
             return Err(Refusal::new(ErrorCode::Usage, message, "for another member, use: collective node define"));
         }
         let values = assignments.iter().filter_map(|assignment| match assignment {
@@ -131,16 +167,18 @@ impl Planner {
         let mut keys = identity::keys_of(values);
         keys.retain(Key::is_hardware);
         if !keys.is_empty() {
-            refuse_known(&IdentityIndex::of_keys(&self.values, &keys), node, &keys)?;
+            refuse_known(&IdentityIndex::of_keys(&planner.values, &keys), node, &keys)?;
         }
         assignments.push(claim.clone());
-        let owners = [self.owner_to_define(node)?];
-        let changes = attributes::plan_complete(&self.values, &owners, &assignments);
+        let owners = [planner.owner_to_define(node)?];
+        let changes = attributes::plan_complete(&planner.values, &owners, &assignments);
         let changes = changes.map_err(|error| refuse_attribute(&error))?;
-        let plan = self.plan_of(changes, format!("{} claimed {node}", self.name))?;
-        Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &[claim], &plan.puts), ..plan })
+        let plan = planner.plan_of(changes, format!("{} claimed {node}", planner.name))?;
+        Ok(PlannedWrite { unchanged: planner.unchanged_values(&owners, &[claim], &plan.puts), ..plan })
     }
+}
 
+impl Planner {
     /// Returns the candidates for a node that no member may manage yet.
     fn first_candidates(&self, node: &NodeName, seen_by: &[MemberName]) -> Option<String> {
         let has_none = [CANDIDATES, MANAGER].iter().all(|attribute| self.effective_value(node, attribute).is_empty());

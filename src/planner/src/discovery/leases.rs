@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use collective_api::{ErrorCode, Refusal, TemporaryLease};
+use collective_api::{ErrorCode, Refusal, TemporaryLease, call};
 use collective_db::internal_keys::LEASE_PREFIX;
 use collective_db::{Entity, NodeCache, Put, Values};
 use collective_nodes::addresses::{Address, Endpoint, Role};
 use collective_nodes::attributes::derived::Resolver;
 use collective_types::name::NodeName;
 
+use crate::audit_text::AuditTarget;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// A boot service relies on a reservation for a third of this, so the clocks of the members need not agree.
 const RESERVED_MS: u64 = 3_600_000;
@@ -75,17 +77,19 @@ pub(crate) fn temporary_lease(values: &Values, address: IpAddr) -> Option<Tempor
     serde_json::from_str(values.get(&Entity::Settings, &format!("{LEASE_PREFIX}{address}"))?).ok()
 }
 
-impl Planner {
+impl Audit for call::LeaseAddress {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+    }
+}
+
+impl Write for call::LeaseAddress {
     /// A repeated request is written again, because the first one may not have reached a majority.
-    pub(crate) fn plan_lease(
-        &self,
-        hwaddr: [u8; 6],
-        address: Ipv4Addr,
-        declined: bool,
-    ) -> Result<PlannedWrite, Refusal> {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { hwaddr, address, declined } = *self;
         let mut others = 0;
-        for lease in temporary_leases(&self.values) {
-            if lease.address == address && lease.hwaddr != Some(hwaddr) && lease.until_ms > self.now.0 {
+        for lease in temporary_leases(&planner.values) {
+            if lease.address == address && lease.hwaddr != Some(hwaddr) && lease.until_ms > planner.now.0 {
                 return Err(Refusal::new(ErrorCode::Exists, format!("{address} is reserved for another machine"), ""));
             }
             others += usize::from(lease.address != address);
@@ -95,7 +99,7 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::BadData, message, "reduce boot_pool"));
         }
         let lease =
-            TemporaryLease { address, hwaddr: (!declined).then_some(hwaddr), until_ms: self.now.0 + RESERVED_MS };
+            TemporaryLease { address, hwaddr: (!declined).then_some(hwaddr), until_ms: planner.now.0 + RESERVED_MS };
         let puts = vec![Put::setting(format!("{LEASE_PREFIX}{address}"), serde_json::to_string(&lease).ok())];
         let hwaddr = hwaddr.map(|byte| format!("{byte:02x}")).join(":");
         let message = if declined {

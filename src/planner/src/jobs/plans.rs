@@ -7,6 +7,7 @@ pub mod validation;
 
 use std::collections::BTreeSet;
 
+use collective_api::Right::Look;
 use collective_api::internal::Internal;
 use collective_api::operation::{Operation, POWER_ACTION};
 use collective_api::revision::Channel;
@@ -19,6 +20,7 @@ use collective_types::bmc::REPLACE_SCHEDULED;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::short_hash;
 use crate::jobs::convergence::{can_converge, may_flash};
 use crate::jobs::firmware_files::nodes_with_other_file;
@@ -26,7 +28,7 @@ use crate::jobs::holds::held_nodes;
 use crate::jobs::plans::validation::validate;
 use crate::jobs::reads::{find_job, report};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, Versions, one_line};
-use crate::jobs::steps::{Layout, Step};
+use crate::jobs::steps::{Layout, Step, requests_of};
 use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::{fold, some_of};
 use crate::planner::Planner;
@@ -35,9 +37,47 @@ use crate::planner::independence::Claims;
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
 use crate::plans::PlannedWrite;
 use crate::refusals::refuse_write;
+use crate::requests::{Audit, Authorize, NextStep};
+use crate::rights::needs::User;
 use crate::rights::tokens::creator_of;
 
 const ID_CHARS: usize = 8;
+
+impl Authorize for call::SubmitJob {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_submit(user, &self.job)
+    }
+}
+
+impl Audit for call::SubmitJob {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.job.nodes).operation(self.job.operation())
+    }
+}
+
+impl NextStep for call::SubmitJob {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        planner.plan_submission(request, &self.job, self.idempotency_key.as_deref(), &[])
+    }
+}
+
+impl Authorize for internal::SubmitDescribedJob {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_submit(user, &self.job)
+    }
+}
+
+impl Audit for internal::SubmitDescribedJob {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.job.nodes).operation(self.job.operation())
+    }
+}
+
+impl NextStep for internal::SubmitDescribedJob {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        planner.plan_submission(request, &self.job, self.idempotency_key.as_deref(), &self.actions)
+    }
+}
 
 impl Planner {
     /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
@@ -362,4 +402,10 @@ fn stored_form(spec: &JobSpec) -> JobSpec {
 /// Returns whether a job waits for nodes that another one has in progress. A single command is refused there instead.
 fn waits_for_other_jobs(spec: &JobSpec) -> bool {
     spec.is_paced() || spec.is_rollout()
+}
+
+/// Checks the right for each step of a job.
+fn may_submit(user: &User<'_>, job: &JobSpec) -> Result<(), Refusal> {
+    user.somewhere(Look, "submit jobs")?;
+    requests_of(job, &job.nodes).iter().try_for_each(|step| user.may_send(step))
 }

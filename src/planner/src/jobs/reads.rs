@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use collective_api::operation::Operation;
 use collective_api::{
-    ErrorCode, JOB_STATE, JobNode, JobNodeState, JobProgress, JobReport, JobState, Refusal, Standing, StoredJobs,
+    ErrorCode, JOB_STATE, JobNode, JobNodeState, JobProgress, JobReport, JobState, Refusal, Standing, StoredJobs, call,
 };
 use collective_db::{Entity, Values};
 use collective_types::name::NodeName;
@@ -17,36 +17,41 @@ use crate::jobs::record::{JobName, Order, Progress, Status, StoredJob, one_line}
 use crate::jobs::rollout::is_left_behind;
 use crate::jobs::steps::Step;
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::requests::Query;
 
 /// The message of a node that a job has left out because it no longer exists.
 pub const REMOVED: &str = "skipped: the node was removed";
 /// How long a job that is at rest is kept: a week.
 const KEPT_MS: u64 = 7 * 86_400_000;
 
-impl ReadSnapshot {
-    /// Answers [`Request::Jobs`](collective_api::Request::Jobs).
-    pub(crate) fn jobs(&self, id: Option<&str>, with_nodes: bool) -> Result<StoredJobs, Refusal> {
-        let generation = self.election.roster.version.generation;
+impl Query for call::Jobs {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let id = self.job.as_deref();
+        let with_nodes = self.nodes;
+
+        let generation = snapshot.election.roster.version.generation;
         let found = match id {
-            Some(id) => vec![find_job(&self.values, id, generation, self.time)?],
-            None => self.read_jobs(JobName::all(&self.values)),
+            Some(id) => vec![find_job(&snapshot.values, id, generation, snapshot.time)?],
+            None => snapshot.read_jobs(JobName::all(&snapshot.values)),
         };
         let mut jobs = Vec::new();
         for job in &found {
-            let nodes = if with_nodes && id.is_some() { self.nodes_of_job(job) } else { Vec::new() };
+            let nodes = if with_nodes && id.is_some() { snapshot.nodes_of_job(job) } else { Vec::new() };
             jobs.push(JobReport { nodes, ..report(job) });
         }
-        let is_current = |job: &StoredJob| match (job.name.site(), &self.sites.alone_at) {
+        let is_current = |job: &StoredJob| match (job.name.site(), &snapshot.sites.alone_at) {
             (site, Some(own)) => site.as_ref() == Some(own),
             (site, None) => {
-                let is_unreachable = site.is_some_and(|site| self.sites.unreachable.contains_key(&site));
-                self.standing == Standing::Seated && !LOST_JOB_IS_STALE.forbids(is_unreachable)
+                let is_unreachable = site.is_some_and(|site| snapshot.sites.unreachable.contains_key(&site));
+                snapshot.standing == Standing::Seated && !LOST_JOB_IS_STALE.forbids(is_unreachable)
             }
         };
-        let stale = if found.is_empty() { self.is_stale_for(&[]) } else { !found.iter().all(is_current) };
+        let stale = if found.is_empty() { snapshot.is_stale_for(&[]) } else { !found.iter().all(is_current) };
         Ok(StoredJobs { schema: Default::default(), stale, jobs })
     }
+}
 
+impl ReadSnapshot {
     /// Returns the jobs that are unfinished or need attention, without their owners or any arguments that may be
     /// secret.
     pub(crate) fn open_jobs(&self) -> Vec<JobProgress> {

@@ -9,14 +9,12 @@ use std::time::Duration;
 
 use collective_api::internal::Internal;
 use collective_api::{
-    AttributeValue, Attributes, Conflict, Conflicts, ErrorCode, GroupSummary, Groups, History, ManagerStatus, Managers,
-    Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, RuledOut, SavedDocuments, Standing,
-    Target, UndoPlan, call, internal,
+    AttributeValue, Attributes, Conflict, Conflicts, ErrorCode, ManagerStatus, Managers, Nodes, Refusal, Request,
+    ResourceSelection, Response, RuledOut, SavedDocuments, Standing, Target, UndoPlan, call, internal,
 };
-use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, Entity, Precondition, ReadHistory, Values};
 use collective_import::Inventory;
-use collective_nodes::attributes::{self, GROUPS, NODES, Owner, PRESENT, Source};
+use collective_nodes::attributes::{self, GROUPS, NODES, Owner, Source};
 use collective_nodes::noderange::exclusions::cannot_exclude;
 use collective_nodes::secrets::{self, Keyring};
 use collective_nodes::{noderange, schema};
@@ -36,9 +34,7 @@ use crate::refusals::{refuse_attribute, unknown_member};
 use crate::requests::{Handler, with_handler};
 use crate::sites::access::SiteAccess;
 use crate::sites::waiting::ways_to_end_the_wait;
-use crate::undo::history::{EntityHistory, Entry, label_of};
 use crate::undo::newest::{is_former_node, is_noderange};
-use crate::undo::past_values::values_at;
 use crate::undo::{Undo, renames};
 
 /// Up to this many names and patterns, reading the attributes of a node takes a negligible time.
@@ -173,45 +169,6 @@ impl ReadSnapshot {
         Ok(Response::Attributes(Attributes { stale, ..found }).into())
     }
 
-    /// Answers a request for attributes as they were at a time.
-    pub(crate) fn attributes_at(
-        mut self,
-        target: &Target,
-        names: &[String],
-        time: WallTime,
-    ) -> Result<Answer, Refusal> {
-        let past = self.take_past()?;
-        let Some(values) = values_at(&past, target, time) else {
-            let message = "this member's history is incomplete for that time: it was offline, or \
-                 the changes are too old";
-            return Err(Refusal::new(ErrorCode::NotFound, message, "try another member"));
-        };
-
-        let (target, names) = (renames::as_it_was(target, &self.values, &values), names.to_vec());
-        if let Err(unknown) = owners(&values, &target)
-            && unknown.code == ErrorCode::NotFound
-        {
-            let message = format!("at that time, {}", unknown.message);
-            let hint = "for a node's changes: collective attrib history NODE";
-            return Err(Refusal::new(ErrorCode::NotFound, message, hint));
-        }
-
-        self.values = values;
-        Ok(self.answer_in_parts(&Request::Attributes { target, names, blame: true, stale: false }))
-    }
-
-    /// Plans how to undo a change, and names the member that has made it.
-    pub(crate) fn undo_with_author(
-        &self,
-        past: ChangeHistory,
-        target: &Target,
-        names: &[String],
-        change: Option<&str>,
-    ) -> Result<UndoPlan, Refusal> {
-        let mut authors = Authors::new(&self.election);
-        Ok(self.undo(past, target, names, change)?.with_author(|actor| authors.name(actor)))
-    }
-
     /// Answers a query about these nodes.
     pub(crate) fn answer_for(&self, question: &Question, nodes: &[NodeName]) -> Response {
         match question {
@@ -247,7 +204,7 @@ impl ReadSnapshot {
     }
 
     /// Plans how to undo a change: of one node or group, or else everything that it wrote, or its part on some nodes.
-    fn undo(
+    pub(crate) fn undo(
         &self,
         past: ChangeHistory,
         target: &Target,
@@ -314,49 +271,6 @@ impl ReadSnapshot {
         Precondition::new(&self.values, scope.collect())
     }
 
-    /// Returns everything that was written to one node or group, as far as it is known.
-    pub(crate) fn history(&self, past: ChangeHistory, target: &Target, names: &[String]) -> Result<Response, Refusal> {
-        let chosen = Chosen::new(names, true)?;
-        let history = EntityHistory::find(past, target, &self.values)?;
-        let mut authors = Authors::new(&self.election);
-        let forgotten = history.entries.iter().map(|entry| &entry.writing).filter(|found| !found.change.is_kept());
-        let incomplete_until = forgotten.map(|found| found.time).max().map(time_text);
-        let written = history.entries.into_iter().filter_map(|Entry { mut writing, edit }| {
-            let shows_rename = names.is_empty() && writing.value.is_some();
-            let attribute = match writing.attribute.as_str() {
-                PRESENT if names.is_empty() => History::EXISTS.to_owned(),
-                RENAMED_FROM if shows_rename => History::RENAMED_FROM.to_owned(),
-                RENAMED_TO if shows_rename => {
-                    writing.value = history.next_name.clone().or(writing.value);
-                    History::RENAMED_TO.to_owned()
-                }
-                attribute if schema::is_internal(attribute) => return None,
-                attribute => chosen.choose(attribute)?.to_string(),
-            };
-            let is_secret = schema::is_sealed(&attribute);
-            let change = label_of(&writing);
-            let (user, command) = writing.requester.map(|found| (found.user, found.command)).unzip();
-            Some(PastValue {
-                value: writing.value.as_deref().map(|value| secrets::shown(&attribute, value).to_owned()),
-                edit,
-                sealed: writing.value.filter(|value| is_secret && !value.is_empty()),
-                attribute,
-                written_by: authors.name(writing.actor),
-                user,
-                command,
-                written_at: time_text(writing.time),
-                change,
-            })
-        });
-        let (node, nodes) = match target {
-            Target::Group(group) => (group.to_string(), Vec::new()),
-            Target::Nodes(node) => (node.clone(), Vec::from_iter(NodeName::new(node).ok())),
-        };
-        let stale = if nodes.is_empty() { self.standing != Standing::Seated } else { self.is_stale_for(&nodes) };
-        let schema = Default::default();
-        Ok(Response::History(History { schema, stale, node, written: written.collect(), incomplete_until }))
-    }
-
     pub(crate) fn conflicts(&self, entities: impl Iterator<Item = Entity>) -> Conflicts {
         let mut authors = Authors::new(&self.election);
         let mut conflicts = Vec::new();
@@ -385,15 +299,6 @@ impl ReadSnapshot {
             }
         }
         Conflicts { schema: Default::default(), stale: self.standing != Standing::Seated, conflicts }
-    }
-
-    pub(crate) fn groups(&self) -> Groups {
-        let counts = attributes::Nodes::new(&self.values).sizes();
-        Groups {
-            schema: Default::default(),
-            stale: self.is_stale_for(&[]),
-            groups: counts.into_iter().map(|(group, nodes)| GroupSummary { group, nodes }).collect(),
-        }
     }
 
     fn managers(&self, nodes: &[NodeName], why: bool) -> Managers {
@@ -476,21 +381,6 @@ fn words_used_once(expression: &noderange::Expression) -> Vec<String> {
 
 fn lacks_past() -> Refusal {
     Refusal::bug("the snapshot for this request has no history")
-}
-
-/// Answers [`Request::PastChanges`].
-pub(crate) fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
-    if if_whole && !past.is_whole() {
-        return Refusal::new(ErrorCode::NotFound, "this member's history is also incomplete", "try another member")
-            .into();
-    }
-    let Some((changes, next)) = past.part(after) else {
-        return Refusal::new(ErrorCode::NotFound, "no such database document", "documents are numbered 0 to 64").into();
-    };
-    // The read may have found damage.
-    let lacks_some = !past.is_whole();
-    let changes = collective_db::pack(&changes);
-    Response::PastChanges(PastChanges { changes, next, lacks_some, ..PastChanges::default() })
 }
 
 /// The data that a request needs about each node.

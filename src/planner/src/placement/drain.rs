@@ -4,23 +4,32 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use collective_api::text::{last_of_site_note, stranded_note};
-use collective_api::{Refusal, StrandedNodes};
+use collective_api::{Refusal, StrandedNodes, call};
 use collective_db::Put;
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_protocols::election::Expressions;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 
+use crate::audit_text::AuditTarget;
 use crate::lookups::{fold, some_of};
 use crate::placement::candidates::DRAIN_NOW;
 use crate::placement::forecast::obstacles;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 use crate::refusals::member_named;
+use crate::requests::{Audit, Write};
 
-impl Planner {
-    pub(crate) fn plan_drain(&self, name: &MemberName, drain: bool, now: bool) -> Result<PlannedWrite, Refusal> {
-        let member = member_named(&self.roster, name)?;
+impl Audit for call::Drain {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.member).flag(self.now, "--now")
+    }
+}
+
+impl Write for call::Drain {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { member: ref name, drain, now } = *self;
+        let member = member_named(&planner.roster, name)?;
         let value = drain.then(|| if now { DRAIN_NOW } else { "1" }.to_owned());
         let puts = vec![Put::setting(format!("{DRAIN_PREFIX}{member}"), value)];
         if !drain {
@@ -31,11 +40,13 @@ impl Planner {
         Ok(PlannedWrite {
             puts,
             message,
-            notes: self.notes_on_stranded(member, name)?.into(),
+            notes: planner.notes_on_stranded(member, name)?.into(),
             ..PlannedWrite::default()
         })
     }
+}
 
+impl Planner {
     /// Runs the election without a member. It keeps its vote, so no other candidate loses quorum.
     fn notes_on_stranded(&self, member: MemberId, name: &MemberName) -> Result<Vec<String>, Refusal> {
         let before = self.election()?;

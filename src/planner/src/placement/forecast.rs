@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, SiteForecast, StrandedNodes};
+use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, SiteForecast, StrandedNodes, call};
 use collective_protocols::election::{ElectionResult, Exclusion, Expressions, Ranked};
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::{Site, SitePhase};
@@ -11,30 +11,33 @@ use collective_types::roster::{Site, SitePhase};
 use crate::lookups::fold;
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::placement::candidates::ElectionSnapshot;
+use crate::requests::Query;
 
 /// How a node's candidates are shown if it has none.
 const NOBODY: &str = "no member";
 
-impl ReadSnapshot {
+impl Query for call::WhatIf {
     /// Returns which nodes would move, and which would have no manager.
-    pub(crate) fn forecast(&self, lost: &[MemberName]) -> Result<Forecast, Refusal> {
-        let election = self.election_without(lost)?;
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        let lost = &self.lose;
+
+        let election = snapshot.election_without(lost)?;
 
         // The nodes outside of sites also lose the candidates that no longer reach a majority of the voters.
-        let without_quorum = self.votes_then.as_ref().map(|then| then.without_quorum.clone()).unwrap_or_default();
+        let without_quorum = snapshot.votes_then.as_ref().map(|then| then.without_quorum.clone()).unwrap_or_default();
         let mut outside_sites = election.clone();
         for id in &without_quorum {
             outside_sites.candidates.set_available(*id, false);
         }
 
         // Determine which quorums remain.
-        let roster = &self.election.roster;
-        let remains = |id| self.live.contains(&id) && roster.member(id).is_some_and(|it| !lost.contains(&it.name));
+        let roster = &snapshot.election.roster;
+        let remains = |id| snapshot.live.contains(&id) && roster.member(id).is_some_and(|it| !lost.contains(&it.name));
         let is_quorate = |site: &Site| {
             roster.is_quorum_of(site, remains) && (site.phase == SitePhase::Active || roster.is_majority(remains))
         };
         // R20: a site writes by itself only once the collective's leases end, which a voter with a faulty disk renews.
-        let not_storing = &self.election.candidates.impairments().not_storing;
+        let not_storing = &snapshot.election.candidates.impairments().not_storing;
         let is_lost = |id| roster.member(id).is_some_and(|it| lost.contains(&it.name));
         let keeps_leases = roster.is_majority(|id| remains(id) || (not_storing.contains(&id) && !is_lost(id)));
         let blocks_failovers = keeps_leases && !roster.is_majority(remains);
@@ -42,14 +45,14 @@ impl ReadSnapshot {
         let mut expressions = Expressions::default();
         let mut moves: BTreeMap<(MemberName, MemberName), Vec<NodeName>> = BTreeMap::new();
         let mut stranded: BTreeMap<(String, Vec<MemberName>, Option<SiteName>), Vec<NodeName>> = BTreeMap::new();
-        for node in self.values.nodes() {
-            let Some(manager) = self.manager_of(node).and_then(|id| election.roster.member(id)) else { continue };
-            if self.unreachable_site(node).is_some() {
+        for node in snapshot.values.nodes() {
+            let Some(manager) = snapshot.manager_of(node).and_then(|id| election.roster.member(id)) else { continue };
+            if snapshot.unreachable_site(node).is_some() {
                 continue;
             }
 
             // A site without its quorum fails nothing over, whichever candidates are left.
-            let site = roster.sites().of_id(self.values.node_id(node));
+            let site = roster.sites().of_id(snapshot.values.node_id(node));
             if let Some(site) = site.filter(|site| !is_quorate(site) || (blocks_failovers && is_lost(manager.id))) {
                 let allowed = format!("site {}", site.name);
                 stranded.entry((allowed, Vec::new(), Some(site.name.clone()))).or_default().push(node.clone());
@@ -62,7 +65,7 @@ impl ReadSnapshot {
                 continue;
             }
             let election = if site.is_some() { &election } else { &outside_sites };
-            let verdict = election.elect(&self.values, node, || Some(manager.id), &mut expressions);
+            let verdict = election.elect(&snapshot.values, node, || Some(manager.id), &mut expressions);
             match verdict.desired {
                 Some(to) if !lost.contains(&to) => {
                     moves.entry((manager.name.clone(), to)).or_default().push(node.clone());
@@ -83,17 +86,19 @@ impl ReadSnapshot {
             nodes,
         });
         // An unreachable site does not depend on the members here.
-        let sites = roster.sites().iter().filter(|site| !self.sites.unreachable.contains_key(&site.name));
+        let sites = roster.sites().iter().filter(|site| !snapshot.sites.unreachable.contains_key(&site.name));
         Ok(Forecast {
             lost: lost.to_vec(),
-            quorum: self.votes_then.as_ref().map(|then| then.most),
+            quorum: snapshot.votes_then.as_ref().map(|then| then.most),
             moves: moves.collect(),
             stranded: stranded.collect(),
             sites: sites.map(|site| SiteForecast { name: site.name.clone(), quorate: is_quorate(site) }).collect(),
             ..Forecast::default()
         })
     }
+}
 
+impl ReadSnapshot {
     /// Returns the input of elections in which neither the `lost` members nor undependable ones are available.
     fn election_without(&self, lost: &[MemberName]) -> Result<ElectionSnapshot, Refusal> {
         let mut election = self.election.clone();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use collective_api::{Permission, Refusal, call};
 use collective_db::internal_keys::{
     IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, REPLACE_VOTER_AFTER, STANDBY_PREFIX,
 };
@@ -12,11 +13,14 @@ use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::roster::Roster;
 
+use crate::audit_text::AuditTarget;
 use crate::placement::elastic::{Slot, VoterPolicy};
 use crate::placement::reach::Reach;
 use crate::placement::vote_obstacles::{obstacle_to_promotion, resulting_voters};
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Authorize, Write};
+use crate::rights::needs::User;
 
 /// The inputs for choosing the voters, apart from the policy.
 #[derive(Debug, Default)]
@@ -35,13 +39,27 @@ impl VoterPool {
     }
 }
 
-impl Planner {
-    pub(crate) fn plan_voters(&self, ideal: Option<usize>, replace_after_ms: Option<u64>) -> PlannedWrite {
+impl Authorize for call::Voters {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        let is_query = self.ideal.is_none() && self.replace_after_ms.is_none();
+        user.check(if is_query { Permission::Ping } else { Permission::Members })
+    }
+}
+
+impl Audit for call::Voters {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::none()
+    }
+}
+
+impl Write for call::Voters {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { ideal, replace_after_ms } = *self;
         let mut puts = Vec::new();
         puts.extend(ideal.map(|ideal| Put::setting(IDEAL_VOTERS, (ideal > 0).then(|| ideal.to_string()))));
         let seconds = replace_after_ms.map(|after| after.div_ceil(1_000));
         puts.extend(seconds.map(|after| Put::setting(REPLACE_VOTER_AFTER, (after > 0).then(|| after.to_string()))));
-        let policy = VoterSettings(&self.values).policy();
+        let policy = VoterSettings(&planner.values).policy();
         let policy = VoterPolicy {
             ideal: ideal.unwrap_or(policy.ideal),
             replace_after: seconds
@@ -57,10 +75,12 @@ impl Planner {
         } else {
             Vec::new()
         };
-        notes.extend(self.notes_on_resulting_votes(policy));
-        PlannedWrite { puts, message: in_words(policy), notes: notes.into(), ..PlannedWrite::default() }
+        notes.extend(planner.notes_on_resulting_votes(policy));
+        Ok(PlannedWrite { puts, message: in_words(policy), notes: notes.into(), ..PlannedWrite::default() })
     }
+}
 
+impl Planner {
     /// Explains how the votes will fall short of a policy.
     fn notes_on_resulting_votes(&self, policy: VoterPolicy) -> Vec<String> {
         let mut notes = Vec::new();

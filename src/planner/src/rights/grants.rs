@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, Grantee, Refusal, Right};
+use collective_api::{ErrorCode, Grantee, Refusal, Right, call};
 use collective_db::{Entity, Put};
 use collective_import::UserRole;
 use collective_nodes::attributes::{EVERYTHING, PRESENT};
@@ -10,13 +10,74 @@ use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::ATTRIBUTE_NAME_BYTES_MAX;
 
+use crate::audit_text::AuditTarget;
 use crate::lookups::nodes_of;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 use crate::rights::{Grant, all_grants, covered, setting, stored};
 
 /// How many bytes the noderanges of one right may have together.
 const NODERANGES_BYTES_MAX: usize = 16 << 10;
+
+impl Audit for call::Grant {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.to).arguments(&self.rights).option("--nodes", self.nodes.as_ref())
+    }
+}
+
+impl Write for call::Grant {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.plan_grant(&self.to, &self.rights, self.nodes.as_deref())
+    }
+}
+
+impl Audit for call::Revoke {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.from).arguments(&self.rights).option("--nodes", self.nodes.as_ref())
+    }
+}
+
+impl Write for call::Revoke {
+    /// Plans a revocation: of all rights if none is given, and for all noderanges if none is given.
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { from, rights, .. } = self;
+        let nodes = self.nodes.as_deref();
+
+        let held = stored(&planner.values).filter(|(to, _, value)| to == from && !value.is_empty());
+        let held: BTreeSet<_> = held.map(|(_, right, _)| right).collect();
+        let nodes = nodes.map(str::trim);
+        let (mut puts, mut revoked) = (Vec::new(), Vec::new());
+        for right in held.iter().filter(|right| rights.is_empty() || rights.contains(right)) {
+            let (gone, kept): (Vec<_>, Vec<_>) = planner
+                .noderanges(from, right)
+                .into_iter()
+                .partition(|range| nodes.is_none_or(|nodes| nodes == *range));
+            if !gone.is_empty() {
+                // A blank value stays, so that importing a dump again does not bring the right back.
+                puts.push(Put::setting(setting(from, right), Some(kept.join("\n"))));
+                revoked.push(right.clone());
+            }
+        }
+        let place = nodes.map(|nodes| format!(" for {nodes}")).unwrap_or_default();
+        let missing = rights.iter().find(|right| !revoked.contains(right));
+        if revoked.is_empty() || missing.is_some() {
+            let right = missing.map_or_else(|| "no rights".to_owned(), |right| format!("no grant of `{right}`"));
+            let all = if held.contains(&Right::All) { ", only `all`, which includes it" } else { "" };
+            let message = format!("{from} has {right}{place}{all}; nothing was revoked");
+            return Err(Refusal::new(
+                ErrorCode::NotFound,
+                message,
+                "for the rights and noderanges that can be revoked: collective rights",
+            ));
+        }
+        let others = held.iter().filter(|right| !revoked.contains(right));
+        let including = others.filter(|other| revoked.iter().any(|right| other.includes(right)));
+        let notes = including.map(|other| format!("{from} keeps `{other}`, which includes a revoked right")).collect();
+        let message = format!("{from} no longer has {}{place}", listed(&revoked));
+        Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
+    }
+}
 
 impl Planner {
     /// Plans a grant. Noderanges that were granted before are kept.
@@ -78,45 +139,6 @@ impl Planner {
             place = format!("{range} ({} now)", count(found, "node"));
         }
         Ok((range, place))
-    }
-
-    /// Plans a revocation: of all rights if none is given, and for all noderanges if none is given.
-    pub(crate) fn plan_revoke(
-        &self,
-        from: &Grantee,
-        rights: &[Right],
-        nodes: Option<&str>,
-    ) -> Result<PlannedWrite, Refusal> {
-        let held = stored(&self.values).filter(|(to, _, value)| to == from && !value.is_empty());
-        let held: BTreeSet<_> = held.map(|(_, right, _)| right).collect();
-        let nodes = nodes.map(str::trim);
-        let (mut puts, mut revoked) = (Vec::new(), Vec::new());
-        for right in held.iter().filter(|right| rights.is_empty() || rights.contains(right)) {
-            let (gone, kept): (Vec<_>, Vec<_>) =
-                self.noderanges(from, right).into_iter().partition(|range| nodes.is_none_or(|nodes| nodes == *range));
-            if !gone.is_empty() {
-                // A blank value stays, so that importing a dump again does not bring the right back.
-                puts.push(Put::setting(setting(from, right), Some(kept.join("\n"))));
-                revoked.push(right.clone());
-            }
-        }
-        let place = nodes.map(|nodes| format!(" for {nodes}")).unwrap_or_default();
-        let missing = rights.iter().find(|right| !revoked.contains(right));
-        if revoked.is_empty() || missing.is_some() {
-            let right = missing.map_or_else(|| "no rights".to_owned(), |right| format!("no grant of `{right}`"));
-            let all = if held.contains(&Right::All) { ", only `all`, which includes it" } else { "" };
-            let message = format!("{from} has {right}{place}{all}; nothing was revoked");
-            return Err(Refusal::new(
-                ErrorCode::NotFound,
-                message,
-                "for the rights and noderanges that can be revoked: collective rights",
-            ));
-        }
-        let others = held.iter().filter(|right| !revoked.contains(right));
-        let including = others.filter(|other| revoked.iter().any(|right| other.includes(right)));
-        let notes = including.map(|other| format!("{from} keeps `{other}`, which includes a revoked right")).collect();
-        let message = format!("{from} no longer has {}{place}", listed(&revoked));
-        Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
     }
 
     /// Returns what gives Confluent's users and groups the rights of their roles, and a note on each. Those that have

@@ -2,7 +2,7 @@
 //! checks the resulting changes.
 
 use collective_api::dispatch::{Visit, Visitor, kind};
-use collective_api::{BOOT_USER, Permission, Person, Refusal, Request, Right};
+use collective_api::{BOOT_USER, Permission, Person, Refusal, Request, Right, call};
 use collective_db::Values;
 use collective_nodes::attributes;
 use collective_types::name::NodeName;
@@ -211,5 +211,23 @@ impl<C, Handler, Effect> Visit<C, Handler, kind::Fixed, Effect> for User<'_> {
 impl<C: Authorize, Handler, Effect> Visit<C, Handler, kind::Checked, Effect> for User<'_> {
     fn visit(self, call: &C) -> Result<(), Refusal> {
         call.authorize(&self)
+    }
+}
+
+impl Authorize for call::At {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.may_send(&self.call)
+    }
+}
+
+impl Authorize for call::May {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.may_send(&self.question)
+    }
+}
+
+impl Authorize for call::Preview {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.may_send(&self.question)
     }
 }

@@ -6,19 +6,24 @@
 use std::collections::BTreeSet;
 
 use collective_api::{
-    Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, PRIVATE_MARK, Person, Refusal, Right, overlay_names,
+    Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, PRIVATE_MARK, Person, Refusal, Right, call, overlay_names,
     stored_name,
 };
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Put, Values};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, Source};
+use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::removed_nodes::RemovedNode;
 use crate::deployment::{BootData, PENDING_PROFILE, PROFILE, put, put_json, value_of};
 use crate::lookups::{fold, some_of};
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 use crate::rights::Held;
 use crate::rights::effect::Effect;
 
@@ -274,4 +279,20 @@ pub(super) fn profiles_of(source: &impl Source, node: &NodeName) -> BTreeSet<Str
     let [profile, pending, overlays] = [PROFILE, PENDING_PROFILE, OVERLAYS].map(|name| value_of(source, node, name));
     let names = [profile.trim(), pending.trim()].into_iter().chain(overlay_names(&overlays));
     names.filter(|name| !name.is_empty()).map(|name| stored_name(name).to_owned()).collect()
+}
+
+impl Audit for call::AllowPrivateFiles {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes).argument(&self.profile)
+    }
+}
+
+impl Write for call::AllowPrivateFiles {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { profile, nodes } = self;
+        planner.boot_data().profile_named(profile)?;
+        let puts = allow(&planner.values, &planner.some_nodes(nodes)?, profile);
+        let message = format!("the private files of {profile} are now allowed on {}", count(puts.len(), "more node"));
+        Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
+    }
 }

@@ -12,7 +12,7 @@ use std::str::Lines;
 
 use collective_api::{
     ApiToken, CreatedToken, ErrorCode, Grantee, Note, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR,
-    TOKEN_PREFIX, TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, token_name,
+    TOKEN_PREFIX, TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, call, internal, token_name,
 };
 use collective_db::{Entity, Put, ReservationRecord, Values, internal_keys};
 use collective_nodes::attributes::EVERYTHING;
@@ -24,8 +24,11 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use self::owners::OwnerChanges;
+use crate::audit_text::AuditTarget;
+use crate::lookups::snapshot::ReadSnapshot;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Query, Write};
 use crate::rights::grants::listed;
 use crate::rights::{Grant, Held};
 
@@ -220,32 +223,47 @@ pub(crate) fn check(values: &Values, text: &TokenText, now: WallTime) -> Result<
     Ok(Tokens { tokens: vec![token], ..Tokens::default() })
 }
 
-impl Planner {
+impl Query for call::Tokens {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        Ok(list(&snapshot.values, snapshot.time))
+    }
+}
+
+impl Query for internal::CheckToken {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        check(&snapshot.values, &self.0, snapshot.time)
+    }
+}
+
+impl Audit for call::CreateToken {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.name).arguments(&self.rights).option("--nodes", self.nodes.as_ref())
+    }
+}
+
+impl Write for call::CreateToken {
     /// Plans a new token.
-    pub(crate) fn plan_token(
-        &self,
-        name: &str,
-        rights: &[Right],
-        nodes: Option<&str>,
-        ttl_ms: u64,
-    ) -> Result<PlannedWrite, Refusal> {
-        self.check_new_token(name, ttl_ms)?;
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { ref name, ref rights, ttl_ms, .. } = *self;
+        let nodes = self.nodes.as_deref();
+
+        planner.check_new_token(name, ttl_ms)?;
         let is_read_only = rights.is_empty() && nodes.is_none();
-        let range = if is_read_only { EVERYTHING } else { self.check_grant(rights, nodes)?.0 };
+        let range = if is_read_only { EVERYTHING } else { planner.check_grant(rights, nodes)?.0 };
         let mut lines = String::new();
         for right in rights {
-            for range in self.ranges_of_token(right, range)? {
+            for range in planner.ranges_of_token(right, range)? {
                 lines += &format!("\n{right}\t{range}");
             }
         }
-        let (secret, id) = self.entropy()?.split_at(SECRET_BYTES);
-        let id = self.was_token_name(name).then(|| HEXLOWER.encode(id));
+        let (secret, id) = planner.entropy()?.split_at(SECRET_BYTES);
+        let id = planner.was_token_name(name).then(|| HEXLOWER.encode(id));
         let id_prefix = id.as_ref().map(|id| format!("{id}{TOKEN_ID_SEPARATOR}")).unwrap_or_default();
         let token = TokenText(format!("{TOKEN_PREFIX}{name}.{id_prefix}{}", BASE64URL_NOPAD.encode(secret)));
-        let expires_ms = self.now.0 + ttl_ms;
-        let owner = self.requester.as_ref().map_or_else(|| self.name.to_string(), |by| by.user.clone());
-        let mut puts = self.make_room_for_token(&owner)?;
-        let record = Record { hash: hash(&token.0), owner, limited_by: self.person().cloned(), expires_ms, id };
+        let expires_ms = planner.now.0 + ttl_ms;
+        let owner = planner.requester.as_ref().map_or_else(|| planner.name.to_string(), |by| by.user.clone());
+        let mut puts = planner.make_room_for_token(&owner)?;
+        let record = Record { hash: hash(&token.0), owner, limited_by: planner.person().cloned(), expires_ms, id };
         let record = serde_json::to_string(&record).expect("strings and numbers can be serialized");
         let created = CreatedToken { schema: Default::default(), token, expires_ms, changed: true };
         puts.push(Put::setting(setting(name), Some(record + &lines)));
@@ -256,7 +274,9 @@ impl Planner {
             ..PlannedWrite::default()
         })
     }
+}
 
+impl Planner {
     fn check_new_token(&self, name: &str, ttl_ms: u64) -> Result<(), Refusal> {
         if let Err(error) = GroupName::new(name) {
             let hint = "the name comes before the rights: collective token create NAME RIGHT...";
@@ -318,20 +338,31 @@ impl Planner {
         }
         Ok(own)
     }
+}
 
+impl Audit for call::RevokeToken {
+    fn audit_target(&self) -> AuditTarget {
+        // A user may paste the whole token in place of its name.
+        AuditTarget::new(token_name(&self.name).unwrap_or(&self.name))
+    }
+}
+
+impl Write for call::RevokeToken {
     /// Plans the deletion of a token, by its owner or by a user with the right `all`.
-    pub(crate) fn plan_token_revocation(&self, name: &str) -> Result<PlannedWrite, Refusal> {
-        let Some((record, _)) = record(&self.values, name) else {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let name = &self.name;
+        let Some((record, _)) = record(&planner.values, name) else {
             // The text may be the token itself.
             let hint = "list the token names: collective token list";
             return Err(Refusal::new(ErrorCode::NotFound, "token not found", hint));
         };
-        if let Some(person) = self.person().filter(|person| person.user != record.owner) {
-            Held::by(person, &self.values).check_everywhere(&Right::All, "revoke the tokens of other users")?;
+        if let Some(person) = planner.person().filter(|person| person.user != record.owner) {
+            Held::by(person, &planner.values).check_everywhere(&Right::All, "revoke the tokens of other users")?;
         }
-        let puts = deletion(&self.values, name);
+        let puts = deletion(&planner.values, name);
         let user = record.user(name);
-        let children = records(&self.values).filter(|(_, child)| child.owner == user && child.expires_ms > self.now.0);
+        let children =
+            records(&planner.values).filter(|(_, child)| child.owner == user && child.expires_ms > planner.now.0);
         let note = |(child, _)| {
             Note::caution(format!("{name} created a token that stays valid; to revoke it"))
                 .with_command(format!("collective token revoke {child}"))

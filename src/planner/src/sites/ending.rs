@@ -6,26 +6,37 @@ use collective_types::name::SiteName;
 use collective_types::roster::{Change, Roster, Site, SitePhase};
 use collective_types::time::{WallTime, millis, time_text};
 
+use crate::audit_text::AuditTarget;
 use crate::lookups::some_of;
 use crate::placement::eligibility::RosterPlacement;
 use crate::planner::Planner;
 use crate::planning::{Owners, Plan, Resolved, SiteGoal, Subject};
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, NextStep};
 use crate::sites::plans::{cannot_hand_back, describe_members, describe_nodes, site_not_found};
 use crate::sites::waiting::{puts_for_loss, puts_for_return, waiting_nodes, ways_to_end_the_wait};
 use crate::sites::{UnreachableSite, lost};
 
-impl Planner {
+impl Audit for call::EndSite {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.site).flag(self.is_gone, "--is-gone")
+    }
+}
+
+impl NextStep for call::EndSite {
     /// Returns the next step of `site end`.
-    pub fn plan_site_end(&self, name: &SiteName, is_gone: bool, dry_run: bool) -> Result<Plan, Refusal> {
-        let Some(site) = self.roster.sites().get(name) else {
-            return match lost::record(&self.values, name) {
-                Some(lost) if !is_gone => self.plan_forgetting(&lost, dry_run),
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        let Self { site: ref name, is_gone, .. } = *self;
+        let dry_run = request.is_dry_run();
+
+        let Some(site) = planner.roster.sites().get(name) else {
+            return match lost::record(&planner.values, name) {
+                Some(lost) if !is_gone => planner.plan_forgetting(&lost, dry_run),
                 _ => Err(site_not_found(name)),
             };
         };
         let message =
-            if is_gone { self.check_forced_end(site, dry_run)? } else { self.check_clean_end(site, dry_run)? };
+            if is_gone { planner.check_forced_end(site, dry_run)? } else { planner.check_clean_end(site, dry_run)? };
         let done = Done { message, dry_run, changed: Some(true), ..Done::default() };
         if dry_run {
             return Ok(Plan::Reply(Response::Done(done)));
@@ -33,14 +44,16 @@ impl Planner {
 
         // The nodes must wait before any member learns that the site has ended.
         let request = Request::EndSite(call::EndSite { site: name.clone(), is_gone, dry_run });
-        let puts = if is_gone { puts_for_loss(&self.values, &self.roster, site) } else { Vec::new() };
+        let puts = if is_gone { puts_for_loss(&planner.values, &planner.roster, site) } else { Vec::new() };
         if !puts.is_empty() {
-            return self.write_first(puts, Subject::Request(request));
+            return planner.write_first(puts, Subject::Request(request));
         }
         let goal = if is_gone { SiteGoal::Abandon(name.clone()) } else { SiteGoal::End(name.clone()) };
         Ok(Plan::Execute(request, Resolved::Site(Box::new(goal), Box::new(done))))
     }
+}
 
+impl Planner {
     /// Makes the nodes of a site wait, and then continues the request that removes its last member.
     pub(crate) fn plan_site_loss(&self, name: SiteName, request: Request) -> Result<Plan, Refusal> {
         let site = self.roster.sites().get(&name);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{Done, ErrorCode, Note, Notes, Refusal};
+use collective_api::{Done, ErrorCode, Note, Notes, Refusal, Request, Response, call};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
@@ -11,53 +11,62 @@ use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, NodeName, SiteName};
 use collective_types::roster::{Change, Roster, Site, SitePhase};
 
+use crate::audit_text::AuditTarget;
 use crate::lookups::{members_of, nodes_of, some_of};
 use crate::planner::Planner;
+use crate::planning::{Plan, Resolved, SiteGoal};
 use crate::refusals::{refuse_change, refuse_range};
+use crate::requests::{Audit, NextStep};
 use crate::sites::UnreachableSite;
 
 /// The word that selects all nodes, like the group `everything`.
 const ALL: &str = "all";
 const NAME_THE_NODES: &str = "name the nodes, such as 'fra[001-200]'; they need not be defined yet";
 
-impl Planner {
-    /// Checks a new site. Returns it with the response.
-    pub(crate) fn plan_new_site(
-        &self,
-        name: &SiteName,
-        members: &str,
-        nodes: &str,
-        dry_run: bool,
-    ) -> Result<(Site, Done), Refusal> {
-        let site = self.new_site(name, self.site_members(members, None)?, self.site_nodes(nodes)?);
-        let done = self.check_site(&site, &Change::AddSite { site: site.clone() }, dry_run)?;
-        Ok((site, done))
+impl Audit for call::AddSite {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.site).option("--members", Some(&self.members)).option("--nodes", Some(&self.nodes))
     }
+}
 
-    /// Checks other members or nodes for a site. Returns the changed site with the response.
-    pub(crate) fn plan_changed_site(
-        &self,
-        name: &SiteName,
-        members: Option<&str>,
-        nodes: Option<&str>,
-        dry_run: bool,
-    ) -> Result<(Site, Done), Refusal> {
-        let present = self.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
-        if let Some(unreachable) = self.sites.unreachable.get(name) {
+impl NextStep for call::AddSite {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        let members = planner.site_members(&self.members, None)?;
+        let site = planner.new_site(&self.site, members, planner.site_nodes(&self.nodes)?);
+        let done = planner.check_site(&site, &Change::AddSite { site: site.clone() }, request.is_dry_run())?;
+        Ok(site_step(request, SiteGoal::Add(site), done))
+    }
+}
+
+impl Audit for call::ChangeSite {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.site).option("--members", self.members.as_ref()).option("--nodes", self.nodes.as_ref())
+    }
+}
+
+impl NextStep for call::ChangeSite {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        let present = planner.roster.sites().get(&self.site).ok_or_else(|| site_not_found(&self.site))?;
+        if let Some(unreachable) = planner.sites.unreachable.get(&self.site) {
             return Err(cannot_hand_back(unreachable));
         }
 
-        let members = match members {
-            Some(members) => self.site_members(members, Some(present))?,
+        let members = match &self.members {
+            Some(members) => planner.site_members(members, Some(present))?,
             None => present.members.clone(),
         };
-        let nodes = nodes.map_or_else(|| Ok(present.nodes.clone()), |nodes| self.site_nodes(nodes))?;
+        let nodes = match &self.nodes {
+            Some(nodes) => planner.site_nodes(nodes)?,
+            None => present.nodes.clone(),
+        };
 
-        let site = self.new_site(name, members, nodes);
-        let done = self.check_site(&site, &Change::ChangeSite { site: site.clone() }, dry_run)?;
-        Ok((site, done))
+        let site = planner.new_site(&self.site, members, nodes);
+        let done = planner.check_site(&site, &Change::ChangeSite { site: site.clone() }, request.is_dry_run())?;
+        Ok(site_step(request, SiteGoal::Change(site), done))
     }
+}
 
+impl Planner {
     fn new_site(&self, name: &SiteName, members: BTreeSet<MemberId>, nodes: BTreeSet<NodeName>) -> Site {
         Site { name: name.clone(), members, phase: SitePhase::Adding, renamed: self.renamed(&nodes), nodes }
     }
@@ -249,4 +258,12 @@ pub(crate) fn describe_nodes(site: &Site) -> String {
 pub(crate) fn describe_members(roster: &Roster, site: &Site) -> String {
     let names = site.members.iter().filter_map(|id| Some(roster.member(*id)?.name.as_str()));
     noderange::with_dashes(&noderange::fold(names))
+}
+
+/// Returns the step that hands a checked change of a site to the core, unless it is a dry run.
+fn site_step(request: &Request, goal: SiteGoal, done: Done) -> Plan {
+    if request.is_dry_run() {
+        return Plan::Reply(Response::Done(done));
+    }
+    Plan::Execute(request.clone(), Resolved::Site(Box::new(goal), Box::new(done)))
 }

@@ -1,11 +1,19 @@
 //! Relates the present names of nodes and groups to earlier ones, by their stable IDs.
 
-use collective_api::{Renames, Target};
+use collective_api::{Refusal, Renames, Target, call};
 use collective_db::internal_keys::NAME;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::Owner;
 
+use crate::lookups::snapshot::ReadSnapshot;
 use crate::lookups::{fold, owners};
+use crate::requests::Query;
+
+impl Query for call::Renames {
+    fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
+        Ok(all(&snapshot.values))
+    }
+}
 
 /// Answers [`Request::Renames`](collective_api::Request::Renames).
 pub(crate) fn all(values: &Values) -> Renames {

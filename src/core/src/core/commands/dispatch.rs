@@ -11,22 +11,22 @@ use crate::event::RequestId;
 use crate::queries::requests::Lookup;
 
 /// The answer to a request, unless that comes later.
-pub(super) type Begun = Result<Option<Response>, Refusal>;
+pub(crate) type Begun = Result<Option<Response>, Refusal>;
 
 /// A request that changes the state of the member, or waits for other members.
-pub(super) trait Execute {
+pub(crate) trait Execute {
     /// Begins the command, which is allowed.
     fn execute(self, core: &mut Core, command: Execution) -> Begun;
 }
 
 /// What a command has beside its request.
-pub(super) struct Execution {
-    pub(super) id: RequestId,
+pub(crate) struct Execution {
+    pub(crate) id: RequestId,
     /// What its noderange selects.
-    pub(super) resolved: Resolved,
+    pub(crate) resolved: Resolved,
     /// How long the requester waits.
-    pub(super) within: Duration,
-    pub(super) entropy: Box<[u8; 40]>,
+    pub(crate) within: Duration,
+    pub(crate) entropy: Box<[u8; 40]>,
 }
 
 impl Core {

@@ -9,40 +9,37 @@
 
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Refusal, Response};
+use collective_api::{ErrorCode, Refusal, Response, call};
 use collective_planner::planning::Subject;
 use collective_planner::refusals::refuse_change;
-use collective_types::name::MemberName;
 use collective_types::roster::{Change, RosterError};
 
 use crate::core::Core;
-use crate::event::RequestId;
+use crate::core::commands::dispatch::{Begun, Execute, Execution};
 use crate::membership::changes::{Origin, Renaming};
 
 /// How long replacing the old name may take. It waits for the write lock, and may change every node.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(120);
 
-impl Core {
-    pub(crate) fn ask_rename(
-        &mut self,
-        id: RequestId,
-        name: &MemberName,
-        to: MemberName,
-    ) -> Result<Option<Response>, Refusal> {
-        let member = self.view().member_named(name)?;
-        let site = self.cx.roster.sites().of_member(member);
-        if let Some(site) = site.and_then(|site| self.leases.unreachable(&self.cx, &self.peers, site)) {
+impl Execute for call::RenameMember {
+    fn execute(self, core: &mut Core, command: Execution) -> Begun {
+        let Self { member: ref name, to } = self;
+        let id = command.id;
+
+        let member = core.view().member_named(name)?;
+        let site = core.cx.roster.sites().of_member(member);
+        if let Some(site) = site.and_then(|site| core.leases.unreachable(&core.cx, &core.peers, site)) {
             return Err(site.refusal(None));
         }
         let change = Change::Rename { id: member, name: to.clone() };
         if !to.as_str().eq_ignore_ascii_case(name.as_str()) {
-            self.view().refuse_namesake(&to)?;
+            core.view().refuse_namesake(&to)?;
         }
-        match self.cx.roster.next(&change, self.cx.now.wall) {
+        match core.cx.roster.next(&change, core.cx.now.wall) {
             Ok(_) => {
-                self.membership.renamings.push(Renaming { request: id, from: name.clone(), to: to.clone() });
-                self.membership.want_change(
-                    &self.cx,
+                core.membership.renamings.push(Renaming { request: id, from: name.clone(), to: to.clone() });
+                core.membership.want_change(
+                    &core.cx,
                     change,
                     Origin::Request(id, format!("{name} is now called {to}")),
                 );
@@ -57,7 +54,9 @@ impl Core {
             Err(error) => Err(refuse_change(&change, &error)),
         }
     }
+}
 
+impl Core {
     /// Updates everything that names a renamed member once the roster with the new name is in force, then answers the
     /// request.
     pub(crate) fn follow_renamings(&mut self) {

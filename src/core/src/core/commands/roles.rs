@@ -1,40 +1,34 @@
 //! Changes the role of a member. A request for a vote is answered with its outcome, which the leader decides later.
 
-use std::time::Duration;
-
-use collective_api::{Done, Refusal, Response, Wait};
+use collective_api::{Done, Response, Wait, call};
 use collective_planner::refusals::refuse_change;
-use collective_types::name::MemberName;
 use collective_types::roster::{Change, Role, RosterError};
 
 use crate::core::Core;
+use crate::core::commands::dispatch::{Begun, Execute, Execution};
 use crate::data::writes::OnConfirmed;
-use crate::event::RequestId;
 use crate::membership::changes::Origin;
 use crate::membership::voters::VoteRequest;
 use crate::view::CoreView;
 
-impl Core {
-    pub(super) fn ask_role(
-        &mut self,
-        id: RequestId,
-        name: &MemberName,
-        role: Role,
-        within: Duration,
-    ) -> Result<Option<Response>, Refusal> {
-        let member = self.view().member_named(name)?;
+impl Execute for call::SetRole {
+    fn execute(self, core: &mut Core, command: Execution) -> Begun {
+        let Self { member: ref name, role } = self;
+        let Execution { id, within, .. } = command;
+
+        let member = core.view().member_named(name)?;
         if role == Role::Witness {
-            self.view().refuse_last_site_manager(member)?;
+            core.view().refuse_last_site_manager(member)?;
         }
-        if !role.votes() && self.view().is_live(member) {
-            self.view().check_vote_is_dispensable(member)?;
+        if !role.votes() && core.view().is_live(member) {
+            core.view().check_vote_is_dispensable(member)?;
         }
         let change = Change::SetRole { id: member, role };
         // The elastic voter set must not override an administrator's decision about a vote.
-        let puts = self.membership.by_order(&self.data, member, role);
+        let puts = core.membership.by_order(&core.data, member, role);
         let message = format!("{name} is {} now", called(role));
-        let needs_vote = role.votes() && !self.cx.roster.voters().contains(&member);
-        let is_change = match self.cx.roster.next(&change, self.cx.now.wall) {
+        let needs_vote = role.votes() && !core.cx.roster.voters().contains(&member);
+        let is_change = match core.cx.roster.next(&change, core.cx.now.wall) {
             Ok(_) => true,
             Err(RosterError::NoChange) => false,
             Err(error) => return Err(refuse_change(&change, &error)),
@@ -45,28 +39,30 @@ impl Core {
             }
             // A member on standby has no vote on the roster either, but would get it back.
             let then = OnConfirmed::Reply(id, Box::new(Response::done(message)));
-            let written = self.data.write(&mut self.cx, puts, Wait::Majority, within, then);
+            let written = core.data.write(&mut core.cx, puts, Wait::Majority, within, then);
             return written.map(|()| None).map_err(|failed| failed.0);
         }
         let changed = is_change || !puts.is_empty();
         if !puts.is_empty() {
-            self.data.write_in_background(&mut self.cx, puts);
+            core.data.write_in_background(&mut core.cx, puts);
         }
         if !needs_vote {
-            self.membership.want_change(&self.cx, change, Origin::Request(id, message));
+            core.membership.want_change(&core.cx, change, Origin::Request(id, message));
             return Ok(None);
         }
         // Reply before the requester times out, so that it learns why the promotion is delayed.
-        let until = self.cx.now.boot + within / 2;
-        let request = VoteRequest { id, member, changed, roster: self.cx.roster.version, until };
+        let until = core.cx.now.boot + within / 2;
+        let request = VoteRequest { id, member, changed, roster: core.cx.roster.version, until };
         if is_change {
-            self.membership.want_change(&self.cx, change, Origin::Vote(request));
+            core.membership.want_change(&core.cx, change, Origin::Vote(request));
         } else {
-            self.membership.voter_set.requests.push(request);
+            core.membership.voter_set.requests.push(request);
         }
         Ok(None)
     }
+}
 
+impl Core {
     /// Answers the requests whose member has its vote, or is not about to get it.
     pub(crate) fn answer_vote_requests(&mut self) {
         for request in std::mem::take(&mut self.membership.voter_set.requests) {

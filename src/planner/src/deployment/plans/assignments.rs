@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, Revision};
-use collective_api::{ErrorCode, JobSpec, Note, Notes, Refusal, stored_name};
+use collective_api::{ErrorCode, JobSpec, Note, Notes, Refusal, call, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
 use collective_nodes::attributes::Source;
@@ -12,6 +12,7 @@ use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::safeguards::JOB_KEEPS_VERSION;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::consent::{Consent, JobConsent};
 use crate::deployment::evidence::Observed;
 use crate::deployment::plans::{Deployer, plan};
@@ -19,7 +20,9 @@ use crate::deployment::revisions::{Assignment, Cause, Revisions};
 use crate::deployment::{BootData, DeploymentRecord, PROFILE, put, put_json, value_of};
 use crate::jobs::record::{JobName, Progress, StoredJob, Versions};
 use crate::lookups::some_of;
+use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 impl BootData<'_> {
     /// Returns what a new deployment or rollout of a sync rolls out. `may_unpin` is false while a member that might
@@ -211,17 +214,28 @@ impl Deployer<'_> {
         plan.puts.extend(self.record_hung_boots(job, nodes));
         plan
     }
+}
 
+impl Audit for call::RecordSync {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node).argument(&self.revision)
+    }
+}
+
+impl Write for call::RecordSync {
     /// Records that a running node has received the overlays of a revision.
-    pub(crate) fn record_sync(&self, node: &NodeName, text: &str, omitted: &str) -> Result<PlannedWrite, Refusal> {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { node, revision: text, omitted } = self;
+        let deployer = planner.deployer()?;
+
         let is_stored =
-            |it: &Revision| it.parts().all(|(name, version)| self.data.profile_version(name, version).is_some());
+            |it: &Revision| it.parts().all(|(name, version)| deployer.data.profile_version(name, version).is_some());
         let sent = Revision::parse(text).filter(is_stored);
-        let Some((mut synced, mut boot)) = sent.zip(self.data.stored_boot(node)) else {
+        let Some((mut synced, mut boot)) = sent.zip(deployer.data.stored_boot(node)) else {
             let message = format!("cannot record a sync of {node}: it has not booted, or the revision is not stored");
             return Err(Refusal::new(ErrorCode::NotFound, message, format!("collective deploy {node} --revisions")));
         };
-        let is_image = self.data.profile(&synced.profile).is_some_and(|it| it.artifact() == Artifact::Diskless);
+        let is_image = deployer.data.profile(&synced.profile).is_some_and(|it| it.artifact() == Artifact::Diskless);
         if !is_image || stored_name(&boot.profile) != synced.profile {
             let message = format!("cannot record a sync of {node}: it runs {}", boot.profile);
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective deploy {node}")));
@@ -231,17 +245,17 @@ impl Deployer<'_> {
         synced.version = parts.join(".");
         let omitted = crate::deployment::plans::reports::name_list(omitted);
 
-        let revisions = self.data.revisions();
+        let revisions = deployer.data.revisions();
         let mut puts = Vec::from_iter(revisions.put_boot_result(node, &boot));
         let inherits_rejection = revisions.inherits_rejection(node, &boot.running_revision(), &synced);
         if inherits_rejection {
-            puts.push(self.data.put_rejection(node, &boot, &synced));
+            puts.push(deployer.data.put_rejection(node, &boot, &synced));
         }
         boot.observed = Some(Observed { synced: Some(synced.clone()), omitted, ..boot.observed() });
         puts.push(put_json(node, LAST_BOOT, &boot));
         let mut plan = plan(puts, format!("{node} runs {synced}"));
-        if self.data.is_good(node, &boot) && !inherits_rejection {
-            self.promote(&revisions, node, &synced, &mut plan);
+        if deployer.data.is_good(node, &boot) && !inherits_rejection {
+            deployer.promote(&revisions, node, &synced, &mut plan);
         }
         Ok(plan)
     }

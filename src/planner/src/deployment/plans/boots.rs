@@ -9,13 +9,14 @@
 //! nor what a user has put into `pubkeys.ssh`.
 
 use collective_api::revision::OMITTED_NODES;
-use collective_api::{BootClient, DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, STATE_UNTRUSTED};
+use collective_api::{DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, STATE_UNTRUSTED, call};
 use collective_db::Put;
 use collective_db::internal_keys::{BOOT_STARTED, GOOD_REVISION, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_nodes::attributes::Source;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::evidence::{Observed, parse_failed_units};
 use crate::deployment::plans::reports::{FailureReport, host_key, name_list, one_line};
 use crate::deployment::plans::{Deployer, HOST_KEY, plan};
@@ -23,7 +24,9 @@ use crate::deployment::{
     BootData, BootRecord, DeploymentRecord, WithheldKey, put, put_json, short_hash, trusts_every_boot, value_of,
 };
 use crate::jobs::withdrawals::Marks;
+use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// With this many boots of one version that never came up, a node has failed. Each boot would otherwise renew its
 /// deadline.
@@ -40,33 +43,39 @@ impl BootData<'_> {
     }
 }
 
-impl Deployer<'_> {
-    pub(crate) fn start_boot(
-        &self,
-        node: &NodeName,
-        client: BootClient,
-        ticket: &str,
-        version: Option<&str>,
-    ) -> Result<PlannedWrite, Refusal> {
+impl Audit for call::StartBoot {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.node).argument(format!("from {}", self.client.address))
+    }
+}
+
+impl Write for call::StartBoot {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { ref node, client, .. } = *self;
+        let ticket = &self.ticket.0;
+        let version = self.version.as_deref();
+        planner.check_may_serve(node)?;
+        let deployer = planner.deployer()?;
+
         let refuse =
             |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot record a boot of {node}: {why}"), "");
-        let name = self.data.boots(node, |_| true).filter(|name| self.data.is_diskless(name));
-        let assigned = name.and_then(|name| self.data.revisions().assigned_for(node, &name));
+        let name = deployer.data.boots(node, |_| true).filter(|name| deployer.data.is_diskless(name));
+        let assigned = name.and_then(|name| deployer.data.revisions().assigned_for(node, &name));
         let profile = assigned
-            .and_then(|it| self.data.profile_version(&it.profile, &it.version))
+            .and_then(|it| deployer.data.profile_version(&it.profile, &it.version))
             .ok_or_else(|| refuse("it has no diskless profile"))?;
-        self.check_client(node, client).map_err(refuse)?;
+        deployer.check_client(node, client).map_err(refuse)?;
         let mut puts = Vec::new();
-        let is_deployed = self.data.deployment(node).is_some_and(|it| it.diskless && it.phase() == Phase::Waiting);
-        if is_deployed && !self.data.is_boot_overdue(node) {
-            puts.push(self.data.expect_boot(node));
+        let is_deployed = deployer.data.deployment(node).is_some_and(|it| it.diskless && it.phase() == Phase::Waiting);
+        if is_deployed && !deployer.data.is_boot_overdue(node) {
+            puts.push(deployer.data.expect_boot(node));
         }
         // A key that was set by hand for this profile stays, because a profile that does not report may keep its own.
-        if self.data.unbooted_diskless(node).is_some_and(|record| record.former_profile != Some(record.profile)) {
+        if deployer.data.unbooted_diskless(node).is_some_and(|record| record.former_profile != Some(record.profile)) {
             puts.push(put(node, HOST_KEY, None));
         }
         let version = version.map_or_else(|| profile.version(), one_line);
-        let last = self
+        let last = deployer
             .data
             .last_boot(node)
             .filter(|last| last.version == version && last.phase.state() != DeploymentState::Done);
@@ -81,21 +90,23 @@ impl Deployer<'_> {
             _ => (Phase::Booting, String::new(), String::new()),
         };
         let boot = BootRecord {
-            follows_ms: self.data.deployed_ms(node),
+            follows_ms: deployer.data.deployed_ms(node),
             phase,
             detail,
             log,
             attempts,
-            ..self.new_boot(node, profile.name, version, ticket)
+            ..deployer.new_boot(node, profile.name, version, ticket)
         };
-        puts.extend(self.keep_result(node));
-        puts.extend(Marks::put_powered_on(self.data.values, node));
+        puts.extend(deployer.keep_result(node));
+        puts.extend(Marks::put_powered_on(deployer.data.values, node));
         puts.push(put_json(node, LAST_BOOT, &boot));
-        puts.extend(self.state_attributes(node, phase, &boot.detail));
+        puts.extend(deployer.state_attributes(node, phase, &boot.detail));
         let message = format!("{node} boots version {} of {} from {}", boot.version, boot.profile, client.address);
-        Ok(self.announce(plan(puts, message), node, phase.word(), &boot.detail))
+        Ok(deployer.announce(plan(puts, message), node, phase.word(), &boot.detail))
     }
+}
 
+impl Deployer<'_> {
     /// Returns the puts that await the first boot of an image whose installation ends now.
     pub(super) fn boot_from_disk(&self, node: &NodeName, record: &DeploymentRecord, ticket: &str) -> Vec<Put> {
         let boot = BootRecord {
@@ -292,12 +303,23 @@ impl Deployer<'_> {
         }
         Ok(plan(puts, message))
     }
+}
 
-    pub(crate) fn trust_host_keys(&self, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
+impl Audit for call::TrustHostKeys {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.nodes).argument("--trust")
+    }
+}
+
+impl Write for call::TrustHostKeys {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let deployer = planner.deployer()?;
+        let nodes = &planner.some_nodes(&self.nodes)?;
+
         let mut puts = Vec::new();
         for node in nodes {
-            let withheld = self.data.withheld_host_key(node);
-            let present = self.data.values.node_attribute(node, HOST_KEY).unwrap_or_default();
+            let withheld = deployer.data.withheld_host_key(node);
+            let present = deployer.data.values.node_attribute(node, HOST_KEY).unwrap_or_default();
             let key = host_key(withheld.as_deref().unwrap_or(present)).map_err(|_| {
                 let message = format!("nothing was trusted: {node} has no public key in {HOST_KEY}");
                 Refusal::new(
@@ -310,7 +332,7 @@ impl Deployer<'_> {
             if withheld.is_some() {
                 puts.push(put(node, HOST_KEY, Some(&key)));
             }
-            if let Some(boot) = self.data.stored_boot(node).filter(|boot| boot.is_untrusted) {
+            if let Some(boot) = deployer.data.stored_boot(node).filter(|boot| boot.is_untrusted) {
                 puts.push(put_json(node, LAST_BOOT, &BootRecord { is_untrusted: false, withheld_key: None, ..boot }));
             }
         }

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 
 use collective_api::revision::is_same_overlay;
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, Note, OVERLAYS, OsProfile, ProfileKind, Refusal, is_same_system, is_sha256, overlay_names,
-    stored_name,
+    BOOT_SCRIPT, ErrorCode, Note, OVERLAYS, OsProfile, ProfileKind, Refusal, call, is_same_system, is_sha256,
+    overlay_names, stored_name,
 };
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
 use collective_types::name::NodeName;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::plans::versions::{refuse_blocked, store, warn_about_failures};
 use crate::deployment::plans::{Deployer, plan, select};
 use crate::deployment::profiles::{STAGED, StoredVersion, version_key};
@@ -20,7 +21,9 @@ use crate::deployment::releases::Releases;
 use crate::deployment::version_rules::{Audience, Change};
 use crate::deployment::{PROFILE, value_of};
 use crate::lookups::some_of;
+use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 use crate::rights::private_files;
 
 /// The maximum size of a stored profile, with its templates.
@@ -28,13 +31,93 @@ const PROFILE_BYTES_MAX: usize = 60 << 10;
 /// The maximum length of the name of a profile or of one of its files.
 const NAME_BYTES_MAX: usize = 63;
 
-impl Deployer<'_> {
-    pub(crate) fn stage_profile(&self, profile: &OsProfile) -> Result<PlannedWrite, Refusal> {
-        self.check_replacement(profile)?;
-        let staged = put_version(STAGED, self.data.now.0, profile.clone());
+impl Audit for call::AddProfile {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile.name)
+    }
+}
+
+impl Write for call::AddProfile {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.deployer()?.add_profile(&self.profile, Audience::Default)
+    }
+}
+
+impl Audit for call::AddProfileForDeployment {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile.name).argument("--stage")
+    }
+}
+
+impl Write for call::AddProfileForDeployment {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.deployer()?.add_profile(&self.profile, Audience::Staged)
+    }
+}
+
+impl Audit for call::AddOverlayToAllVersions {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile.name).argument("--all")
+    }
+}
+
+impl Write for call::AddOverlayToAllVersions {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.deployer()?.add_profile(&self.profile, Audience::All)
+    }
+}
+
+impl Audit for call::StageProfile {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile.name)
+    }
+}
+
+impl Write for call::StageProfile {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let profile = &self.profile;
+        let deployer = planner.deployer()?;
+
+        deployer.check_replacement(profile)?;
+        let staged = put_version(STAGED, deployer.data.now.0, profile.clone());
         Ok(plan(vec![staged], format!("version {} of profile {} is staged", profile.version(), profile.name)))
     }
+}
 
+impl Audit for call::RemoveProfile {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile)
+    }
+}
+
+impl Write for call::RemoveProfile {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let name = self.profile.as_str();
+        let deployer = planner.deployer()?;
+
+        let versions = deployer.data.stored_versions(&version_key(name, ""));
+        // An interrupted import leaves only a staged version.
+        if versions.is_empty() || deployer.data.profile(name).is_some() {
+            let profile = deployer.data.profile_named(name)?;
+            if stored_name(name) != name {
+                let hint = format!("to remove the image: collective os remove {}", stored_name(name));
+                return Err(Refusal::new(ErrorCode::Usage, format!("{name} is part of an image"), hint));
+            }
+            deployer.refuse_in_use(name, profile.kind == ProfileKind::Diskless)?;
+        }
+        let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), None)];
+        puts.extend(versions.iter().map(|(key, _)| Put::setting(*key, None)));
+        for key in [PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX].map(|prefix| format!("{prefix}{name}")) {
+            if deployer.data.values.get(&Entity::Settings, &key).is_some() {
+                puts.push(Put::setting(key, None));
+            }
+        }
+        puts.extend(deployer.data.remove_overlay_groups(name, &BTreeSet::new()));
+        Ok(plan(puts, format!("profile {name} removed")))
+    }
+}
+
+impl Deployer<'_> {
     /// Makes a version the newest one.
     pub(crate) fn add_profile(&self, profile: &OsProfile, audience: Audience) -> Result<PlannedWrite, Refusal> {
         let text = self.check_replacement(profile)?;
@@ -79,28 +162,6 @@ impl Deployer<'_> {
             }
         }
         Ok(plan)
-    }
-
-    pub(crate) fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
-        let versions = self.data.stored_versions(&version_key(name, ""));
-        // An interrupted import leaves only a staged version.
-        if versions.is_empty() || self.data.profile(name).is_some() {
-            let profile = self.data.profile_named(name)?;
-            if stored_name(name) != name {
-                let hint = format!("to remove the image: collective os remove {}", stored_name(name));
-                return Err(Refusal::new(ErrorCode::Usage, format!("{name} is part of an image"), hint));
-            }
-            self.refuse_in_use(name, profile.kind == ProfileKind::Diskless)?;
-        }
-        let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), None)];
-        puts.extend(versions.iter().map(|(key, _)| Put::setting(*key, None)));
-        for key in [PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX].map(|prefix| format!("{prefix}{name}")) {
-            if self.data.values.get(&Entity::Settings, &key).is_some() {
-                puts.push(Put::setting(key, None));
-            }
-        }
-        puts.extend(self.data.remove_overlay_groups(name, &BTreeSet::new()));
-        Ok(plan(puts, format!("profile {name} removed")))
     }
 
     /// Checks that a profile is valid and may replace the one of its name. Returns its stored form.

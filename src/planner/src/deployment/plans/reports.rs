@@ -1,6 +1,11 @@
 //! Cleans the texts that nodes report before they are stored.
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, InstallerReport, Refusal, call};
+
+use crate::audit_text::AuditTarget;
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// How many characters of a note are stored.
 const NOTE_CHARS_MAX: usize = 200;
@@ -55,4 +60,24 @@ pub(super) fn name_list(text: &str) -> String {
         list.truncate(list.rfind(',').unwrap_or_default());
     }
     list
+}
+
+impl Audit for call::ReportInstallation {
+    fn audit_target(&self) -> AuditTarget {
+        let target = AuditTarget::new(&self.node).argument(self.report.word());
+        // The notes of a wipe have the serial numbers of the disks.
+        let InstallerReport::Progress(note) = &self.report else { return target };
+        target.argument(note.chars().filter(|letter| !letter.is_control()).take(NOTE_CHARS_MAX).collect::<String>())
+    }
+}
+
+impl Write for call::ReportInstallation {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { node, ticket, report } = self;
+        let deployer = planner.deployer()?;
+        match planner.boot_data().boot_of_ticket(node, &ticket.0) {
+            Some(boot) => deployer.report_boot(node, boot, report),
+            None => deployer.report_installation(node, &ticket.0, report),
+        }
+    }
 }

@@ -2,15 +2,18 @@
 //! the request names that, too.
 
 use collective_api::revision::is_same_overlay;
-use collective_api::{ErrorCode, Note, OsProfile, PRIVATE_MARK, Refusal, older_overlay_warning, stored_name};
+use collective_api::{ErrorCode, Note, OsProfile, PRIVATE_MARK, Refusal, call, older_overlay_warning, stored_name};
 use collective_types::count::count;
 use collective_types::safeguards::ROLLBACK_SPARES;
 
+use crate::audit_text::AuditTarget;
+use crate::deployment::plans::plan;
 use crate::deployment::plans::versions::{note_on_assignments, store};
-use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::releases::Releases;
 use crate::deployment::version_rules::{Change, Part};
+use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// The parts of an image that a request names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,17 +34,23 @@ impl NamedParts {
     }
 }
 
-impl Deployer<'_> {
+impl Audit for call::RollBackProfile {
+    fn audit_target(&self) -> AuditTarget {
+        let target = AuditTarget::new(&self.profile).arguments(&self.version);
+        target.flag(self.system, "--system").flag(self.overlay, "--overlay")
+    }
+}
+
+impl Write for call::RollBackProfile {
     /// Returns a profile or overlay, or one part of an image, to an earlier version.
-    pub(crate) fn roll_back(
-        &self,
-        name: &str,
-        version: Option<&str>,
-        parts: NamedParts,
-    ) -> Result<PlannedWrite, Refusal> {
-        let name = stored_name(name);
-        self.data.profile_named(name)?;
-        let revisions = self.data.revisions();
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let version = self.version.as_deref();
+        let parts = NamedParts::new(self.system, self.overlay);
+        let deployer = planner.deployer()?;
+
+        let name = stored_name(&self.profile);
+        deployer.data.profile_named(name)?;
+        let revisions = deployer.data.revisions();
         let releases = revisions.releases(name).expect("the profile exists");
         let survey = revisions.survey();
         let mut change = Change::new(&releases, &survey);
@@ -53,7 +62,7 @@ impl Deployer<'_> {
             None if parts == NamedParts::Neither => refuse_other_overlay(&change, &target)?,
             None => {}
         }
-        self.check_replacement(&target)?;
+        deployer.check_replacement(&target)?;
 
         let mut plan = plan(Vec::new(), String::new());
         let version_of_target = target.version();

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use collective_api::revision::Revision;
-use collective_api::{ErrorCode, Note, Notes, Refusal, is_same_system, stored_name};
+use collective_api::{ErrorCode, Note, Notes, Refusal, call, is_same_system, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::PROFILE_PREFIX;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::safeguards::RELEASE_TO_ALL;
 
+use crate::audit_text::AuditTarget;
 use crate::deployment::BootData;
 use crate::deployment::plans::rollbacks::command_to_release;
 use crate::deployment::plans::{Deployer, plan};
@@ -19,7 +20,9 @@ use crate::deployment::version_rules::{Change, Survey};
 use crate::jobs::record::{JobName, Progress, StoredJob};
 use crate::jobs::steps::{Role, Step};
 use crate::lookups::some_of;
+use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// Adds the writes and the notes of a change to a plan.
 pub(super) fn store(change: Change<'_>, revisions: &Revisions<'_>, plan: &mut PlannedWrite) {
@@ -130,12 +133,19 @@ pub(super) fn refuse_blocked(
     Err(Refusal::new(ErrorCode::ConditionFailed, message, hint))
 }
 
-impl Deployer<'_> {
+impl Audit for call::ReleaseProfile {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile)
+    }
+}
+
+impl Write for call::ReleaseProfile {
     /// Makes the newest version the default for all nodes.
-    pub(crate) fn release(&self, name: &str) -> Result<PlannedWrite, Refusal> {
-        let name = stored_name(name);
-        let profile = self.data.profile_named(name)?;
-        let revisions = self.data.revisions();
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let deployer = planner.deployer()?;
+        let name = stored_name(&self.profile);
+        let profile = deployer.data.profile_named(name)?;
+        let revisions = deployer.data.revisions();
         let releases = revisions.releases(name).expect("the profile exists");
         let survey = revisions.survey();
         let newest = &releases.newest;
@@ -149,7 +159,9 @@ impl Deployer<'_> {
         plan.notes.push(note_on_assignments(&revisions, &survey));
         Ok(plan)
     }
+}
 
+impl Deployer<'_> {
     /// Plans the step that follows the check of these nodes in a job.
     pub(super) fn promote_checked(&self, nodes: &[NodeName]) -> PlannedWrite {
         let revisions = self.data.revisions();

@@ -2,19 +2,87 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::Right::All;
 use collective_api::{ErrorCode, JobOrder, JobState, Refusal, Request, call};
 use collective_db::Put;
 
+use crate::audit_text::AuditTarget;
 use crate::jobs::firmware_files::has_wrong_file;
 use crate::jobs::plans::response;
 use crate::jobs::reads::find_job;
-use crate::jobs::record::{Order, Progress, Selected, StoredJob};
+use crate::jobs::record::{JobName, Order, Progress, Selected, StoredJob};
 use crate::jobs::withdrawals::Marks;
 use crate::planner::Planner;
 use crate::planning::{Plan, Subject};
+use crate::requests::{Audit, Authorize, NextStep};
+use crate::rights::needs::User;
 
 /// How many nodes one order may name. Their numbers must fit into one value.
 const SELECTED_MAX: usize = 5_000;
+
+impl Authorize for call::ControlJob {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        // Whoever could have started a job may stop it from going on.
+        if self.order == JobOrder::Pause && user.could_submit(&self.job) {
+            return Ok(());
+        }
+        may_control(user, &self.job)
+    }
+}
+
+impl Audit for call::ControlJob {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.job).operation(self.order.word())
+    }
+}
+
+impl NextStep for call::ControlJob {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        planner.plan_order(request, &self.job)
+    }
+}
+
+impl Authorize for call::AbortJob {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_control(user, &self.job)
+    }
+}
+
+impl Audit for call::AbortJob {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.job).argument("--now")
+    }
+}
+
+impl NextStep for call::AbortJob {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        planner.plan_order(request, &self.job)
+    }
+}
+
+impl Authorize for call::RetryJobNodes {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_control(user, &self.job)
+    }
+}
+
+impl Audit for call::RetryJobNodes {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.job).operation(if self.skip_step { "continue" } else { "retry" }).arguments(&self.nodes)
+    }
+}
+
+impl NextStep for call::RetryJobNodes {
+    fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
+        planner.plan_order(request, &self.job)
+    }
+}
+
+impl Authorize for call::JobOutput {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        may_control(user, &self.job)
+    }
+}
 
 impl Planner {
     pub(crate) fn plan_order(&self, request: &Request, id: &str) -> Result<Plan, Refusal> {
@@ -221,5 +289,13 @@ fn has_effect(job: &StoredJob, order: &Order) -> Result<bool, &'static str> {
         }
         JobOrder::Retry | JobOrder::RetryUnknown if counts.failed + counts.unknown == 0 => Err("no node has failed"),
         JobOrder::Retry | JobOrder::RetryUnknown => Ok(true),
+    }
+}
+
+fn may_control(user: &User<'_>, id: &str) -> Result<(), Refusal> {
+    match JobName::find(user.values, id).and_then(|job| job.definition(user.values)) {
+        Some(job) if !job.belongs_to(user.name()) => user.everywhere(All, "control the jobs of other users"),
+        // The handler reports a job that does not exist.
+        _ => Ok(()),
     }
 }

@@ -6,14 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{Person, TokenOwner};
+use collective_api::{Person, Refusal, TokenOwner, internal};
 use collective_db::internal_keys::TOKEN_OWNER_PREFIX;
 use collective_db::{Entity, Put, Values};
 use serde::{Deserialize, Serialize};
 
 use super::{Record, record};
+use crate::audit_text::AuditTarget;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
+use crate::requests::{Audit, Write};
 
 /// How the account of a token's owner has changed since the token was created.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,23 +72,30 @@ fn has_effect(owner: &TokenOwner, token: &Record) -> bool {
     ends(owner, token) || token.limited_by.as_ref().is_some_and(has_other_groups)
 }
 
-impl Planner {
+impl Audit for internal::UpdateTokenOwner {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.name)
+    }
+}
+
+impl Write for internal::UpdateTokenOwner {
     /// Plans the write of what this member has found out about the owner of a token.
-    pub(crate) fn plan_token_owner(&self, name: &str, expires_ms: u64, owner: &TokenOwner) -> PlannedWrite {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { ref name, expires_ms, ref owner } = *self;
         // The token may have been revoked or replaced during the lookup.
-        let Some((token, _)) = record(&self.values, name).filter(|(token, _)| token.expires_ms == expires_ms) else {
-            return PlannedWrite { message: "nothing changed".to_owned(), ..PlannedWrite::default() };
+        let Some((token, _)) = record(&planner.values, name).filter(|(token, _)| token.expires_ms == expires_ms) else {
+            return Ok(PlannedWrite { message: "nothing changed".to_owned(), ..PlannedWrite::default() });
         };
 
-        let mut changes = OwnerChanges::of(&self.values, name, &token);
+        let mut changes = OwnerChanges::of(&planner.values, name, &token);
         if has_effect(owner, &token) {
-            changes.members.insert(self.me.to_string(), owner.clone());
+            changes.members.insert(planner.me.to_string(), owner.clone());
         } else {
-            changes.members.remove(&self.me.to_string());
+            changes.members.remove(&planner.me.to_string());
         }
 
-        let puts = Vec::from_iter(changes.put(&self.values, name));
+        let puts = Vec::from_iter(changes.put(&planner.values, name));
         let message = format!("token {name} follows a change of the account {}", token.owner);
-        PlannedWrite { puts, message, ..PlannedWrite::default() }
+        Ok(PlannedWrite { puts, message, ..PlannedWrite::default() })
     }
 }

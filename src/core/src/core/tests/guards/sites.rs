@@ -2,8 +2,11 @@
 
 mod changes;
 
+use collective_planner::planning::{Plan, Resolved, Subject};
+
 use super::*;
 use crate::context::Scope;
+use crate::core::commands::dispatch::{Execute, Execution};
 use crate::data::refill::Shortfall;
 
 /// Returns a member that is seated in its site with m4 and m5, but not in the collective.
@@ -135,7 +138,11 @@ fn a_site_is_declared_gone_only_from_outside_and_only_if_nobody_reaches_it() {
     ] {
         for (is_gone, expected) in [(false, when_ended), (true, when_gone)] {
             let planner = core.view().planner(RequestId(1), LogicalTime(1), [0; 40], None);
-            let refusal = planner.plan_site_end(&leeds(), is_gone, false).err();
+            let request = call::EndSite { site: leeds(), is_gone, dry_run: false };
+            let refusal = match planner.run(Subject::Request(request.into())) {
+                Plan::Reply(Response::Error(refused)) => Some(refused.error),
+                _ => None,
+            };
             assert_eq!(refusal.map(|refusal| refusal.code), expected, "{:?}", core.cx.roster.sites());
         }
     }
@@ -232,7 +239,14 @@ fn a_site_whose_only_member_has_an_old_disk_has_no_quorum() {
 fn a_member_is_renamed_only_while_its_site_is_reachable_and_not_after_another_member() {
     let mut core = unlinked(with_site(&[4], Active));
     let rename = |core: &mut Core, to: &str| {
-        let result = core.ask_rename(RequestId(1), &"m4".parse().expect("a name"), to.parse().expect("a name"));
+        let request = call::RenameMember { member: "m4".parse().expect("a name"), to: to.parse().expect("a name") };
+        let command = Execution {
+            id: RequestId(1),
+            resolved: Resolved::Nothing,
+            within: Duration::from_secs(1),
+            entropy: Box::new([0; 40]),
+        };
+        let result = request.execute(core, command);
         result.err().map(|refusal| refusal.code)
     };
     assert_eq!(rename(&mut core, "head"), Some(ErrorCode::NoQuorum));

@@ -1,37 +1,10 @@
-//! The requests about actions, hooks and consoles.
+//! The rights that running an action and using a console need.
 
 use collective_api::Right::{Look, Switch};
 use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Refusal, Right, SYNC_ACTION, call};
 
-use crate::audit_text::AuditTarget;
-use crate::planner::Planner;
-use crate::plans::PlannedWrite;
-use crate::requests::{Audit, Authorize, Write};
+use crate::requests::Authorize;
 use crate::rights::needs::User;
-
-impl Audit for call::ShareAction {
-    fn audit_target(&self) -> AuditTarget {
-        AuditTarget::new(&self.action)
-    }
-}
-
-impl Write for call::ShareAction {
-    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
-        planner.plan_share(&self.action, self.definition.as_ref())
-    }
-}
-
-impl Audit for call::ShareHook {
-    fn audit_target(&self) -> AuditTarget {
-        AuditTarget::new(&self.hook)
-    }
-}
-
-impl Write for call::ShareHook {
-    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
-        planner.plan_share_hook(&self.hook, self.script.as_ref())
-    }
-}
 
 impl Authorize for call::Run {
     fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
