@@ -5,15 +5,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{SiteForecast, Votes};
+use crate::responses::schema;
 
-/// The schema identifier `collective.balance/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum BalanceSchema {
-    /// `collective.balance/1`
-    #[default]
-    #[serde(rename = "collective.balance/1")]
-    V1,
-}
+schema!(named BalanceSchema, "collective.balance/1");
 
 /// The moves that spread nodes evenly over their candidates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,14 +53,7 @@ pub struct NodeMoves {
     pub folded: String,
 }
 
-/// The schema identifier `collective.what-if/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ForecastSchema {
-    /// `collective.what-if/1`
-    #[default]
-    #[serde(rename = "collective.what-if/1")]
-    V1,
-}
+schema!(named ForecastSchema, "collective.what-if/1");
 
 /// What happens to nodes if members are lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

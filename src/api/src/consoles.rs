@@ -4,6 +4,8 @@ use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::responses::schema;
+
 /// The action that connects a manager with the console of a node.
 pub const CONSOLE_ACTION: &str = "console";
 /// The start of the error message when a limit on open consoles is reached.
@@ -39,14 +41,7 @@ pub struct ConsoleAsk {
     pub wait_ms: u64,
 }
 
-/// The schema identifier `collective.console/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ConsoleSchema {
-    /// `collective.console/1`
-    #[default]
-    #[serde(rename = "collective.console/1")]
-    V1,
-}
+schema!(named ConsoleSchema, "collective.console/1");
 
 /// What a console has printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,14 +62,7 @@ pub struct ConsoleText {
     pub may_type: bool,
 }
 
-/// The schema identifier `collective.console-log/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ConsoleLogSchema {
-    /// `collective.console-log/1`
-    #[default]
-    #[serde(rename = "collective.console-log/1")]
-    V1,
-}
+schema!(named ConsoleLogSchema, "collective.console-log/1");
 
 /// What a member has recorded of a console.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

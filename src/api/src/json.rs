@@ -3,6 +3,8 @@
 //! Serde's code is generic, so each crate that passes these two large types to `serde_json` compiles megabytes of it
 //! again. Other crates call the functions here instead, which are never inlined.
 
+use serde::Deserialize;
+
 use crate::{Request, Response};
 
 impl Request {
@@ -32,20 +34,15 @@ impl Response {
     /// If the text is not a response of this release.
     #[inline(never)]
     pub fn from_json(text: &[u8]) -> Result<Self, serde_json::Error> {
-        // Trying one variant after another takes several times the memory of the text. Frequent responses, and those
-        // that grow with the number of nodes, are therefore recognized by their first key.
-        match leading_schema(text) {
-            Some(b"collective.done/1") => serde_json::from_slice(text).map(Self::Done),
-            Some(b"collective.console/1") => serde_json::from_slice(text).map(Self::Console),
-            Some(b"collective.attributes/1") => serde_json::from_slice(text).map(Self::Attributes),
-            Some(b"collective.managers/1") => serde_json::from_slice(text).map(Self::Managers),
-            Some(b"collective.documents/1") => serde_json::from_slice(text).map(Self::Documents),
-            Some(b"collective.profile-settings/1") => serde_json::from_slice(text).map(Self::ProfileSettings),
-            Some(b"collective.boot-nodes/1") => serde_json::from_slice(text).map(Self::BootNodes),
-            Some(b"collective.declared-inventory/1") => serde_json::from_slice(text).map(Self::DeclaredInventory),
-            Some(b"collective.log/1") => serde_json::from_slice(text).map(Self::Log),
-            Some(b"collective.node-revisions/1") => serde_json::from_slice(text).map(Self::Revisions),
-            _ => serde_json::from_slice(text),
+        // A member writes the key first, so that a large answer is read only once.
+        if let Some(schema) = leading_schema(text) {
+            return Self::decode(schema, text);
+        }
+
+        match serde_json::from_slice(text)? {
+            Tagged { schema: Some(schema) } => Self::decode(&schema, text),
+            // Only a refusal has no schema.
+            Tagged { schema: None } => serde_json::from_slice(text).map(Self::Error),
         }
     }
 
@@ -59,7 +56,43 @@ impl Response {
     }
 }
 
+/// The key that identifies an answer.
+#[derive(Deserialize)]
+struct Tagged {
+    schema: Option<String>,
+}
+
 /// Returns the value of `schema` if that is the first key of a compact document.
-fn leading_schema(text: &[u8]) -> Option<&[u8]> {
-    text.strip_prefix(br#"{"schema":""#)?.split(|byte| *byte == b'"').next()
+fn leading_schema(text: &[u8]) -> Option<&str> {
+    let value = text.strip_prefix(br#"{"schema":""#)?.split(|byte| *byte == b'"').next()?;
+    str::from_utf8(value).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_decoded_by_its_schema_wherever_that_key_stands() {
+        for text in [
+            r#"{"schema":"collective.range/1","nodes":["n1"],"folded":"n1"}"#,
+            r#"{ "folded": "n1", "nodes": ["n1"], "schema": "collective.range/1" }"#,
+        ] {
+            let Ok(Response::Nodes(found)) = Response::from_json(text.as_bytes()) else { panic!("{text}") };
+            assert_eq!(found.folded, "n1");
+        }
+    }
+
+    #[test]
+    fn an_answer_that_cannot_be_decoded_names_the_cause() {
+        for (text, cause) in [
+            (r#"{"schema":"collective.range/2","nodes":[],"folded":""}"#, r#"unknown schema "collective.range/2""#),
+            (r#"{"schema":"collective.range/1","nodes":7,"folded":""}"#, "invalid type: integer `7`"),
+            (r#"{"schema":"collective.range/1","nodes":["#, "EOF"),
+            (r#"{"nodes":[],"folded":""}"#, "missing field `error`"),
+        ] {
+            let error = Response::from_json(text.as_bytes()).expect_err(text).to_string();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
 }

@@ -20,17 +20,27 @@ use crate::{Note, Notes};
 /// The fencing token of a read-only action on a member without quorum. It is lower than any manager's token.
 pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
 
-/// Defines a `schema` value that only deserializes from itself, which distinguishes the untagged responses.
+/// Defines the type of a `schema` key, which has one value. A `named` one is a component of the OpenAPI description.
 macro_rules! schema {
     ($type:ident, $word:literal) => {
-        #[doc = concat!("The word `", $word, "`.")]
+        $crate::responses::schema!(#[doc = concat!("The word `", $word, "`.")] #[schemars(inline)] $type, $word);
+    };
+    (named $type:ident, $word:literal) => {
+        $crate::responses::schema!(#[doc = concat!("The schema identifier `", $word, "`.")] $type, $word);
+    };
+    ($(#[$attribute:meta])+ $type:ident, $word:literal) => {
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-        #[schemars(inline)]
+        $(#[$attribute])+
         pub enum $type {
             #[doc = concat!("`", $word, "`")]
             #[default]
             #[serde(rename = $word)]
             V1,
+        }
+
+        impl $type {
+            /// The value in JSON.
+            pub const WORD: &str = $word;
         }
     };
 }

@@ -148,14 +148,7 @@ macro_rules! as_text {
 as_text!(Right);
 as_text!(Grantee);
 
-/// The schema identifier `collective.rights/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum RightsSchema {
-    /// `collective.rights/1`
-    #[default]
-    #[serde(rename = "collective.rights/1")]
-    V1,
-}
+crate::responses::schema!(named RightsSchema, "collective.rights/1");
 
 /// The rights that were granted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

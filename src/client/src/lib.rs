@@ -501,20 +501,6 @@ mod tests {
         assert!(status.accept().await.is_ok());
     }
 
-    #[test]
-    fn a_large_response_is_decoded_like_a_small_one() {
-        let attributes = concat!(
-            r#"{"schema":"collective.attributes/1","stale":true,"stale_for_ms":5,"#,
-            r#""nodes":[{"node":"n1","attributes":{}}]}"#
-        );
-        let managers = r#"{"schema":"collective.managers/1","stale":true,"nodes":[]}"#;
-        for text in [attributes, managers, r#"{"schema":"collective.range/1","nodes":["n1"],"folded":"n1"}"#] {
-            let any: Response = serde_json::from_str(text).expect("an answer");
-            assert_eq!(Response::from_json(text.as_bytes()).expect("the same"), any);
-        }
-        assert!(Response::from_json(br#"{"schema":"collective.attributes/1","stale":true"#).is_err(), "it broke off");
-    }
-
     /// Accepts a connection, reads a `leave` request, and sends a response with these headers unless there are none.
     fn serve_one(listener: &UnixListener, headers: Option<&str>) -> StdStream {
         let (mut stream, _) = listener.accept().expect("a client");
