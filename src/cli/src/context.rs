@@ -490,7 +490,8 @@ impl<'a, 'io> Context<'a, 'io> {
         let text = match self.format {
             Format::Table | Format::Wide => {
                 let style = Style { wide: self.format == Format::Wide, header: self.header, form };
-                return self.print_text(&render::text(response, style));
+                let text = render::text(response, style).ok_or_else(call::unexpected_response)?;
+                return self.print_text(&text);
             }
             Format::Json => document(response)?,
             Format::Jsonl if is_stale(response) => marked_as_stale(&json_lines(response)?),

@@ -58,10 +58,9 @@ impl Style {
     }
 }
 
-/// Formats a response as text for users.
-pub(super) fn text(response: &Response, style: Style) -> String {
-    match response {
-        Response::Error(refused) => Text::of_lines([&refused.error.message]),
+/// Formats a response as text for users. `None` for those that commands format themselves, or never print.
+pub(super) fn text(response: &Response, style: Style) -> Option<String> {
+    let text = match response {
         Response::Show(found) => show(found),
         Response::Status(found) => status(found, style),
         Response::Members(found) => members(found, style),
@@ -81,12 +80,10 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         Response::Groups(found) => groups(found, style),
         Response::Managers(found) => managers(found, style),
         Response::Balance(found) => balance(found, style),
-        Response::Forecast(found) => Text::of_lines(found.moves.iter().map(|moves| &moves.folded)),
         Response::Events(found) => events(found),
         Response::Actions(found) => actions(found, style),
         Response::Rights(found) => rights::table(found, style),
         Response::Machines(found) => machines::tables(&found.summary, style),
-        Response::Overview(found) => machines::tables(&found.summary, style),
         Response::Log(found) => {
             Text::of_lines(found.entries.iter().map(|entry| format!("{} {}: {}", entry.time, entry.node, entry.action)))
         }
@@ -96,37 +93,20 @@ pub(super) fn text(response: &Response, style: Style) -> String {
                 |one: &ActionResult| one.lines(false).map(|line| format!("{}: {line}", one.node)).collect::<Vec<_>>();
             Text::of_lines(found.results.iter().flat_map(of))
         }
-        Response::RunSoFar(found) => Text::of_lines(found.results.iter().map(|result| &result.node)),
         Response::Jobs(found) => jobs::table(&found.jobs, style),
-        Response::JobOutput(found) => Text::of_lines(found.results.iter().map(|result| &result.node)),
-        Response::Console(found) => Text::of_lines(found.text.lines()),
         Response::ConsoleLog(found) => Text::of_lines(found.lines.iter().map(|line| {
             let member = line.member.as_ref().map(|member| format!("{member} ")).unwrap_or_default();
             format!("{} {member}{}", line.at, line.text)
         })),
         Response::Profiles(found) => Text::of_lines(found.profiles.iter().map(|profile| &profile.name)),
         Response::Deployments(found) => deployments::summary(found, style.header),
-        Response::ProfileSettings(_)
-        | Response::BootVersion(_)
-        | Response::BootNodes(_)
-        | Response::BootSettings(_)
-        | Response::Resources(_)
-        | Response::DeclaredInventory(_)
-        | Response::VoterSettings(_)
-        | Response::Revisions(_)
-        | Response::ProfileVersions(_)
-        | Response::Renames(_) => String::new(),
-        Response::SecretKeys(found) => Text::of_lines(found.keys.iter().map(|key| &key.0)),
-        Response::UndoPlan(found) => format!("{}\n", found.message),
-        Response::Documents(found) => Text::of_lines(found.documents.iter().map(|one| &one.automerge)),
-        Response::PastChanges(found) => Text::of_lines([&found.changes]),
         Response::Discovered(found) => discovery::table(found, style),
         Response::Tokens(found) => rights::tokens(found, style),
-        Response::CreatedToken(found) => format!("{}\n", found.token.0),
-        Response::Endpoint(found) => Text::of_lines([&found.address]),
         Response::Retention(found) => Text::of_lines([found]),
         Response::Done(done) => done_text(done),
-    }
+        _ => return None,
+    };
+    Some(text)
 }
 
 /// Formats the output of an action, grouping the nodes whose output is identical.
@@ -183,34 +163,15 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         Response::Rights(found) => all(&found.rights, |granted| granted.to.to_string()),
         Response::Log(found) => all(&found.entries, |entry| entry.node.to_string()),
         Response::Ran(found) => all(&found.results, |result| result.node.to_string()),
-        Response::Documents(found) => all(&found.documents, |one| one.document.to_string()),
-        Response::UndoPlan(found) => vec![found.node.clone()],
-        Response::RunSoFar(found) => all(&found.results, |result| result.node.to_string()),
         Response::Jobs(found) => all(&found.jobs, |job| job.id.clone()),
-        Response::JobOutput(found) => all(&found.results, |result| result.node.to_string()),
         Response::Profiles(found) => all(&found.profiles, |profile| profile.name.clone()),
         Response::Deployments(found) => all(&found.nodes, |deployment| deployment.node.to_string()),
-        Response::ProfileSettings(_)
-        | Response::BootVersion(_)
-        | Response::BootNodes(_)
-        | Response::BootSettings(_)
-        | Response::Resources(_)
-        | Response::DeclaredInventory(_)
-        | Response::Retention(_)
-        | Response::VoterSettings(_)
-        | Response::Renames(_) => Vec::new(),
-        Response::Revisions(found) => all(&found.nodes, |node| node.node.to_string()),
-        Response::ProfileVersions(found) => all(&found.versions, |version| version.name.clone()),
         Response::Discovered(found) => {
             let nodes = found.machines.iter().filter_map(|machine| machine.node.as_ref());
             nodes.collect::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect()
         }
         Response::Tokens(found) => all(&found.tokens, |token| token.name.clone()),
-        Response::Endpoint(found) => vec![found.member.to_string()],
-        Response::CreatedToken(_) | Response::Console(_) | Response::ConsoleLog(_) | Response::Overview(_) => {
-            Vec::new()
-        }
-        Response::Error(_) | Response::SecretKeys(_) | Response::PastChanges(_) | Response::Done(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }
 

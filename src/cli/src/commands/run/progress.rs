@@ -97,7 +97,7 @@ impl Progress {
                 found.results.iter_mut().for_each(|result| format.apply(result));
             }
             let ran = Response::Ran(Ran { schema: Default::default(), results: found.results });
-            let text = render::text(&ran, Style { wide: false, header: false, form: Form::Plain });
+            let text = render::text(&ran, Style { wide: false, header: false, form: Form::Plain }).unwrap_or_default();
             let text = if self.colored { paint(&text) } else { text };
             // The action goes on, whatever happens to its output.
             let _ = io.stdout.write_all(text.as_bytes()).and_then(|()| io.stdout.flush());
