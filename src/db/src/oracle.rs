@@ -68,6 +68,25 @@ impl Oracle {
         self.changes.entry(id).or_insert_with(|| bytes.to_vec());
     }
 
+    /// Returns the documents that consist of everything in `whole`, and of those `single` changes whose dependencies
+    /// are all among the two.
+    pub fn combine(&self, whole: &[Documents], single: &BTreeSet<ChangeId>) -> Documents {
+        let decoded = self.changes.iter().filter_map(|(id, bytes)| Some((id, Change::from_bytes(bytes.clone()).ok()?)));
+        let mut decoded: Vec<_> = decoded.collect();
+        decoded.sort_by_key(|(_, change)| change.start_op());
+
+        let mut hashes: BTreeSet<_> = GENESIS_DOCUMENT.heads.iter().copied().collect();
+        let mut changes = Vec::new();
+        for (id, change) in decoded {
+            let is_readable = single.contains(id) || whole.iter().any(|documents| documents.is_durable(id));
+            if is_readable && change.deps().iter().all(|hash| hashes.contains(hash)) {
+                hashes.insert(change.hash());
+                changes.push((*id, self.changes[id].clone()));
+            }
+        }
+        Documents::load_decoded(Vec::new(), changes).0
+    }
+
     /// Compares the durable heads, versions and visible values of all documents with the library's result.
     ///
     /// # Errors

@@ -603,6 +603,16 @@ impl Shard {
         self.log.push(parsed, bytes);
     }
 
+    /// Returns the changes of [`Self::tips`] with their hashes.
+    pub(super) fn hashed_tips(&self) -> impl Iterator<Item = (ChangeHash, ChangeId)> {
+        self.tips.iter().map(|(hash, tip)| (*hash, self.change_id(tip.actor, tip.seq)))
+    }
+
+    /// Returns whether a change is here, and its hash has not been forgotten.
+    pub(super) fn knows(&self, hash: &ChangeHash) -> bool {
+        self.max_op_of(hash).is_some()
+    }
+
     /// Returns the counter of the last operation of a change; none if the change is unknown or forgotten.
     fn max_op_of(&self, hash: &ChangeHash) -> Option<u64> {
         let of_tip = self.tips.get(hash).map(|tip| tip.max_op);

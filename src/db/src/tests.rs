@@ -21,6 +21,7 @@ mod node_cache;
 mod oracle;
 mod pending;
 mod reads;
+mod salvage;
 mod snapshot_format;
 mod snapshots;
 
