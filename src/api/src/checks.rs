@@ -301,6 +301,7 @@ impl Check {
             message: message.into(),
             hint: hint.into(),
             member: None,
+            remedy: None,
         }
     }
 }

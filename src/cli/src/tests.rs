@@ -221,6 +221,7 @@ fn sample_status() -> Status {
             severity: "warning".to_owned(),
             message: "mgt3 down: no answer, direct or through mgt2".to_owned(),
             hint: "If it is gone for good: collective delete mgt3".to_owned(),
+            remedy: None,
         }],
         ..Status::default()
     }

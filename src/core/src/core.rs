@@ -140,10 +140,11 @@ impl Core {
         let (clocks, mut clock) = Clocks::start(initial.logical_time, now);
         clock.observe(initial.documents.latest(), now.boot);
 
+        let salvage = initial.is_refilling.then_some(initial.salvage);
         let mut core = Self {
             leases: Leases::new((me, session), &roster, &peers, initial.is_refilling, clocks, now.boot),
             peers: Peers::new(swim, peers),
-            data: Data::new(initial.documents, initial.actor, initial.is_refilling, keys, initial.site_changes),
+            data: Data::new(initial.documents, initial.actor, salvage, keys, initial.site_changes),
             membership: Membership::new(
                 (Acceptor::new(me, initial.acceptor, &roster), proposer, stamp.sequence),
                 initial.fingerprint,
@@ -206,6 +207,7 @@ impl Core {
         if core.view().has_old_disk() {
             core.data.on_old_disk(&core.cx);
         }
+        core.data.salvage(&mut core.cx);
 
         // Dial all members. This one starts isolated, and the first update sends its lease requests.
         let ids: Vec<_> = core.cx.roster.ids().collect();

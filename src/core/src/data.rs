@@ -14,6 +14,7 @@ pub(crate) mod read_barrier;
 pub(crate) mod refill;
 mod resync_counts;
 pub(crate) mod revocations;
+mod salvage;
 mod site_merge;
 mod sync_barrier;
 mod voter_catch_up;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 
 use collective_api::EventKind;
 use collective_db::internal_keys::{REMOVING, REQUESTER};
-use collective_db::{ChangeId, Documents, Entity, JOB_PREFIX, NewChange, Touched};
+use collective_db::{ChangeId, Documents, Entity, JOB_PREFIX, NewChange, Salvage, Touched};
 use collective_nodes::attributes::{GROUPS, PRESENT};
 use collective_planner::caches::Caches;
 use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
@@ -82,10 +83,11 @@ pub(crate) struct Data {
 }
 
 impl Data {
+    /// Creates the component. A member that has lost data passes its `salvage`, which may be empty.
     pub(crate) fn new(
         documents: Documents,
         actor: Actor,
-        is_refilling: bool,
+        salvage: Option<Salvage>,
         keys: Keys,
         site_changes: Option<u64>,
     ) -> Self {
@@ -102,7 +104,7 @@ impl Data {
             resynced: BTreeSet::new(),
             handover: VoterCatchUp::default(),
             exchanges: Vec::new(),
-            refill: is_refilling.then(|| Refill::new(site_changes.is_some())),
+            refill: salvage.map(|salvage| Refill::new(salvage, site_changes.is_some())),
             acknowledged_revocation: 0,
             caches: Arc::default(),
             site_merge: SiteMerge::new(site_changes),

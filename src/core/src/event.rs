@@ -612,6 +612,8 @@ pub struct InitialState {
     pub documents: Documents,
     /// Whether documents were lost and must be received again from other members.
     pub is_refilling: bool,
+    /// What is readable of the lost documents. It is merged for as long as the member refills.
+    pub salvage: collective_db::Salvage,
     /// Whether others found out that this disk is an old copy.
     pub old_disk: OldDisk,
     /// See [`Record::SiteChanges`].

@@ -90,7 +90,7 @@
 //! | `Invite`, `DropInvite` | `invites` has those that were not dropped. |
 //! | `Peer` | `peers` has the last one for each member. |
 //! | `Snapshot`, `Change` | `collective_db::Documents::load` takes the last snapshot of each document, and the changes that it does not cover. |
-//! | `Refilled` | It clears `is_refilling`, which the driver sets and stores when it has lost documents. |
+//! | `Refilled` | It clears `is_refilling`, which the driver sets and stores when it has lost documents. Until then, `salvage` has their readable records. |
 //!
 //! No incarnation may be used twice. Before each start, including the first, the driver must therefore raise the
 //! incarnation and make it durable. The driver also stores the value of

@@ -35,6 +35,7 @@ impl InitialState {
             peers: BTreeMap::new(),
             documents: Documents::new(),
             is_refilling: false,
+            salvage: Default::default(),
             old_disk: OldDisk::default(),
             site_changes: None,
             logical_time: None,

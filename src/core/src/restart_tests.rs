@@ -366,7 +366,7 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
     let answers = again.hear(2, Message::Epoch(Box::new(prepare)));
     assert!(answers.iter().all(|answer| !matches!(answer, Message::Epoch(_))), "it may have promised something else");
     let found = old_disks(&again.core);
-    assert!(found.len() == 1 && found[0].contains("then here: collective join"), "{found:?}");
+    assert!(found.len() == 1 && !found[0].contains("collective invite"), "an invitation needs quorum: {found:?}");
 
     let mut two = start(InitialState { old_disk, roster: voters(2), ..initial_state() });
     two.link(2);

@@ -200,6 +200,7 @@ impl<'a> CoreView<'a> {
             manages: u32::try_from(self.ownership.acting_count()).unwrap_or(u32::MAX),
             has_old_disk: self.has_old_disk(),
             is_refilling: self.is_refilling(),
+            salvage: self.data.salvage_report(self.cx, self.peers),
         }
     }
 

@@ -212,7 +212,8 @@ impl EventLoop {
     /// # Errors
     /// When the address cannot be bound or the disk fails.
     pub(super) async fn begin(config: &Config, machine: Arc<dyn Machine>, state: State) -> anyhow::Result<Self> {
-        let State { home, store, kept, identity, milestone, pending_join } = state;
+        let State { home, mut store, kept, identity, milestone, pending_join } = state;
+        let salvage = crate::recover::salvage::at_start(&config.state_dir, store.as_mut(), &kept);
         let roster = kept.roster.context("the database has no member list")?;
         let me = kept.me.context("the database has no ID for this member")?;
         let incarnation = kept.incarnation;
@@ -245,6 +246,7 @@ impl EventLoop {
             peers: kept.peers,
             documents: kept.documents,
             is_refilling: kept.is_refilling,
+            salvage,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             site_changes: kept.site_changes,
             logical_time: kept.logical_time,

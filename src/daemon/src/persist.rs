@@ -159,7 +159,7 @@ pub(super) fn broken_documents(loaded: &collective_store::Loaded) -> BTreeSet<u8
 }
 
 /// Loads the documents, and returns what could not be loaded.
-pub(super) fn documents(
+pub fn documents(
     snapshots: BTreeMap<(u8, u64), Vec<u8>>,
     changes: Vec<collective_store::StoredChange>,
 ) -> (Documents, Vec<Damage>) {

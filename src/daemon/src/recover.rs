@@ -2,12 +2,12 @@
 //! most voters are permanently lost or have lost data (R11).
 
 mod repair;
-mod salvage;
+pub mod salvage;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
-use collective_api::{Done, ErrorCode, Refusal};
+use collective_api::{Done, ErrorCode, Note, Refusal};
 use collective_config::Config;
 use collective_db::Documents;
 use collective_planner::lookups::members_of;
@@ -16,12 +16,13 @@ use collective_planner::sites::waiting::puts_for_loss;
 use collective_protocols::record::Record;
 use collective_store::{DirError, OnDamage, StateDir, StoreError};
 use collective_types::identity::{Actor, MemberId};
-use collective_types::name::MemberName;
-use collective_types::roster::{Member, RecoveryError, Roster};
+use collective_types::name::{MemberName, SiteName};
+use collective_types::roster::{Member, RecoveryError, Roster, Site};
 use collective_types::time::WallTime;
 
 use super::machine::{Host, Machine, Storage};
 use super::persist::{self, Restored};
+pub use super::state::loss::{can_be_refilled, kept_as_last_resort};
 
 /// A planned recovery.
 #[derive(Debug)]
@@ -32,6 +33,8 @@ pub struct Recovery {
     pub records: Vec<collective_store::StoredRecord>,
     kept: Vec<MemberName>,
     lost: Vec<MemberName>,
+    /// The sites that lose all their members.
+    lost_sites: Vec<SiteName>,
 }
 
 /// Lets some members of a collective continue without the others. It runs on a member whose daemon is stopped.
@@ -115,12 +118,18 @@ pub fn plan(kept: &mut Restored, keep: &str, now: WallTime) -> Result<Recovery, 
     }
     let (kept, lost): (Vec<_>, Vec<_>) = roster.members().partition(|member| keep.contains(&member.id));
     let names = |members: Vec<&Member>| members.iter().map(|member| member.name.clone()).collect();
+    let lost_sites = lost_sites(roster, &recovered).map(|site| site.name.clone()).collect();
     Ok(Recovery {
+        lost_sites,
         roster: recovered,
         records: records.into_iter().flat_map(persist::encode).collect(),
         kept: names(kept),
         lost: names(lost),
     })
+}
+
+fn lost_sites<'a>(before: &'a Roster, after: &'a Roster) -> impl Iterator<Item = &'a Site> {
+    before.sites().iter().filter(|site| after.sites().get(&site.name).is_none())
 }
 
 /// Returns the changes that make the nodes of the sites wait which lose all their members in a recovery.
@@ -131,8 +140,8 @@ fn let_lost_sites_wait(
     after: &Roster,
     now: WallTime,
 ) -> Result<Vec<Record>, Refusal> {
-    let lost = before.sites().iter().filter(|site| after.sites().get(&site.name).is_none());
-    let puts: Vec<_> = lost.flat_map(|site| puts_for_loss(documents.values(), before, site)).collect();
+    let puts: Vec<_> =
+        lost_sites(before, after).flat_map(|site| puts_for_loss(documents.values(), before, site)).collect();
     // Each recovery has a generation of its own, so no other run of this member has this actor.
     let actor = Actor::new(me, after.version.generation.to_be_bytes());
     let written = documents.write(&puts, actor, now).map_err(|error| refuse_write(&error))?;
@@ -143,11 +152,18 @@ impl Recovery {
     /// Returns the refusal that lists the members to be removed, and what must be true of them.
     fn asks_for_consent(&self) -> Refusal {
         let lost = listed(&self.lost);
+        let sites: String = self.site_losses().map(|loss| format!("{loss}; ")).collect();
         let message = format!(
-            "this permanently removes {lost}, and loses any writes stored only there; if a removed member is \
+            "this permanently removes {lost}, and loses any writes stored only there; {sites}if a removed member is \
              still running, a node could have two managers"
         );
         Refusal::new(ErrorCode::NeedsForce, message, "shut down the removed members, then add --others-are-gone")
+    }
+
+    /// Describes what the recovery gives up with each site that loses all its members.
+    fn site_losses(&self) -> impl Iterator<Item = String> {
+        let describe = |site| format!("site {site} is lost, with all changes that were still waiting for its link");
+        self.lost_sites.iter().map(describe)
     }
 
     fn done(&self) -> Done {
@@ -166,7 +182,8 @@ impl Recovery {
                  invite {invited}"
             ),
         ];
-        Done { message, notes: notes.into(), ..Done::default() }
+        let notes = self.site_losses().map(Note::caution).chain(notes.into_iter().map(Note::info)).collect();
+        Done { message, notes, ..Done::default() }
     }
 }
 

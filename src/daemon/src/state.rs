@@ -45,6 +45,8 @@ pub(super) struct State {
 pub(super) struct PendingJoin {
     pub(super) answer: oneshot::Sender<Answer>,
     pub(super) until: tokio::time::Instant,
+    /// What the join has given up, once this member is admitted.
+    pub(super) losses: collective_api::Notes,
 }
 
 /// Creates an identity and a collective with one member in a state directory, unless they exist already.

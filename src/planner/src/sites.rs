@@ -33,7 +33,7 @@ impl UnreachableSite {
             node.map_or_else(|| format!("site {name}"), |node| format!("{node} belongs to site {name}, which"));
         if let Some(member) = &self.restored {
             let message = format!("{subject} has no quorum, because {member} runs from an old copy of its disk");
-            return Refusal::new(ErrorCode::NoQuorum, message, self.way_to_rebuild()).for_other_host();
+            return Refusal::new(ErrorCode::NoQuorum, message, "for the next step: collective status");
         }
         let since = self.silent_for.map(|silent| format!(" for {}", age(millis(silent)))).unwrap_or_default();
         let hint = if self.is_alive {
@@ -45,15 +45,6 @@ impl UnreachableSite {
             format!("wait until {name} reconnects, or control and edit its nodes on one of its members")
         };
         Refusal::new(ErrorCode::NoQuorum, format!("{subject} is unreachable{since}"), hint).for_other_host()
-    }
-
-    /// Returns the steps that repair a site whose members were restored from disk images.
-    pub fn way_to_rebuild(&self) -> String {
-        format!(
-            "on a member outside the site: collective site end {} --is-gone; then let its members join again, and add \
-             the site again",
-            self.name
-        )
     }
 }
 

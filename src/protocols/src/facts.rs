@@ -54,6 +54,8 @@ pub struct Facts {
     pub has_old_disk: bool,
     /// Whether it has lost data and has not restored it yet, so that its vote does not count.
     pub is_refilling: bool,
+    /// The state of its salvage while it refills. Release 0.11 salvages nothing, and reports none.
+    pub salvage: Option<SalvageReport>,
     /// The hash over its hooks and its own actions; zeros if it reports none.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
@@ -74,6 +76,17 @@ pub struct Facts {
     pub sees: String,
     /// The members that it suspects, with the suspected incarnation.
     pub suspicions: BTreeMap<MemberId, u64>,
+}
+
+/// How far a member that has lost data has salvaged its damaged database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SalvageReport {
+    /// How often the salvage has added to its documents in this session.
+    pub rounds: u32,
+    /// Whether it may still add more, because a sync or a save is unfinished.
+    pub is_busy: bool,
+    /// Whether its site had worked alone, and the collective had not confirmed those changes.
+    pub had_unmerged_changes: bool,
 }
 
 /// The features that release 0.10 expects of its peers. It would elect by other rules beside a member without them.

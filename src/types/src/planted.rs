@@ -167,6 +167,12 @@ bugs! {
     BarrierFailsOpen = "R14-fails-open",
     /// R14: members that have lost data vouch for each other.
     LostDataVouches = "R14-lost-data-vouches",
+    /// A damaged member does not salvage its file, unless a recovery runs there.
+    OnlyRecoverySalvages = "only-recovery-salvages",
+    /// The hint of a recovery neither names nor keeps the unreachable members that have no vote.
+    HintDropsUnreachable = "hint-drops-unreachable",
+    /// The hints count a member with an old disk as one that has all data.
+    OldDiskIsSource = "old-disk-is-source",
     /// R17: a command that reads before it writes takes no lock.
     NoWriteLock = "R17-lock",
     /// R17: an undo overwrites values that were written after it was planned.

@@ -82,6 +82,12 @@ safeguards! {
     BARRIER_FAILS_CLOSED = BarrierFailsOpen,
     /// R14: a comparison with a member that has lost data proves nothing.
     ONLY_INTACT_VOUCH = LostDataVouches,
+    /// I41: each damaged member salvages its own file.
+    EVERY_MEMBER_SALVAGES = OnlyRecoverySalvages,
+    /// I41: a hint names all unreachable members, and its recovery keeps the sites and the members without a vote.
+    HINT_SPARES_UNREACHABLE = HintDropsUnreachable,
+    /// I40: a hint does not expect a member with an old disk to restore the data of others.
+    OLD_DISK_IS_NO_SOURCE = OldDiskIsSource,
     /// R17: a command that reads before it writes holds the write lock.
     WRITE_LOCK = NoWriteLock,
     /// R17: an undo runs only if the values that it was derived from are unchanged.

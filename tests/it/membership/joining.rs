@@ -174,7 +174,11 @@ fn a_member_with_nodes_of_its_own_joins_only_with_replace() {
     assert!(text.contains("--replace"), "{text}");
     assert_eq!(two.ok(&["node", "list"]), "mine\n");
 
-    two.ok(&["join", &address, "-i", token.trim(), "--replace"]);
+    let joined = two.run(&["join", &address, "-i", token.trim(), "--replace"]);
+    assert!(
+        joined.code == 0 && joined.stderr.contains("discarded what was stored on this server: 1 node"),
+        "{joined:?}"
+    );
     assert_eq!(two.ok(&["node", "list"]), "theirs\n");
     let kept = std::fs::read_dir(two.state_dir()).expect("our own directory").flatten();
     assert!(kept.into_iter().any(|entry| entry.file_name().to_string_lossy().contains("replaced")));

@@ -149,9 +149,39 @@ fn a_forced_recovery_without_the_members_of_a_site_lets_its_nodes_wait() {
     office.stop();
 
     let state = office.state_dir().display().to_string();
-    collective(&["recover", "--keep", "mgt1", "--others-are-gone", "--state-dir", &state]).good();
+    let asked = collective(&["recover", "--keep", "mgt1", "--state-dir", &state]).refused(107);
+    let done = collective(&["recover", "--keep", "mgt1", "--others-are-gone", "--state-dir", &state]);
+    for printed in [&asked, &done.stderr] {
+        assert!(printed.contains("site north is lost, with all changes"), "{printed}");
+    }
+    done.good();
     office.start();
     ok(&office, "wait --quorum");
     wait_until("the head office has its nodes", PATIENCE, || manager(&office, "hq1").is_some());
     assert_waiting(&office);
+}
+
+#[test]
+fn the_branches_continue_with_their_changes_after_the_loss_of_the_head_office() {
+    let [mut office, mut north, south] = start();
+    define_nodes(&office, "mgt2");
+    ok(&office, "site add south --members mgt3 --nodes so1");
+    ok(&office, "node define so1");
+    ok(&office, "wait --managed --converged");
+    office.kill();
+    wait_until("the site works alone", PATIENCE, || south.run(&words("attrib so1 custom.x=alone")).code == 0);
+
+    north.stop();
+    let state = north.state_dir().display().to_string();
+    collective(&["recover", "--keep", "mgt2,mgt3", "--others-are-gone", "--state-dir", &state]).good();
+    north.start();
+    ok(&north, "wait --quorum");
+    let office = Plan::new("mgt1").lan().start();
+    office.join(&north);
+    ok(&office, "wait --voters 2");
+    ok(&office, "member role mgt2 nonvoting");
+
+    wait_until("the head office has its nodes", PATIENCE, || manager(&office, "hq1").as_deref() == Some("mgt1"));
+    office.sees("so1", "custom.x", "alone");
+    assert!(office.health_checks("site-lost").is_empty());
 }

@@ -285,7 +285,7 @@ fn two_damaged_voters_of_three_have_no_quorum_until_a_recovery_salvages_their_wr
     for (member, code) in [(0, "refilling"), (1, "refilling"), (2, "no-quorum")] {
         wait_until("the recovery is named", PATIENCE, || {
             hint_of(&members[member], code).is_some_and(|hint| {
-                hint.starts_with("Because") && hint.ends_with("on mgt1: collective member recover --keep 'mgt[1,3]'")
+                hint.starts_with("Stop") && hint.ends_with("on mgt1: collective member recover --keep 'mgt[1,3]'")
             })
         });
     }
@@ -301,9 +301,10 @@ fn two_damaged_voters_of_three_have_no_quorum_until_a_recovery_salvages_their_wr
     for node in ["n1", "n2", "n3"] {
         members[2].sees(node, "custom.x", "new");
     }
+    // Each marker was readable in only one of the two files.
+    members[2].sees("n1", "custom.y", "first-marker");
     members[2].sees("n2", "custom.y", "second-marker");
 
-    // The other damaged file has the last copy of the first marker.
     members[1].launch();
     wait_until("it knows of its removal", PATIENCE, || hint_of(&members[1], "removed").is_some());
     let [first, second, _] = &mut members;
@@ -311,6 +312,60 @@ fn two_damaged_voters_of_three_have_no_quorum_until_a_recovery_salvages_their_wr
     for member in [first, second] {
         assert!(member.state_dir().join("collective.redb.damaged-1.keep").exists());
     }
+}
+
+#[test]
+fn changes_after_a_damaged_snapshot_are_salvaged_once_a_peer_has_supplied_it() {
+    let mut members = three();
+    members[0].ok(&["node", "define", "n1"]);
+    // Enough is written to one document for a snapshot.
+    members[0].ok(&["attrib", "n1", &format!("custom.large={}", "x".repeat(20_000))]);
+    members[0].ok(&["attrib", "n1", "custom.x=shared"]);
+    members[2].sees("n1", "custom.x", "shared");
+    members[2].stop();
+    wait_until("the others go on", PATIENCE, || members[0].run(&["attrib", "n1", "custom.x=last"]).code == 0);
+
+    members[0].stop();
+    members[1].stop();
+    std::fs::write(members[0].state_dir().join("collective.redb"), "").expect("our own file");
+    std::fs::remove_file(members[0].state_dir().join("collective.journal")).expect("our own file");
+    // Each snapshot begins with these letters.
+    flip_in_value(&members[1], "snp1");
+    members.iter_mut().for_each(TestMember::launch);
+    wait_until("the recovery is named", PATIENCE, || {
+        hint_of(&members[2], "no-quorum").is_some_and(|hint| hint.starts_with("Stop") && hint.contains("'mgt[1,3]'"))
+    });
+
+    members[0].stop();
+    members[1].stop();
+    recover(&members[0], &["--keep", "mgt[1,3]", "--others-are-gone"]).good();
+    members[0].launch();
+    settle(&[&members[0], &members[2]]);
+    assert_eq!(members[0].attribute("n1", "custom.x").as_deref(), Some("last"));
+}
+
+#[test]
+fn the_readable_changes_of_a_damaged_site_survive_its_forced_end() {
+    let [mut office, mut branch] = ["mgt1", "mgt2"].map(|name| Plan::new(name).lan().start());
+    branch.join_with(&office, "--nonvoting");
+    office.ok(&["node", "define", "n[1-2]"]);
+    office.ok(&["site", "add", "north", "--members", "mgt2", "--nodes", "n[1-2]"]);
+    office.ok(&["wait", "--managed", "--converged"]);
+    office.stop();
+    wait_until("the site works alone", PATIENCE, || !branch.health_checks("site-partitioned").is_empty());
+    branch.ok(&["attrib", "n1", "custom.x=alone"]);
+    branch.ok(&["attrib", "n2", "custom.y=last-marker"]);
+    branch.stop();
+    flip_in_value(&branch, "last-marker");
+
+    branch.launch();
+    office.launch();
+    wait_until("the forced end is named", PATIENCE, || {
+        hint_of(&office, "site-no-quorum").is_some_and(|hint| hint.ends_with("collective site end north --is-gone"))
+    });
+    let printed = office.ok(&["site", "end", "north", "--is-gone", "--yes"]);
+    assert!(printed.contains("deleted mgt2, and gave up any changes of site north"), "{printed}");
+    assert_eq!(office.attribute("n1", "custom.x").as_deref(), Some("alone"));
 }
 
 #[test]

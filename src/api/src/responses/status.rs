@@ -171,6 +171,9 @@ pub struct Health {
     /// The member that is down, stopped or not directly reachable. Other checks omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<MemberName>,
+    /// The steps from which the hint was printed, if it is about quorum or lost data. Only the member knows them.
+    #[serde(skip)]
+    pub remedy: Option<Box<crate::Remedy>>,
 }
 
 /// The vote count, and what it would be without some members.

@@ -116,6 +116,7 @@ fn a_member_that_has_left_reports_it_first_and_only_once() {
         severity: "critical".to_owned(),
         message: "this member has left the collective".to_owned(),
         hint: "To rejoin, on a member: collective invite mgt1".to_owned(),
+        remedy: None,
     };
     let daemon = Daemon::start(move |request| match request {
         Request::Members { .. } => Response::Members(Members { health: vec![finding()], ..Members::default() }),
@@ -296,6 +297,7 @@ fn output_cannot_inject_lines_or_terminal_control_sequences() {
                 severity: "warning".to_owned(),
                 message: forged.to_owned(),
                 hint: String::new(),
+                remedy: None,
             };
             Response::Status(Box::new(Status { health: vec![health], ..sample_status() }))
         }

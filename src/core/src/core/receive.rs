@@ -217,6 +217,7 @@ impl Core {
             self.data.acks.on_session(id, session);
         }
 
+        self.data.on_salvage_report(id, &facts);
         let (stamp, root) = (Stamp { incarnation: facts.incarnation, sequence: 0 }, facts.root);
         self.peers.on_facts(&mut self.cx, id, peer, facts);
         self.leases.remember(id, stamp);

@@ -40,6 +40,7 @@ pub fn initial_state(roster: Roster, documents: Documents, run: u8) -> InitialSt
         documents,
         removed: None,
         is_refilling: false,
+        salvage: Default::default(),
         old_disk: Default::default(),
         site_changes: None,
         logical_time: None,

@@ -21,6 +21,7 @@ use collective_types::time::Instant;
 use crate::context::{About, AfterSave, Context};
 use crate::data::Data;
 use crate::data::resync_counts::ResyncCounts;
+use crate::data::salvage::SalvageMark;
 use crate::data::writes::record_of_change;
 use crate::peers::Peers;
 
@@ -45,6 +46,8 @@ pub(crate) struct Comparisons {
     pub(crate) watch: Watch,
     pub(crate) watch_at: Instant,
     pub(crate) counts: ResyncCounts,
+    /// How far the members that have lost data have salvaged, by their last gossip.
+    pub(super) salvage_marks: BTreeMap<MemberId, SalvageMark>,
 }
 
 impl Comparisons {
@@ -68,6 +71,17 @@ pub(crate) struct Comparison {
     pub(crate) began: Instant,
     /// Whether the comparison is omitted from the event log, because a user requested it or it only polls.
     is_silent: bool,
+    /// How far the member had salvaged when the current comparison began.
+    mark: Option<SalvageMark>,
+    /// The last comparison that was completed on this link.
+    pub(super) fetched: Option<Fetched>,
+}
+
+/// A completed comparison.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Fetched {
+    /// How far the member had salvaged when it began.
+    pub(super) mark: Option<SalvageMark>,
 }
 
 impl Comparison {
@@ -84,7 +98,8 @@ impl Data {
         self.barrier.forget(peer);
         self.comparisons.round += 1;
         let (resync, _) = Resync::start(self.comparisons.round, &self.documents);
-        let comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent: false };
+        let comparison =
+            Comparison { resync, is_done: false, began: cx.now.boot, is_silent: false, mark: None, fetched: None };
         self.comparisons.with.insert(peer, comparison);
     }
 
@@ -114,7 +129,8 @@ impl Data {
         self.comparisons.round += 1;
         let (resync, request) = Resync::start(self.comparisons.round, &self.documents);
         let Some(comparison) = self.comparisons.with.get_mut(&peer) else { return };
-        *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent };
+        let mark = self.comparisons.salvage_marks.get(&peer).copied();
+        *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent, mark, ..*comparison };
         self.comparisons.comparing.insert(peer);
         cx.send(peer, Message::Sync(request));
     }
@@ -265,12 +281,14 @@ impl Data {
                 continue;
             }
             comparison.is_done = true;
+            comparison.fetched = Some(Fetched { mark: comparison.mark });
             self.comparisons.comparing.remove(&id);
             if comparison.is_proof() {
                 self.handover.on_resynced(id, comparison.resync.round(), cx.now.boot);
                 self.resynced.insert(id);
             }
             self.comparisons.counts.report(cx, id, comparison.is_silent);
+            self.salvage(cx);
         }
     }
 
@@ -343,6 +361,7 @@ impl Data {
         to_compare.extend(watch.apart(|id| with.get(&id).is_some_and(|comparison| comparison.is_done)));
         to_compare.into_iter().for_each(|id| self.compare_with(cx, id));
         self.repeat_withheld_comparisons(cx, peers);
+        self.fetch_salvaged(cx, peers);
     }
 
     /// Compares again with the members that had lost data, and may have restored it since. Their documents may be equal

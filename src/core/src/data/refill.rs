@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::EventKind;
+use collective_db::{ChangeId, Salvage};
 use collective_protocols::record::Record;
 use collective_types::identity::MemberId;
 use collective_types::quorum::majority;
@@ -25,7 +26,12 @@ pub(crate) struct Refill {
     /// The members that had all data, and whose documents were received in full since this member started.
     sources: BTreeSet<MemberId>,
     /// Whether this member's site had worked alone, and the collective had not confirmed its changes yet.
-    had_unmerged_changes: bool,
+    pub(super) had_unmerged_changes: bool,
+    /// The readable records of the damaged database that are not merged yet; see `salvage.rs`.
+    pub(super) salvage: Salvage,
+    /// How often the salvage has added to the documents, and the last change that it added.
+    pub(super) salvage_rounds: u32,
+    pub(super) last_salvaged: Option<ChangeId>,
 }
 
 /// With how many more members that have all data a member must sync.
@@ -35,9 +41,33 @@ pub(crate) struct Shortfall {
     pub(crate) site_members: usize,
 }
 
+impl Shortfall {
+    /// Returns what a member lacks after it has synced with these `sources`. `site` has the members of its site.
+    pub(crate) fn of(
+        member: MemberId,
+        voters: &BTreeSet<MemberId>,
+        site: Option<&BTreeSet<MemberId>>,
+        had_unmerged_changes: bool,
+        sources: &BTreeSet<MemberId>,
+    ) -> Self {
+        let lacking = |members: &BTreeSet<MemberId>| {
+            let others = members.iter().filter(|id| **id != member);
+            let synced = others.clone().filter(|id| sources.contains(id));
+            needed(members.len()).min(others.count()).saturating_sub(synced.count())
+        };
+        let site_members = match site {
+            // R20: what the only member of a site acknowledged during a partition may have been nowhere else.
+            Some(site) if site.len() == 1 => usize::from(had_unmerged_changes),
+            Some(site) => lacking(site),
+            None => 0,
+        };
+        Self { voters: lacking(voters), site_members }
+    }
+}
+
 impl Refill {
-    pub(super) fn new(had_unmerged_changes: bool) -> Self {
-        Self { sources: BTreeSet::new(), had_unmerged_changes }
+    pub(super) fn new(salvage: Salvage, had_unmerged_changes: bool) -> Self {
+        Self { salvage, had_unmerged_changes, ..Self::default() }
     }
 }
 
@@ -60,7 +90,7 @@ impl Data {
         let Some(refill) = &mut self.refill else { return };
         let complete = self.comparisons.with.iter().filter(|(_, comparison)| comparison.is_proof());
         refill.sources.extend(complete.map(|(id, _)| *id));
-        if self.refill_shortfall(cx, |_| false) != Some(Shortfall::default()) {
+        if self.refill_shortfall(cx) != Some(Shortfall::default()) {
             return;
         }
 
@@ -75,22 +105,11 @@ impl Data {
         }
     }
 
-    /// Returns what the refill would still lack after it had also synced with the `expected` members; none if this
-    /// member lost nothing.
-    pub(crate) fn refill_shortfall(&self, cx: &Context, expected: impl Fn(MemberId) -> bool) -> Option<Shortfall> {
+    /// Returns what the refill still lacks; none if this member lost nothing.
+    pub(crate) fn refill_shortfall(&self, cx: &Context) -> Option<Shortfall> {
         let refill = self.refill.as_ref()?;
-        let lacking = |members: &BTreeSet<MemberId>| {
-            let others = members.iter().filter(|id| **id != cx.me);
-            let sources = others.clone().filter(|id| refill.sources.contains(id) || expected(**id));
-            needed(members.len()).min(others.count()).saturating_sub(sources.count())
-        };
-        let site_members = match cx.site() {
-            // R20: what the only member of a site acknowledged during a partition may have been nowhere else.
-            Some(site) if site.members.len() == 1 => usize::from(refill.had_unmerged_changes),
-            Some(site) => lacking(&site.members),
-            None => 0,
-        };
-        Some(Shortfall { voters: lacking(cx.roster.voters()), site_members })
+        let site = cx.site().map(|site| &site.members);
+        Some(Shortfall::of(cx.me, cx.roster.voters(), site, refill.had_unmerged_changes, &refill.sources))
     }
 }
 

@@ -113,7 +113,7 @@ impl Leases {
     }
 
     /// Returns whether a member can give this one its vote.
-    fn can_vote(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
+    pub(crate) fn can_vote(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
         self.is_reached(cx, peers, id) && !self.has_void_vote(cx, peers, id)
     }
 

@@ -59,7 +59,11 @@ impl Ownership {
             !has_lease_table(cx, leases, now) || leases.voter.lacks_claims_of(id, now) || is_elsewhere(id)
         };
         let believed = others().filter(|id| lacks_claims(*id) && leases.is_live(cx, peers, *id)).collect();
-        KnownManagers { claimed, refused, believed }
+
+        // R14: a member can be live, and even seated in the collective, while its site has too few valid votes.
+        let has_vote = |id: MemberId| leases.is_live(cx, peers, id) && !leases.has_void_vote(cx, peers, id);
+        let halted = cx.roster.sites().iter().filter(|site| !cx.roster.is_quorum_of(site, has_vote));
+        KnownManagers { claimed, refused, believed, halted_sites: halted.map(|site| site.name.clone()).collect() }
     }
 
     /// Returns the member that acts for a node, as far as this member knows.

@@ -34,6 +34,7 @@ pub(crate) struct OwnFacts {
     pub(crate) has_old_disk: bool,
     /// Whether it has lost data and has not restored it yet.
     pub(crate) is_refilling: bool,
+    pub(crate) salvage: Option<facts::SalvageReport>,
 }
 
 /// The facts that this member published last, and the change counter of its view at that time.
@@ -86,6 +87,7 @@ impl Peers {
             stores_nothing: cx.fitness.refuses_writes(),
             has_old_disk: own.has_old_disk,
             is_refilling: own.is_refilling,
+            salvage: own.salvage,
             files: cx.files,
             setup: cx.setup.clone(),
             root,
@@ -136,6 +138,7 @@ impl Peers {
             && published.condition == *cx.fitness.condition()
             && facts.has_old_disk == own.has_old_disk
             && facts.is_refilling == own.is_refilling
+            && facts.salvage == own.salvage
             && facts.files == cx.files
             && facts.local_setup().eq(&cx.setup)
             && published.unreached == self.unreached

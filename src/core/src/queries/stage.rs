@@ -1,9 +1,10 @@
 //! Derives a member's stage in its [life cycle](crate::life_cycle), and decides whether it may join a collective.
 
-use collective_api::{ErrorCode, Needs, Refusal, Standing};
+use collective_api::{ErrorCode, Needs, Note, Notes, Refusal, Standing};
 use collective_db::Entity;
 use collective_db::internal_keys::INVITE_PREFIX;
 use collective_protocols::restore_proof::RestoreProbe;
+use collective_types::count::count;
 use collective_types::identity::ClusterId;
 use collective_types::invite_token::InviteToken;
 
@@ -147,15 +148,16 @@ impl CoreView<'_> {
             }
             _ if replace => Ok(JoinPermit::default()),
             JoinRule::NeedsReplace => {
-                let message = "this member already belongs to a collective, in which it has no quorum";
+                let mut message = "this member already belongs to a collective, in which it has no quorum".to_owned();
+                message.extend(self.unmerged_changes().map(|changes| format!("; joining would discard {changes}")));
                 let hint = "if the other members have lost their data: collective recover --help; only if they still \
                     have it, add --replace; the old database is kept in the state directory";
                 Err(Refusal::new(ErrorCode::Exists, message, hint))
             }
             JoinRule::ProtectData => self.check_empty().map(|()| JoinPermit::default()),
             // Its site has acknowledged writes during a partition, which the collective never received.
-            JoinRule::MayReturn if self.data.waiting_changes(self.cx) > 0 => {
-                let message = "joining would discard changes of this member's site that the collective does not have";
+            JoinRule::MayReturn if let Some(changes) = self.unmerged_changes() => {
+                let message = format!("joining would discard {changes}");
                 let hint = "save them with `collective node export --stale`, then run join with --replace";
                 Err(Refusal::new(ErrorCode::NeedsForce, message, hint))
             }
@@ -163,6 +165,28 @@ impl CoreView<'_> {
                 Ok(JoinPermit { limit: self.check_empty().err().map(|refusal| (self.cx.roster.cluster, refusal)) })
             }
         }
+    }
+
+    /// Returns what this member gives up when it joins a collective.
+    pub fn losses_of_join(&self, cluster: ClusterId) -> Notes {
+        let mut losses = Vec::from_iter(self.unmerged_changes().map(|changes| format!("discarded {changes}")));
+        // Its own collective has everything else.
+        if cluster != self.cx.roster.cluster {
+            losses.extend(self.user_data().map(|data| format!("discarded what was stored on this server: {data}")));
+            let others = self.cx.roster.members().filter(|member| member.id != self.cx.me);
+            let others: Vec<_> = others.map(|member| member.name.as_str()).collect();
+            if !others.is_empty() {
+                losses.push(format!("gave up the former collective with {}", others.join(", ")));
+            }
+        }
+        losses.into_iter().map(Note::caution).collect()
+    }
+
+    /// Describes the changes that this member's site has acknowledged alone; none if the collective has them all.
+    fn unmerged_changes(&self) -> Option<String> {
+        let waiting = self.data.waiting_changes(self.cx) as usize;
+        (waiting > 0)
+            .then(|| format!("{} of this member's site that the collective does not have", count(waiting, "change")))
     }
 
     fn check_empty(&self) -> Result<(), Refusal> {

@@ -162,6 +162,7 @@ mod tests {
             message: String::new(),
             hint: String::new(),
             member: None,
+            remedy: None,
         };
         let quorum = Votes { quorate: false, votes: 1, expected: 3, needed: 2, ..Votes::default() };
         let text = text(&Status { quorum, health: vec![finding], ..Status::default() }, &Counts::default());

@@ -1,6 +1,6 @@
 //! Handles the requests that restart the member in place: joining another collective, and rotating its key.
 
-use collective_api::{Done, ErrorCode, Note, Refusal, Response, Standing};
+use collective_api::{Done, ErrorCode, Note, Notes, Refusal, Response, Standing};
 use collective_core::core::{Input, JoinPermit, Output};
 use collective_core::event::Event;
 use collective_core::life_cycle::{Milestone, SeedIntent};
@@ -165,6 +165,7 @@ impl EventLoop {
         if let Some(queued) = self.queued_join.take() {
             let _ = queued.pending.answer.send(busy().into());
         }
+        let losses = self.core.view().losses_of_join(enrolled.roster.cluster);
         self.stop_core();
         let (home, store) = self.end().await?;
         let Enrolled { identity, me, roster, peers } = enrolled;
@@ -174,11 +175,12 @@ impl EventLoop {
             return Ok(state);
         };
         if self.answers_on_admission {
-            let mut notes = notes_on_name(self.own_name.as_ref(), &roster, me);
-            notes.push("this member is syncing and will then get its vote; for progress: collective status".into());
+            let mut notes = losses;
+            notes.extend(notes_on_name(self.own_name.as_ref(), &roster, me));
+            notes.push("this member is syncing and will then get its vote; for progress: collective status");
             let _ = pending.answer.send(joined(notes).into());
         } else {
-            state.pending_join = Some(pending);
+            state.pending_join = Some(PendingJoin { losses, ..pending });
         }
         Ok(state)
     }
@@ -209,7 +211,7 @@ impl EventLoop {
         } else if is_seated && (!view.awaits_vote() || is_late) {
             let mut notes = self.notes_on_new_member();
             if view.awaits_vote() {
-                notes.push("this member will get its vote automatically; for progress: collective status".into());
+                notes.push("this member will get its vote automatically; for progress: collective status");
             }
             joined(notes)
         } else if is_late {
@@ -228,12 +230,13 @@ impl EventLoop {
     }
 
     /// Returns what may surprise the administrator about a member that has joined, such as what it has inherited.
-    fn notes_on_new_member(&self) -> Vec<String> {
+    fn notes_on_new_member(&self) -> Notes {
         let view = self.core.view();
-        let mut notes = notes_on_name(self.own_name.as_ref(), view.roster(), view.id());
+        let mut notes = self.pending_join.as_ref().map(|pending| pending.losses.clone()).unwrap_or_default();
+        notes.extend(notes_on_name(self.own_name.as_ref(), view.roster(), view.id()));
         let Some(me) = view.roster().member(view.id()) else { return notes };
         if me.role == Role::Witness {
-            notes.push("this member is a witness, so it manages no nodes".into());
+            notes.push("this member is a witness, so it manages no nodes");
         }
         if view.is_draining(me.id) {
             notes.push(format!("this member is still drained; when it is ready: collective undrain {}", me.name));
@@ -289,11 +292,11 @@ fn busy() -> Refusal {
     Refusal::new(ErrorCode::TryAgain, message, "for details: collective status")
 }
 
-fn joined(notes: Vec<String>) -> Response {
+fn joined(notes: Notes) -> Response {
     Response::Done(Done {
         message: "Success".into(),
         changes: vec!["Certificate generated successfully".into()],
-        notes: notes.into(),
+        notes,
         ..Done::default()
     })
 }

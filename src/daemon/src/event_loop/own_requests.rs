@@ -111,7 +111,12 @@ impl Serve for call::Endpoint {
 impl Serve for call::Join {
     fn serve(self, daemon: &mut EventLoop, client: Client) {
         let until = tokio::time::Instant::now() + Duration::from_millis(self.wait_ms);
-        daemon.on_join_request(self.server, &self.token.0, self.replace, PendingJoin { answer: client.answer, until });
+        daemon.on_join_request(
+            self.server,
+            &self.token.0,
+            self.replace,
+            PendingJoin { answer: client.answer, until, losses: Default::default() },
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use collective_api::{Done, ErrorCode, Refusal};
+use collective_db::Salvage;
 use collective_planner::lookups::members_of;
 use collective_protocols::record::Record;
 use collective_store::{OnDamage, Remains, StateDir, StoreError, StoredRecord};
@@ -10,7 +11,7 @@ use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::roster::{Change, Roster, RosterError};
 use collective_types::time::WallTime;
 
-use super::salvage::salvage;
+use super::salvage::{add_files, apply_offline, quietly};
 use super::{Recovery, plan, unusable};
 use crate::machine::{Host, Key, Machine, Storage};
 use crate::persist::{self, Restored};
@@ -45,7 +46,9 @@ pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result
     let mut recovery = None;
     let mut records = Vec::new();
     if kept.has_lost_data() {
-        records = quietly(|| salvage(home.path(), &roster, &mut kept.documents)).map_err(failed)?;
+        let mut salvage = Salvage::default();
+        add_files(&mut salvage, home.path()).map_err(failed)?;
+        records = apply_offline(salvage, &roster, &mut kept.documents);
         // The plan follows the salvage, which may bring back nodes of a lost site.
         let planned = plan(&mut kept, keep, now)?;
         records.extend(planned.records.iter().cloned());
@@ -126,15 +129,6 @@ fn assess_damage(home: &mut StateDir) -> Result<(Loss, Restored), Refusal> {
     remains.drop_documents(&broken(&remains), true);
     let kept = persist::decode(remains.load()).map_err(unusable)?;
     Ok((Loss { remains: Some(remains), needs_key }, kept))
-}
-
-/// Runs a function without printing its panics. The database library often panics on damaged pages.
-fn quietly<T>(work: impl FnOnce() -> T) -> T {
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let result = work();
-    std::panic::set_hook(hook);
-    result
 }
 
 /// Returns the roster of a single member with a new key in place of the old one. R1: it is its own majority.

@@ -1,76 +1,91 @@
-//! Merges what is readable of the damaged databases that were set aside into a member's documents.
+//! Reads what is left of the damaged databases that were set aside. Only their documents are taken.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use collective_db::{Documents, Generation, Received, ShardId};
+use collective_db::{Documents, Generation, Salvage, Salvaged, ShardId};
 use collective_protocols::record::Record;
-use collective_store::{Loaded, Remains, StoredChange, StoredRecord};
-use collective_types::identity::Actor;
+use collective_store::{History, HistoryLimits, Loaded, Remains, Store, StoredRecord};
 use collective_types::roster::Roster;
 
-use crate::persist;
+use crate::persist::{self, Restored};
 
-/// Adds the readable changes of the damaged databases in a state directory to `documents`, and returns the records that
-/// store them. It changes no file.
+/// Returns what a member that starts can salvage. A failure only reduces that, because its peers may have the data.
+pub(crate) fn at_start(dir: &Path, store: &mut dyn Store, kept: &Restored) -> Salvage {
+    let mut salvage = Salvage::default();
+    if !kept.has_lost_data() {
+        return salvage;
+    }
+
+    // A document with one unreadable record is not loaded at all, although its other records are still there.
+    if kept.lacks_documents
+        && let Ok(loaded) = store.load()
+    {
+        add_records(&mut salvage, loaded);
+    }
+    if let Err(error) = add_files(&mut salvage, dir) {
+        tracing::warn!(%error, "cannot salvage the damaged database completely");
+    }
+    salvage
+}
+
+/// Adds the damaged databases in a state directory.
 ///
 /// # Errors
 /// When the directory cannot be read.
-pub(super) fn salvage(dir: &Path, roster: &Roster, documents: &mut Documents) -> io::Result<Vec<StoredRecord>> {
-    // A file of another collective has no author that the roster knows.
-    let is_known = |actor: Actor| roster.by_prefix(actor.prefix()).is_some();
-    let mut records = Vec::new();
-    let mut changes = Vec::new();
+pub(super) fn add_files(salvage: &mut Salvage, dir: &Path) -> io::Result<()> {
     for database in collective_store::damaged_in(dir)? {
-        let Loaded { snapshots, changes: readable, .. } = Remains::read_aside(&database);
-        records.extend(merge_snapshots(documents, snapshots, &is_known));
-        changes.extend(readable);
+        add_records(salvage, quietly(|| Remains::read_aside(&database)));
     }
-    records.extend(apply_changes(documents, changes, &is_known));
-    Ok(records.into_iter().flat_map(persist::encode).collect())
-}
 
-fn merge_snapshots(
-    documents: &mut Documents,
-    snapshots: BTreeMap<(u8, u64), Vec<u8>>,
-    is_known: &dyn Fn(Actor) -> bool,
-) -> Vec<Record> {
-    let (salvaged, _) = persist::documents(snapshots, Vec::new());
-    let mut records = Vec::new();
-    for shard in ShardId::all() {
-        if let Ok(Some((snapshot, new))) = documents.merge(shard, &salvaged.packed(shard), is_known) {
-            new.iter().for_each(|id| drop(documents.durable(id)));
-            records.push(Record::Snapshot(snapshot));
+    let shards = salvage.shards_to_identify();
+    let history = History::in_state_dir(dir, HistoryLimits::default());
+    for shard in shards {
+        let mut next = Some(0);
+        // The history is only further evidence, so the salvage continues without a file that cannot be read.
+        while let Some((blocks, later)) = next.and_then(|after| history.read(shard.number(), after).ok()) {
+            add_history(salvage, shard, &blocks);
+            next = later;
         }
     }
-    records
+    Ok(())
 }
 
-/// Applies every change whose dependencies are there. Those that follow a lost change are left out.
-fn apply_changes(
-    documents: &mut Documents,
-    mut changes: Vec<StoredChange>,
-    is_known: &dyn Fn(Actor) -> bool,
-) -> Vec<Record> {
-    let mut records = Vec::new();
-    // They are sorted by author, so a change may come before one that it depends on.
-    loop {
-        let applied = records.len();
-        changes.retain(|change| {
-            let Some(shard) = ShardId::new(change.shard) else { return false };
-            match documents.receive(shard, Generation(change.generation), &change.bytes, is_known, false) {
-                Ok(Received::New(new)) => {
-                    documents.durable(&new.id);
-                    records.push(Record::Change { id: new.id, bytes: new.bytes });
-                    false
-                }
-                Ok(Received::Duplicate { .. }) => false,
-                Err(_) => true,
-            }
-        });
-        if records.len() == applied {
-            return records;
+/// Adds the readable records of one database.
+pub fn add_records(salvage: &mut Salvage, Loaded { snapshots, changes, .. }: Loaded) {
+    salvage.add_snapshots(&persist::documents(snapshots, Vec::new()).0);
+    for change in changes.into_iter().filter(|change| Generation(change.generation) == Generation::default()) {
+        if let Some(shard) = ShardId::new(change.shard) {
+            salvage.add_change(shard, change.bytes);
         }
     }
+}
+
+/// Adds blocks of a document's history, after the records. They identify the changes that those depend on.
+pub fn add_history(salvage: &mut Salvage, shard: ShardId, blocks: &[Vec<u8>]) {
+    salvage.identify(shard, &persist::decode_history(blocks));
+}
+
+/// Applies a salvage to the documents of a stopped member, and returns the records that store the result.
+pub fn apply_offline(mut salvage: Salvage, roster: &Roster, documents: &mut Documents) -> Vec<StoredRecord> {
+    let Salvaged { snapshots, changes } = salvage.apply(documents, &|actor| roster.by_prefix(actor.prefix()).is_some());
+    let mut records = Vec::new();
+    for (snapshot, new) in snapshots {
+        new.iter().for_each(|id| drop(documents.durable(id)));
+        records.push(Record::Snapshot(snapshot));
+    }
+    for change in changes {
+        documents.durable(&change.id);
+        records.push(Record::Change { id: change.id, bytes: change.bytes });
+    }
+    records.into_iter().flat_map(persist::encode).collect()
+}
+
+/// Runs a function without printing its panics. The database library often panics on damaged pages.
+pub(super) fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    let hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(|_| {}));
+    let result = work();
+    std::panic::set_hook(hook);
+    result
 }

@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use collective_net::Identity;
 use collective_nodes::noderange;
 use collective_store::{DATABASE_FILE, DirError, Loaded, OnDamage, Store, StoreError, StoredRecord};
+use collective_types::name::MemberName;
 use collective_types::roster::Roster;
 
 use crate::machine::{Key, OpenedStore, Storage};
@@ -106,10 +107,15 @@ pub(super) fn check_documents(kept: &Restored, dir: &Path) -> anyhow::Result<()>
 
 /// Returns whether others can restore what this member's disk lost. They can if one of them votes: this member needs
 /// that vote for quorum, so it gets no seat before it has compared its documents with theirs.
-fn can_be_refilled(kept: &Restored) -> bool {
+pub fn can_be_refilled(kept: &Restored) -> bool {
     // A removed member has no seat, whatever it holds, and reports its removal.
     let others_vote = |roster: &Roster| roster.voters().iter().any(|voter| Some(*voter) != kept.me);
     kept.removed.is_some() || kept.roster.as_ref().is_some_and(others_vote)
+}
+
+/// Returns the members to keep in the recovery of a member that does not start because nobody can restore its data.
+pub fn kept_as_last_resort(roster: &Roster) -> Vec<MemberName> {
+    roster.members().map(|member| member.name.clone()).collect()
 }
 
 /// Describes the loss, why this member does not start, and the recovery options.
@@ -129,7 +135,7 @@ fn refusal(what: &str, known: Option<&Restored>, path: &Path) -> anyhow::Error {
     let is_last_resort = |kept, roster: &Roster| roster.len() == 1 || (has_key && !can_be_refilled(kept));
     let salvage = match known {
         Some(kept @ Restored { roster: Some(roster), .. }) if has_database && is_last_resort(kept, roster) => {
-            let keep = noderange::fold(roster.members().map(|member| member.name.as_str()));
+            let keep = noderange::fold(kept_as_last_resort(roster).iter().map(MemberName::as_str));
             let keep = if roster.len() == 1 { keep } else { format!("'{keep}'") };
             format!("recover the readable data: collective recover --keep {keep}; or ")
         }
@@ -172,7 +178,6 @@ pub(super) fn stay(store: &mut dyn Store) -> Result<(), StoreError> {
 mod tests {
     use collective_config::{Config, Layer};
     use collective_types::identity::{ClusterId, MemberId};
-    use collective_types::name::MemberName;
     use collective_types::roster::{Role, testing};
 
     use super::*;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::Values;
 use collective_types::identity::MemberId;
-use collective_types::name::NodeName;
+use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::Roster;
 
 use crate::placement::manager_records::{lease_id, record_of};
@@ -17,6 +17,8 @@ pub struct KnownManagers {
     pub refused: BTreeMap<NodeName, RefusedClaim>,
     /// Members whose nodes must be read from their records, because this member has no full table of claims.
     pub believed: BTreeSet<MemberId>,
+    /// The sites that are known to have no quorum. Nobody acts for their nodes, whatever the records say.
+    pub halted_sites: BTreeSet<SiteName>,
 }
 
 impl KnownManagers {
@@ -40,7 +42,8 @@ impl KnownManagers {
         if let Some(claim) = refused {
             return Some(claim.member);
         }
-        if self.believed.is_empty() {
+        let is_halted = || roster.sites().of_id(id).is_some_and(|site| self.halted_sites.contains(&site.name));
+        if self.believed.is_empty() || is_halted() {
             return None;
         }
         let record = record_of(values, node)?;

@@ -13,9 +13,9 @@ use crate::planner::Planner;
 use crate::planning::{Owners, Plan, Resolved, SiteGoal, Subject};
 use crate::plans::PlannedWrite;
 use crate::requests::{Audit, NextStep};
+use crate::sites::lost;
 use crate::sites::plans::{cannot_hand_back, describe_members, describe_nodes, site_not_found};
 use crate::sites::waiting::{puts_for_loss, puts_for_return, waiting_nodes, ways_to_end_the_wait};
-use crate::sites::{UnreachableSite, lost};
 
 impl Audit for call::EndSite {
     fn audit_target(&self) -> AuditTarget {
@@ -160,19 +160,18 @@ impl Planner {
 
         let members = describe_members(&self.roster, site);
         let waiting = format!("{} will have no manager until the site is added again", describe_nodes(site));
-        Ok(match unreachable {
-            _ if !dry_run => format!("site {name} has ended; deleted {members}; {waiting}"),
-            UnreachableSite { restored: Some(_), .. } => {
-                format!("{members} will be deleted, and must join again. {waiting}")
-            }
-            UnreachableSite { silent_for, .. } => {
-                let last_contact = silent_for.map(|silent| WallTime(self.now.0.saturating_sub(millis(silent))));
-                let since = last_contact.map_or_else(|| "its partition began".to_owned(), time_text);
-                format!(
-                    "{members} will be permanently deleted, and {waiting}. Changes that site {name} has made since \
-                     {since} will be lost. If it is still running, it keeps controlling its nodes"
-                )
-            }
+        let last_contact = unreachable.silent_for.map(|silent| WallTime(self.now.0.saturating_sub(millis(silent))));
+        let changes = match last_contact {
+            Some(time) => format!("that site {name} has made since {}", time_text(time)),
+            None => format!("of site {name} that no other member has fetched"),
+        };
+        Ok(if dry_run {
+            format!(
+                "{members} will be permanently deleted, and {waiting}. Changes {changes} will be lost. If it is still \
+                 running, it keeps controlling its nodes"
+            )
+        } else {
+            format!("site {name} has ended; deleted {members}, and gave up any changes {changes}; {waiting}")
         })
     }
 

@@ -9,7 +9,7 @@ use collective_types::quorum::Standing;
 use collective_types::roster::{MEMBERS_MAX, Version};
 use data_encoding::HEXLOWER;
 
-use crate::facts::{Facts, kept_names};
+use crate::facts::{Facts, SalvageReport, kept_names};
 use crate::fitness::KEY_PREFIX;
 
 /// Bytes in the longest value. A value near 64 KiB would block all later keys of its member forever.
@@ -27,6 +27,8 @@ const STORES_NOTHING: &str = "stores-nothing";
 const OLD_DISK: &str = "old-disk";
 /// The key that marks a member that has lost data. Other members omit it.
 const REFILLING: &str = "refilling";
+/// The key of a [`SalvageReport`]: its rounds and its two flags. Members that have lost nothing omit it.
+const SALVAGE: &str = "salvage";
 /// The key of the local setup. It is missing if the member reports none.
 const SETUP: &str = "setup";
 /// Set after all other keys, so a record that has it is complete.
@@ -75,6 +77,9 @@ impl Facts {
         if self.is_refilling {
             keys.push((REFILLING, "1".to_owned()));
         }
+        if let Some(SalvageReport { rounds, is_busy, had_unmerged_changes }) = self.salvage {
+            keys.push((SALVAGE, format!("{rounds},{is_busy},{had_unmerged_changes}")));
+        }
         if let Some(session) = self.session {
             keys.push(("session", session.to_string()));
         }
@@ -117,6 +122,7 @@ impl Facts {
                 }
                 OLD_DISK => facts.has_old_disk = value == "1",
                 REFILLING => facts.is_refilling = value == "1",
+                SALVAGE => facts.salvage = read_salvage(value),
                 "wire" => facts.wire = read_wire(value).unwrap_or_default(),
                 // This key is published last, so the others have arrived.
                 INCARNATION => {
@@ -148,6 +154,7 @@ impl Facts {
         let is_over = |key: &&str| match *key {
             OLD_DISK => !self.has_old_disk,
             REFILLING => !self.is_refilling,
+            SALVAGE => self.salvage.is_none(),
             SETUP => self.setup.is_empty(),
             key if key.starts_with(KEY_PREFIX) => self.condition_keys().all(|(current, _)| current != key),
             key => key.starts_with(SUSPICION) && !standing.contains(key),
@@ -219,6 +226,15 @@ fn read_key(text: &str) -> Option<PublicKey> {
     Some(PublicKey(HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()?))
 }
 
+fn read_salvage(text: &str) -> Option<SalvageReport> {
+    let mut fields = text.split(',');
+    Some(SalvageReport {
+        rounds: fields.next()?.parse().ok()?,
+        is_busy: fields.next()?.parse().ok()?,
+        had_unmerged_changes: fields.next()?.parse().ok()?,
+    })
+}
+
 fn read_wire(text: &str) -> Option<(u16, u16)> {
     let (oldest, newest) = text.split_once('-')?;
     Some((oldest.parse().ok()?, newest.parse().ok()?))
@@ -241,6 +257,7 @@ mod tests {
             stores_nothing: false,
             has_old_disk: true,
             is_refilling: true,
+            salvage: Some(SalvageReport { rounds: 2, is_busy: false, had_unmerged_changes: true }),
             files: [7; 8],
             setup: BTreeMap::from([("boot".to_owned(), false), ("http".to_owned(), true)]),
             root: [1, 2, 3, 4, 5, 6, 7, 255],

@@ -18,6 +18,7 @@ fn alert(code: &str, severity: &str) -> Health {
         message: format!("alert {code}"),
         hint: String::new(),
         member: None,
+        remedy: None,
     }
 }
 

@@ -54,7 +54,8 @@ enum Step {
 }
 
 impl SiteChange {
-    fn step(&self, roster: &Roster) -> Step {
+    /// Returns the next step. `has_vote` says whether the vote of a member is reachable and valid.
+    fn step(&self, roster: &Roster, has_vote: impl Fn(MemberId) -> bool) -> Step {
         let begin = |change| if self.has_begun { Step::Fail } else { Step::Propose(change) };
         match &self.goal {
             SiteGoal::Change(site) if roster.next_site(&site.name).is_some_and(|next| next.is_like(site)) => Step::Wait,
@@ -78,10 +79,12 @@ impl SiteChange {
             },
             SiteGoal::Abandon(name) => {
                 let Some(site) = roster.sites().get(name) else { return Step::Finish };
-                // R2: each epoch removes only one voter.
-                Step::Propose(match site.members.intersection(roster.voters()).nth(1) {
-                    Some(id) => Change::SetRole { id: *id, role: Role::Nonvoting },
-                    None => Change::AbandonSite { name: name.clone() },
+                // R2: each epoch removes only one voter. Valid votes go last, because the quorum may need them until then.
+                let mut voters: Vec<_> = site.members.intersection(roster.voters()).copied().collect();
+                voters.sort_by_key(|id| has_vote(*id));
+                Step::Propose(match voters[..] {
+                    [id, _, ..] => Change::SetRole { id, role: Role::Nonvoting },
+                    _ => Change::AbandonSite { name: name.clone() },
                 })
             }
         }
@@ -154,7 +157,7 @@ impl Core {
             if is_reached && self.leases.standing != Standing::Isolated {
                 pending.reached_at = now;
             }
-            match pending.step(&self.cx.roster) {
+            match pending.step(&self.cx.roster, |id| self.leases.can_vote(&self.cx, &self.peers, id)) {
                 Step::Finish => match pending.then {
                     Then::Reply(done) => self.finish_site_change(pending.id, name, done, pending.until),
                     Then::Serve(request) => {

@@ -10,6 +10,7 @@ mod fitness;
 mod key_mismatches;
 mod links;
 mod lock_queue;
+mod lost_data;
 mod old_disks;
 mod promotions;
 mod read_barrier;

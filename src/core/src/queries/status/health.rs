@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{Check, EventKind, Health, MemberStatus, Severity, Votes};
+use collective_api::{Check, EventKind, Health, MemberStatus, Remedy, RemedyStep, Severity, Votes};
 use collective_nodes::noderange;
 use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
@@ -32,7 +32,7 @@ impl CoreView<'_> {
         let mut health = of_nodes;
         health.extend(self.health_of_quorum(votes));
         health.extend(self.refill_alert());
-        health.extend(self.old_disks());
+        health.extend(self.old_disks(votes));
         health.extend(self.unknown_callers());
         for advice in self.cx.incompatible.values() {
             let hint = "Install the same release on all members; their data is kept";
@@ -90,37 +90,36 @@ impl CoreView<'_> {
     }
 
     /// Returns what to do when quorum is missing.
-    ///
-    /// A member that reaches no others cannot know whether they are down or it is partitioned. Only members that were
-    /// stopped have announced that.
     pub(crate) fn quorum_hint(&self) -> String {
+        self.quorum_advice().0
+    }
+
+    /// Returns the hint for missing quorum, with its remedy unless the cause is a release, a key or this member's disk.
+    fn quorum_advice(&self) -> (String, Option<Remedy>) {
         if let Some(advice) = self.incompatible_majority() {
-            return advice.to_owned();
+            return (advice.to_owned(), None);
         }
         if self.cannot_store_roster() {
-            return "repair this member's disk, on which it must store the new member list".to_owned();
+            return ("repair this member's disk, on which it must store the new member list".to_owned(), None);
         }
         if let Some(advice) = self.key_mismatch_hint() {
-            return advice;
+            return (advice, None);
         }
-        if self.cx.is_autonomous {
-            return "check the link to the rest of the collective".to_owned();
-        }
-        if let Some(advice) = self.lost_data_hint() {
-            return advice;
-        }
+
+        // A member that reaches no others cannot know whether they are down or it is partitioned. Only members that
+        // were stopped have announced that.
         let is_silent = |id: &MemberId| {
             *id != self.cx.me && !matches!(self.peers.state_of(*id), Some(Liveness::Alive | Liveness::Left))
         };
-        let first = if self.cx.roster.voters().iter().any(is_silent) {
-            "check this host's network (ip -br address), then "
-        } else {
+        let remedy = self.quorum_remedy();
+        let first = if remedy.step != RemedyStep::RecoverSurvivors || !self.cx.roster.voters().iter().any(is_silent) {
             ""
+        } else if self.cx.is_autonomous {
+            "check the link to the rest of the collective, then "
+        } else {
+            "check this host's network (ip -br address), then "
         };
-        format!(
-            "{first}start collectived on the missing members; if an address has changed: collective address \
-             MEMBER ADDR; if most voters are permanently lost: collective recover --help"
-        )
+        (format!("{first}{remedy}"), Some(remedy))
     }
 
     /// Puts the alert for a missing listen address first, and drops the unreachable-member alerts that it causes.
@@ -134,6 +133,7 @@ impl CoreView<'_> {
         });
         for finding in health.iter_mut().filter(|finding| finding.is(Check::NoQuorum)) {
             "The cause is local; the other members may be healthy".clone_into(&mut finding.hint);
+            finding.remedy = None;
         }
         let message =
             format!("the listen address {address} is not configured on this host, so it cannot reach other members");
@@ -143,13 +143,20 @@ impl CoreView<'_> {
     }
 
     fn health_of_quorum(&self, votes: Votes) -> Option<Health> {
-        if !votes.quorate && self.leases.is_starting(self.cx, self.peers) {
+        let void_votes = self.void_votes_among(self.cx.roster.voters());
+        if !votes.quorate && void_votes.is_none() && self.leases.is_starting(self.cx, self.peers) {
             let message = "no quorum yet: this member is still starting and cannot vote yet";
             return Some(Check::NoQuorum.finding(message, "Wait for quorum: collective wait --quorum"));
         }
         if !votes.quorate {
-            let message = format!("no quorum: {} of {} votes, {} needed", votes.votes, votes.expected, votes.needed);
-            return Some(Check::NoQuorum.finding(message, capitalized(&self.quorum_hint())));
+            let cause = void_votes.map(|cause| format!(", because {cause}")).unwrap_or_default();
+            let message =
+                format!("no quorum: {} of {} votes, {} needed{cause}", votes.votes, votes.expected, votes.needed);
+            let (hint, remedy) = self.quorum_advice();
+            return Some(Health {
+                remedy: remedy.map(Box::new),
+                ..Check::NoQuorum.finding(message, capitalized(&hint))
+            });
         }
         let is_starting = |member: &&Member| self.leases.is_voter_starting(self.cx, self.peers, member.id);
         (votes.failure_tolerance == 0 && votes.expected > 1).then(|| {
@@ -249,7 +256,7 @@ impl CoreView<'_> {
     }
 
     /// Returns alerts for members that run from an old copy of their disk. Their votes do not count (R9).
-    fn old_disks(&self) -> Vec<Health> {
+    fn old_disks(&self, votes: Votes) -> Vec<Health> {
         let twice = self.leases.voter.duplicate_sessions(self.cx.now.boot);
         // The report of two running daemons is more specific.
         let is_old = |member: &&Member| {
@@ -260,14 +267,14 @@ impl CoreView<'_> {
         let report = |member: &Member| {
             let name = &member.name;
             let message = format!("{name} is running from an old copy of its disk, so its vote does not count");
-            let hint = if let Some(site) = self.cx.roster.sites().of_member(member.id) {
-                format!("Take it out of site {}, and let it join again; see: collective invite {name}", site.name)
-            } else if member.id == self.cx.me {
-                format!("Rejoin it. On another member: collective invite {name}; then here: collective join -i TOKEN")
-            } else {
-                format!("Rejoin it: collective invite {name}; then on {name}: collective join -i TOKEN")
-            };
-            Check::OldDisk.finding(message, hint)
+            match self.cx.roster.sites().of_member(member.id) {
+                // An invitation needs quorum. The alert about that has the hint.
+                _ if !votes.quorate => Check::OldDisk.finding(message, ""),
+                Some(site) if self.leases.unreachable(self.cx, self.peers, site).is_some() => {
+                    advise(Check::OldDisk, message, self.site_remedy(site))
+                }
+                _ => advise(Check::OldDisk, message, RemedyStep::Rejoin(name.clone()).into()),
+            }
         };
         self.cx.roster.members().filter(is_old).map(report).collect()
     }
@@ -387,26 +394,32 @@ impl CoreView<'_> {
             _ => return None,
         };
         // Without quorum, the health check for that already has the hint.
-        let hint = if votes.quorate {
-            let firewall = if check == Check::MemberDown {
-                ", or check that firewalls allow UDP and the MTU is at least 1280"
-            } else {
-                ""
-            };
-            let roster = &self.cx.roster;
-            let removal = match roster.by_name(name).and_then(|member| roster.sites().of_member(member.id)) {
-                Some(site) if self.leases.unreachable(self.cx, self.peers, site).is_some() => {
-                    format!("collective site end {} --is-gone", site.name)
-                }
-                Some(_) => format!("collective invite {name}"),
-                None => format!("collective delete {name}"),
-            };
-            format!("Start collectived on it{firewall}; if it is permanently lost: {removal}")
-        } else {
-            String::new()
+        if !votes.quorate {
+            return Some(check.finding(message, "").about(name));
+        }
+
+        let roster = &self.cx.roster;
+        let removal = match roster.by_name(name).and_then(|member| roster.sites().of_member(member.id)) {
+            Some(site) if self.leases.unreachable(self.cx, self.peers, site).is_some() => {
+                return Some(advise(check, message, self.site_remedy(site)).about(name));
+            }
+            Some(_) => format!("collective invite {name}"),
+            None => format!("collective delete {name}"),
         };
+        let firewall = if check == Check::MemberDown {
+            ", or check that firewalls allow UDP and the MTU is at least 1280"
+        } else {
+            ""
+        };
+        let hint = format!("Start collectived on it{firewall}; if it is permanently lost: {removal}");
         Some(check.finding(message, hint).about(name))
     }
+}
+
+/// Returns a finding whose hint is printed from a remedy.
+pub(super) fn advise(check: Check, message: String, remedy: Remedy) -> Health {
+    let finding = check.finding(message, capitalized(&remedy.to_string()));
+    Health { remedy: Some(Box::new(remedy)), ..finding }
 }
 
 pub(super) fn capitalized(text: &str) -> String {

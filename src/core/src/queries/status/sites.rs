@@ -13,6 +13,7 @@ use collective_types::roster::{Site, SitePhase};
 use collective_types::time::millis;
 
 use crate::data::revocations::pending_revocations;
+use crate::queries::status::health::advise;
 use crate::queries::status::tolerance::folded;
 use crate::view::CoreView;
 
@@ -55,14 +56,9 @@ impl CoreView<'_> {
         let is_quorate = self.is_quorate(self.cx.now.boot);
         let unreachable = self.unreachable_sites();
         let mut health = Vec::new();
-        for site in sites {
+        for (site, entry) in sites.iter().zip(self.cx.roster.sites().iter()) {
             let (name, is_own) = (&site.name, site.waiting.is_some());
             let state = format!("site {name} is {}", site.summary());
-            if let Some(stuck) = unreachable.get(name).filter(|stuck| stuck.restored.is_some()) {
-                let hint = format!("To repair it, run {}", stuck.way_to_rebuild());
-                health.push(Check::SiteNoQuorum.finding(stuck.refusal(None).message, hint));
-                continue;
-            }
             if let Some(alert) = self.site_data_alert(site) {
                 health.push(alert);
                 continue;
@@ -87,8 +83,8 @@ impl CoreView<'_> {
                     Check::SiteUnreachable.finding(message, "Check the links: collective view")
                 }
                 (SiteState::Unreachable, SitePhase::Active) => {
-                    let hint = format!("Reconnect it; if it is permanently lost: collective site end {name} --is-gone");
-                    Check::SiteUnreachable.finding(format!("{state}; its nodes can only be changed there"), hint)
+                    let message = format!("{state}; its nodes can only be changed there");
+                    advise(Check::SiteUnreachable, message, self.site_remedy(entry))
                 }
                 (SiteState::Unreachable, phase) => {
                     let message = format!("{state}; its nodes need both quorums, and so have no manager");

@@ -15,7 +15,14 @@ fn member(name: &str, state: &str) -> MemberStatus {
 }
 
 fn check(code: &str, severity: &str, message: &str) -> Health {
-    Health { code: code.into(), severity: severity.into(), message: message.into(), hint: String::new(), member: None }
+    Health {
+        code: code.into(),
+        severity: severity.into(),
+        message: message.into(),
+        hint: String::new(),
+        member: None,
+        remedy: None,
+    }
 }
 
 fn member_down(name: &str) -> Health {

@@ -175,7 +175,7 @@ fn the_changes_of_a_partition_count_as_waiting_until_their_merge_is_confirmed() 
 fn a_member_of_a_site_recovers_lost_data_from_both_quorums() {
     let mut core = unlinked(with_site(&[1, 4], Active));
     core.data.on_old_disk(&core.cx);
-    assert_eq!(core.data.refill_shortfall(&core.cx, |_| false), Some(Shortfall { voters: 2, site_members: 1 }));
+    assert_eq!(core.data.refill_shortfall(&core.cx), Some(Shortfall { voters: 2, site_members: 1 }));
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn the_only_member_of_a_site_cannot_recover_changes_that_the_collective_has_not_
     for (site_changes, site_members) in [(None, 0), (Some(0), 1)] {
         let initial = initial_state(with_site(&[1], Active), Documents::new(), 1);
         let core = Lone::start_from(InitialState { is_refilling: true, site_changes, ..initial }, Duration::ZERO).core;
-        assert_eq!(core.data.refill_shortfall(&core.cx, |_| true), Some(Shortfall { voters: 0, site_members }));
+        assert_eq!(core.data.refill_shortfall(&core.cx).map(|lacking| lacking.site_members), Some(site_members));
     }
 }
 
