@@ -97,6 +97,10 @@ pub(crate) enum Rule {
     NoSilentLoss,
     /// I39: no member acts for a node that waits for its lost site.
     NodesWait,
+    /// I40: an administrator who follows the hints gets quorum back in a bounded number of steps.
+    HintsLeadOut,
+    /// I41: that administrator keeps each acknowledged write that can be read on the members that can return.
+    ReadableIsKept,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -153,6 +157,8 @@ impl Rule {
             Self::MergesAgree => ("I37 merges agree", 2),
             Self::NoSilentLoss => ("I38 no silent loss", 2),
             Self::NodesWait => ("I39 nodes wait", 2),
+            Self::HintsLeadOut => ("I40 hints lead out", 4),
+            Self::ReadableIsKept => ("I41 readable is kept", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

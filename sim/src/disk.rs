@@ -8,7 +8,12 @@ use std::collections::VecDeque;
 use collective_core::event::Ticket;
 use collective_core::life_cycle::Milestone;
 use collective_daemon::persist::{self, Restored};
-use collective_store::{MemoryStore, REFILLING, Store, StoredRecord};
+use collective_daemon::recover::salvage;
+use collective_db::{Salvage, ShardId};
+use collective_store::{Loaded, MemoryStore, REFILLING, Store, StoredRecord};
+
+/// Selects the records that damage destroys, by their document and their number. The snapshot has the number 0.
+pub(crate) type IsLost<'a> = &'a dyn Fn(u8, u64) -> bool;
 
 /// One disk, with records in the production format.
 #[derive(Debug, Default)]
@@ -25,6 +30,8 @@ pub(crate) struct Disk {
     pub(crate) incarnation: u64,
     /// Everything that was ever stored; only kept when a fault may need a copy of the disk.
     history: Option<Vec<StoredRecord>>,
+    /// The readable records of the damaged databases that were set aside.
+    pub(crate) set_aside: Vec<Loaded>,
 }
 
 #[derive(Debug)]
@@ -49,16 +56,35 @@ impl Disk {
         self.copy_of(self.history.as_deref().unwrap_or_default())
     }
 
-    /// Returns the disk as the store leaves it after damage: without the lost documents, with all other records, and
-    /// with the note that it must be refilled.
-    pub(crate) fn damaged(&self, is_lost: &dyn Fn(u8) -> bool) -> Self {
+    /// Returns the disk as the store leaves it after damage: without documents, with all other records, and with the
+    /// note that it must be refilled. The records of the documents are set aside, except for the lost ones.
+    pub(crate) fn damaged(&mut self, is_lost: IsLost<'_>) -> anyhow::Result<Self> {
+        let mut readable = self.store.load()?;
+        readable.snapshots.retain(|(shard, _), _| !is_lost(*shard, 0));
+        let mut numbers = 1..;
+        readable.changes.retain(|change| numbers.next().is_some_and(|number| !is_lost(change.shard, number)));
+
         let mut records = self.history.clone().unwrap_or_default();
-        records.retain(|record| match record {
-            StoredRecord::Change { shard, .. } | StoredRecord::Snapshot { shard, .. } => !is_lost(*shard),
-            _ => true,
-        });
+        records.retain(|record| !matches!(record, StoredRecord::Change { .. } | StoredRecord::Snapshot { .. }));
         records.push(StoredRecord::Setting { key: REFILLING.into(), value: vec![1] });
-        self.copy_of(&records)
+        let mut damaged = self.copy_of(&records);
+        damaged.set_aside.push(readable);
+        Ok(damaged)
+    }
+
+    /// Reads the databases that were set aside, and the history, with the daemon's own code.
+    pub(crate) fn salvage(&self) -> Salvage {
+        let mut found = Salvage::default();
+        self.set_aside.iter().for_each(|loaded| salvage::add_records(&mut found, loaded.clone()));
+        let wanted = found.shards_to_identify();
+        for record in self.history.iter().flatten() {
+            if let StoredRecord::Past { shard, bytes } = record
+                && let Some(shard) = ShardId::new(*shard).filter(|shard| wanted.contains(shard))
+            {
+                salvage::add_history(&mut found, shard, std::slice::from_ref(bytes));
+            }
+        }
+        found
     }
 
     fn copy_of(&self, records: &[StoredRecord]) -> Self {
@@ -66,6 +92,7 @@ impl Disk {
         copy.commit(records);
         // Later fsyncs get other delays.
         copy.syncs = self.syncs;
+        copy.set_aside.clone_from(&self.set_aside);
         copy
     }
 

@@ -17,6 +17,7 @@ use collective_protocols::fitness::{DiskDelays, Faults};
 use collective_protocols::key_mismatch::KeyMismatch;
 use collective_protocols::lease::{OldDisk, Stamp};
 use collective_protocols::message::Message;
+use collective_store::StoredRecord;
 use collective_types::identity::{Actor, Fingerprint, MemberId, SessionId};
 use collective_types::invite_token::{InviteToken, Seed};
 use collective_types::name::MemberName;
@@ -24,7 +25,7 @@ use collective_types::planted::Planted;
 use collective_types::time::Now;
 
 use crate::clock::Clock;
-use crate::disk::Disk;
+use crate::disk::{Disk, IsLost};
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::release::Release;
@@ -196,8 +197,7 @@ impl Host {
         let roster = kept.roster.ok_or_else(|| anyhow::anyhow!("a disk without a roster"))?;
         anyhow::ensure!(kept.damage.is_empty(), "the disk is damaged: {:?}", kept.damage);
         let incarnation = kept.incarnation + 1;
-        let records =
-            [collective_store::StoredRecord::Incarnation(incarnation)].into_iter().chain(self.release.own_record());
+        let records = [StoredRecord::Incarnation(incarnation)].into_iter().chain(self.release.own_record());
         self.disk.commit(&records.collect::<Vec<_>>());
         let mix = mix.fork(Purpose::Start, (number as u64) << 32 | self.life);
         let mut documents = kept.documents;
@@ -216,6 +216,7 @@ impl Host {
             peers: kept.peers,
             documents,
             is_refilling: kept.is_refilling,
+            salvage: if kept.is_refilling { self.disk.salvage() } else { Default::default() },
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             site_changes: kept.site_changes,
             logical_time: kept.logical_time,
@@ -258,15 +259,30 @@ impl Host {
         Ok(())
     }
 
-    /// R11: recovers the collective with the members in `keep`, on the disk of a process that does not run.
-    pub(crate) fn recover(&mut self, keep: &str, time: u64) -> anyhow::Result<Result<(), ErrorCode>> {
-        let recovery = match recover::plan(&mut self.disk.load()?, keep, self.clock.now(time).wall) {
-            Ok(recovery) => recovery,
+    /// R11: recovers the collective with the members in `keep`, on the disk of a process that does not run. Returns the
+    /// records that this has stored.
+    pub(crate) fn recover(&mut self, keep: &str, time: u64) -> anyhow::Result<Result<Vec<StoredRecord>, ErrorCode>> {
+        let mut kept = self.disk.load()?;
+        let mut records = Vec::new();
+        if let (true, Some(roster)) = (kept.has_lost_data(), &kept.roster) {
+            records = recover::salvage::apply_offline(self.disk.salvage(), roster, &mut kept.documents);
+        }
+        match recover::plan(&mut kept, keep, self.clock.now(time).wall) {
+            Ok(recovery) => records.extend(recovery.records),
             Err(refusal) => return Ok(Err(refusal.code)),
-        };
-        self.disk.commit(&recovery.records);
+        }
+
+        self.disk.commit(&records);
+        // The damaged files are kept for the administrator, but never read again.
+        self.disk.set_aside.clear();
         self.kept = Some(self.disk.load()?);
-        Ok(Ok(()))
+        Ok(Ok(records))
+    }
+
+    /// Returns the members to keep in the recovery that the daemon names, if it refuses to start without its data.
+    pub(crate) fn startup_error(&self) -> Option<Vec<MemberName>> {
+        let kept = self.kept.as_ref().filter(|kept| kept.has_lost_data() && !recover::can_be_refilled(kept))?;
+        kept.roster.as_ref().map(recover::kept_as_last_resort)
     }
 
     /// Sets the disk aside, and continues with an empty one and a new key.
@@ -279,15 +295,15 @@ impl Host {
         self.fingerprint = key;
     }
 
-    /// Destroys some documents of a member that is down. Returns false if there is no member, or if it is the only voter,
-    /// whose daemon would refuse to start.
-    pub(crate) fn damage(&mut self, is_lost: &dyn Fn(u8) -> bool) -> anyhow::Result<bool> {
-        let roster = self.kept.as_ref().and_then(|kept| kept.roster.as_ref());
-        if !roster.is_some_and(|roster| roster.voters().iter().any(|voter| Some(*voter) != self.me)) {
+    /// Destroys some records of a member that is down. Returns false if there is no member, or if its daemon would
+    /// refuse to start and nobody would react to that.
+    pub(crate) fn damage(&mut self, is_lost: IsLost<'_>, follows_hints: bool) -> anyhow::Result<bool> {
+        let Some(kept) = self.kept.as_ref().filter(|kept| kept.roster.is_some()) else { return Ok(false) };
+        if !follows_hints && !recover::can_be_refilled(kept) {
             return Ok(false);
         }
         self.lost.extend(self.me.zip(self.documents().cloned()));
-        self.disk = self.disk.damaged(is_lost);
+        self.disk = self.disk.damaged(is_lost)?;
         self.kept = Some(self.disk.load()?);
         Ok(true)
     }

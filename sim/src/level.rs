@@ -44,12 +44,13 @@ pub(crate) const IN_MERGING: [PlantedBug; 4] = [
 
 /// The keys that only some levels support: the keys, those levels, and why the others do not.
 #[rustfmt::skip]
-const LIMITED: [(&[&str], &[Level], &str); 13] = [
+const LIMITED: [(&[&str], &[Level], &str); 14] = [
     (&["restored"], CORE, "daemons join one by one; use `ideal-voters` or `nonvoting` instead"),
     (&["lease", "margin"], CORE, "daemons have only the timing profiles"),
     (&["processors", "event-budget"], CORE, "the work of an event is not measured"),
     (&["rollouts-every", "operators-every"], CORE, "the power and boot states of nodes are not simulated"),
     (&["power-corrupt", "power-truncated", "last-copies"], CORE, "only this level knows which writes a disk has lost"),
+    (&["follows-hints"], CORE, "only this level knows which writes can still be read"),
     (&["down"], CORE, "the failure detector is not observed"),
     (&["fsync", "slow-disk", "disk-full", "fsync-error", "power-torn"], VIRTUAL, "all members use this host's disk"),
     (&["drift-ppm", "wall-clock", "freeze", "slow-cpu"], VIRTUAL, "all members use the clock and CPUs of this host"),
@@ -116,6 +117,7 @@ fn keys_of(scenario: &Scenario) -> Vec<(String, Place)> {
     let settings = [
         // Joins lead to the same collective, unless some members are to be standbys.
         ("mesh", "restored", mesh.restored.is_some_and(|voters| voters + mesh.nonvoting.len() < scenario.joined())),
+        ("mesh", "follows-hints", mesh.follows_hints),
         ("mesh", "processors", mesh.processors.is_some()),
         ("mesh", "lease", has_custom_timing && source.has("mesh.lease")),
         ("mesh", "margin", has_custom_timing),

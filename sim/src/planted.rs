@@ -137,6 +137,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
     "job-driver-lost" "job-site-lost"
     "rollouts" "operators" "concurrent-values" "cleared-and-restarted"
+    "damaged-beside-site" "readable-on-second-voter" "old-and-damaged-disks"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -172,6 +173,9 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::LaterWriteHidden, "full-disk", 0..10, 0),
     Find::new(PlantedBug::BarrierFailsOpen, "full-disk", 0..10, 0),
     Find::new(PlantedBug::LostDataVouches, "random-damage", 0..30, 10),
+    Find::new(PlantedBug::OnlyRecoverySalvages, "readable-on-second-voter", 0..10, 0),
+    Find::new(PlantedBug::HintDropsUnreachable, "damaged-beside-site", 0..10, 0),
+    Find::new(PlantedBug::OldDiskIsSource, "old-and-damaged-disks", 0..10, 0),
     Find::new(PlantedBug::NoWriteLock, "no-faults", 0..10, 0),
     Find::new(PlantedBug::UndoUnchecked, "no-faults", 0..10, 0),
     Find::new(PlantedBug::LateWriteWins, "unconfirmed-write", 0..10, 0),

@@ -18,6 +18,7 @@ mod damage;
 mod deployments;
 pub(crate) mod fates;
 mod faults;
+mod hints;
 mod host_faults;
 #[cfg(test)]
 mod inversion;
@@ -55,6 +56,7 @@ use collective_types::name::MemberName;
 
 use crate::check::Rule;
 use crate::client_request::ClientRequest;
+use crate::disk::IsLost;
 use crate::fault::{MS, SECOND};
 use crate::host::Death;
 use crate::member::name;
@@ -114,9 +116,9 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
     fn roll_back(&self, member: usize, fault: usize);
     /// Erases the disk of a machine. The process must not be running.
     fn wipe(&self, member: usize);
-    /// Destroys the documents on a disk that `is_lost` selects by their numbers. The process must not be running. Returns
-    /// false if nothing was damaged.
-    fn damage_disk(&self, _member: usize, _is_lost: &dyn Fn(u8) -> bool) -> bool {
+    /// Destroys the records on a disk that `is_lost` selects. The process must not be running. Returns false if nothing
+    /// was damaged.
+    fn damage_disk(&self, _member: usize, _is_lost: IsLost<'_>) -> bool {
         false
     }
     /// Copies the disk and the key of a member to a spare machine.
@@ -251,6 +253,9 @@ impl<P: Platform> Runner<P> {
         let faults = self.schedule(scenario.faults.clone());
         if scenario.needs_admin() {
             self.start_admin(scenario.joined());
+        }
+        if scenario.mesh.follows_hints {
+            self.follow_hints();
         }
         self.start_load(scenario.workload, begin + scenario.workload.window_ms * MS);
         if let Some(limit_ms) = scenario.expect.progress_ms {

@@ -132,6 +132,9 @@ pub(crate) struct Mesh {
     pub(crate) processors: Option<usize>,
     /// Whether a simulated administrator reinstalls and invites members that lost their disk or were removed.
     pub(crate) repairs: bool,
+    /// Whether that administrator also follows the hints of `status`, and the errors of daemons that do not start.
+    #[serde(rename = "follows-hints", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) follows_hints: bool,
     profile: Profile,
     #[serde(with = "As::<Option<Lease>>")]
     lease: Option<u32>,
@@ -266,6 +269,7 @@ impl Default for Mesh {
             restored: None,
             processors: None,
             repairs: true,
+            follows_hints: false,
             profile: Profile::Lan,
             lease: None,
             margin: None,
@@ -375,7 +379,8 @@ impl Scenario {
 
     /// Returns whether administrators must re-invite members that lost their disk or were removed.
     pub(crate) fn needs_admin(&self) -> bool {
-        self.mesh.repairs && (self.workload.churn || self.faults.iter().any(|fault| !fault.kind.forgets().is_empty()))
+        let loses_disks = self.faults.iter().any(|fault| !fault.kind.forgets().is_empty());
+        self.mesh.repairs && (self.workload.churn || self.mesh.follows_hints || loses_disks)
     }
 
     /// Returns whether members publish DNS names. They need them if all addresses change and no member is told the new
@@ -484,7 +489,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
     "site-member-replaced" "site-only-member-replaced" "site-restored"
     "bmc-network-lost" "sick-managers" "random-life-cycle" "disks-damaged-in-turn" "last-copies-damaged"
-    "site-damaged" "random-damage"
+    "site-damaged" "random-damage" "random-recovery" "head-office-lost" "only-voter-damaged"
 };
 
 /// The result of the run that the case records.

@@ -36,7 +36,7 @@ const COUNTERS: [(&[Level], &[&str]); 6] = [
         "rollout stopped", "rollout resumed", "rollout node done", "rollout node unknown", "rollout node failed",
         "rollout node untouched", "superseded", "operator order", "operator rollback", "operator sync",
         "operator erasure", "operator power-off", "operator new machine", "operator broken machine",
-        "operator order at a partitioned site",
+        "operator order at a partitioned site", "hint followed",
     ]),
     (DAEMONS, &[
         "network down", "network up", "datagram",

@@ -44,7 +44,9 @@ impl<P: Platform> Runner<P> {
         let is_noticed = {
             let state = self.lock();
             let held = &state.held[member];
-            held.downs == 0 && held.set_back.is_some_and(|since| state.time() >= since + NOTICED_AFTER)
+            let is_due = held.set_back.is_some_and(|since| state.time() >= since + NOTICED_AFTER);
+            // An administrator who follows the hints waits until one of them names the old disk.
+            held.downs == 0 && is_due && !state.follows_hints
         };
         if is_noticed {
             record_repair(&mut *self.lock(), &format!("reinstalls {}", name(member)));
@@ -146,7 +148,7 @@ impl<P: Platform> Runner<P> {
     }
 }
 
-fn record_repair(state: &mut impl View, what: &str) {
+pub(super) fn record_repair(state: &mut impl View, what: &str) {
     let what = format!("an administrator {what}");
     state.tell(|| what.clone());
     let at_ms = (state.time() - state.begun.unwrap_or(0)) / MS;
@@ -159,8 +161,8 @@ fn host_for(state: &impl View, member: usize) -> Option<usize> {
     if state.is_on_roster(member)? || !state.may_join(member) || held[member].downs > 0 || held[member].host.is_some() {
         return None;
     }
-    // Its replacement would change the site. Only the scenario may decide to change or end a site, which can lose writes.
-    if is_in_site(state, member) {
+    // Its replacement would change the site. Only the scenario or a hint may decide that, because it can lose writes.
+    if is_in_site(state, member) && !state.follows_hints {
         return None;
     }
     // A member that will be reinstalled founds a new collective, and must not take others along.

@@ -47,6 +47,9 @@ enum Data {
 impl<P: Platform> Runner<P> {
     /// Waits until the members hold equal data, have quorum and manage their nodes. Returns how long that took.
     pub(super) async fn converge(&self, scenario: &Scenario) -> Option<u64> {
+        if scenario.mesh.follows_hints {
+            self.await_recovery().await;
+        }
         self.check_jobs().await;
         if self.has_survivors() {
             self.await_rollouts().await;

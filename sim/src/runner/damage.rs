@@ -26,7 +26,12 @@ impl<P: Platform> Runner<P> {
             let state = self.lock();
             state.mix.fork(Purpose::Faults, 1 << 60 | state.faults[fault].number << 16 | member as u64)
         };
-        let is_lost = |shard: u8| fate == Fate::Truncated || mix.chance(Purpose::Faults, shard.into(), 500);
+        // Corruption strikes half of the documents, and in each of those a third of the records.
+        let is_lost = |shard: u8, record: u64| {
+            let is_struck = mix.chance(Purpose::Faults, shard.into(), 500);
+            fate == Fate::Truncated
+                || (is_struck && mix.chance(Purpose::Faults, (record + 1) << 8 | u64::from(shard), 333))
+        };
         if !self.damage_disk(member, &is_lost) {
             let why = format!("{} was not a member, or would not start because no other member votes", name(member));
             self.lock().refused_faults.insert(fault, why);

@@ -8,7 +8,7 @@ use collective_types::quorum::majority;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{View, damage};
+use super::{View, damage, hints};
 use crate::check::Rule;
 use crate::fault::{self, Kind, SECOND};
 use crate::member::name;
@@ -73,12 +73,20 @@ impl Fates {
 pub(super) fn judge(state: &mut impl View, shown: &Shown) {
     let mut fates = Fates::default();
     let converged: Vec<_> = shown.keys().copied().collect();
+    let must_be_kept = if state.follows_hints && !converged.is_empty() {
+        state.readable_writes(&hints::returnable(state))
+    } else {
+        BTreeSet::new()
+    };
     for (number, write) in state.writes.clone().iter().enumerate() {
         let has = |member: &usize| shown[member].get(number).is_some_and(|found| write.is_shown_by(found.as_deref()));
         match write.outcome {
             Some(Outcome::Done) => {
                 let lacking = converged.iter().copied().find(|member| !has(member));
                 match fate_of(state, write, &converged, lacking.is_none()) {
+                    Some(Fate::Lost(_)) if must_be_kept.contains(&number) => {
+                        state.violate(Rule::ReadableIsKept, format!("{} is lost, but can still be read", write.key));
+                    }
                     Some(fate) => fates.add(fate),
                     None => report_missing(state, write, lacking),
                 }

@@ -3,9 +3,12 @@
 //! During a run, this only collects changes and copies of documents. The library runs after the last event, because its
 //! hash tables would otherwise shift the random numbers of level `quic`.
 
+use std::collections::BTreeSet;
+
+use collective_daemon::persist;
 use collective_db::oracle::Oracle;
 use collective_db::{ChangeId, Documents, Generation, ShardId};
-use collective_store::StoredRecord;
+use collective_store::{Loaded, StoredChange, StoredRecord};
 use collective_types::identity::Actor;
 
 use super::run::Run;
@@ -45,6 +48,24 @@ impl Merges {
                 self.record(id, bytes);
             }
         }
+    }
+
+    /// I41: returns what can be read of intact documents and damaged databases together, without skipping a change.
+    pub(crate) fn combine<'a>(
+        &self,
+        intact: impl Iterator<Item = &'a Documents>,
+        damaged: impl Iterator<Item = &'a Loaded>,
+    ) -> Documents {
+        let mut whole: Vec<_> = intact.cloned().collect();
+        let mut single = BTreeSet::new();
+        for loaded in damaged {
+            whole.push(persist::documents(loaded.snapshots.clone(), Vec::new()).0);
+            let id = |change: &StoredChange| {
+                Some(ChangeId::new(ShardId::new(change.shard)?, Actor(change.actor), change.seq))
+            };
+            single.extend(loaded.changes.iter().filter_map(id));
+        }
+        self.oracle.combine(&whole, &single)
     }
 
     /// Keeps the last documents of a process for the check.

@@ -94,6 +94,9 @@ pub(crate) struct Run {
     pub(crate) begun: Option<u64>,
     /// Whether administrators re-invite members that were removed.
     pub(crate) has_admin: bool,
+    /// Whether one of them follows the hints, and how far that has come.
+    pub(crate) follows_hints: bool,
+    pub(super) obedience: super::hints::Obedience,
     pub(crate) repairs: Vec<Repair>,
     /// The nodes, each with its candidates.
     pub(crate) nodes: Vec<(NodeName, Vec<usize>)>,
@@ -194,6 +197,7 @@ impl Run {
             roles: (0..scenario.machines()).map(|member| scenario.mesh.role(member)).collect(),
             known_nodes: scenario.node_names(),
             steps: scenario.steps.iter().map(StepResult::pending).collect(),
+            follows_hints: scenario.mesh.follows_hints,
             shares_turns: seed % 4 == 3,
             has_story,
             ..Self::default()

@@ -1,12 +1,12 @@
 //! The `View` trait, through which the runner inspects members at any level.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write};
 use std::ops::DerefMut;
 
 use collective_api::Forecast;
 use collective_types::identity::MemberId;
-use collective_types::name::NodeName;
+use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::Instant;
 
@@ -60,6 +60,15 @@ pub(crate) trait View: DerefMut<Target = Run> {
 
     /// Returns whether the present disk of a member has a write, where that can be observed.
     fn stores(&self, _member: usize, _write: &crate::workload::Write) -> Option<bool> {
+        None
+    }
+    /// Returns the numbers of the writes that can be read, with all that they depend on, from the intact and the damaged
+    /// databases of these members, where that can be observed.
+    fn readable_writes(&self, _members: &[usize]) -> BTreeSet<usize> {
+        BTreeSet::new()
+    }
+    /// Returns the members to keep in the recovery that a daemon names when it refuses to start.
+    fn startup_error(&self, _member: usize) -> Option<Vec<MemberName>> {
         None
     }
     fn is_up(&self, member: usize) -> bool;

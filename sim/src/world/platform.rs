@@ -1,14 +1,16 @@
 //! Implements the runner's `Platform` for level `core`: cores on simulated hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response, call};
 use collective_core::event::Event;
+use collective_db::Entity;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::invite_token::InviteToken;
+use collective_types::name::MemberName;
 use collective_types::time::Instant;
 use tokio::sync::oneshot;
 
@@ -17,6 +19,7 @@ use super::joins::CUT;
 use crate::check::Rule;
 use crate::client_request::ClientRequest;
 use crate::clock::Clock;
+use crate::disk::IsLost;
 use crate::fault::SECOND;
 use crate::host::Death;
 use crate::member::name;
@@ -165,9 +168,10 @@ impl Platform for Cores {
         world.tell(|| format!("{} lost its disk", name(at)));
     }
 
-    fn damage_disk(&self, at: usize, is_lost: &dyn Fn(u8) -> bool) -> bool {
+    fn damage_disk(&self, at: usize, is_lost: IsLost<'_>) -> bool {
         let mut world = self.lock();
-        let is_damaged = world.hosts[at].damage(is_lost).unwrap_or_else(|error| {
+        let follows_hints = world.follows_hints;
+        let is_damaged = world.hosts[at].damage(is_lost, follows_hints).unwrap_or_else(|error| {
             world.violate(Rule::NoSilentLoss, format!("the damaged disk of {} cannot be read: {error:#}", name(at)));
             false
         });
@@ -217,6 +221,7 @@ impl Platform for Cores {
             world.violate(Rule::NothingLost, format!("{} cannot be recovered: {error:#}", name(at)));
             Err(ErrorCode::Failure)
         });
+        let recovered = recovered.map(|records| world.merges.record_stored(&records));
         world.boot(at);
         // Data that only the lost members had is lost too, which the administrator accepted.
         world.write_off(at, &before);
@@ -254,6 +259,19 @@ impl View for World {
 
     fn stores(&self, at: usize, write: &Write) -> Option<bool> {
         Some(self.hosts[at].holds(write))
+    }
+
+    fn readable_writes(&self, members: &[usize]) -> BTreeSet<usize> {
+        let hosts = || members.iter().map(|at| &self.hosts[*at]);
+        let intact = hosts().filter_map(|host| host.documents());
+        let readable = self.merges.combine(intact, hosts().flat_map(|host| &host.disk.set_aside));
+        let is_readable =
+            |write: &Write| write.is_shown_by(readable.get(&Entity::Node(write.node.clone()), &write.key));
+        (0..self.writes.len()).filter(|number| is_readable(&self.writes[*number])).collect()
+    }
+
+    fn startup_error(&self, at: usize) -> Option<Vec<MemberName>> {
+        self.hosts[at].startup_error()
     }
 
     fn is_up(&self, at: usize) -> bool {

@@ -44,6 +44,9 @@ impl World {
         if host.is_up() || self.run.held[at].downs > 0 || host.me.is_none() || is_stuck {
             return;
         }
+        if self.run.follows_hints && host.startup_error().is_some() {
+            return self.tell(|| format!("{} refuses to start without its data", name(at)));
+        }
         let is_next = self.run.active.has(&Kind::Upgrade(at));
         host.release = if is_next { Release::Next } else { Release::Todays };
         let (mix, time, planted) = (self.run.mix, self.time, self.run.planted);
