@@ -499,9 +499,9 @@ fn the_shipped_profiles_render() {
     let local = member.home().join("tiny/vmlinuz").display().to_string();
     let disk = "/dev/disk/by-path/pci-0000:00:17.0-ata-1";
     for (node, name, files, templates) in [
-        (1, "debian12", &["linux", "initrd"][..], &["preseed.cfg", "finish.sh"][..]),
-        (2, "alma9", &["linux", "initrd"], &["kickstart.cfg", "finish.sh"]),
-        (3, "ubuntu2404", &["linux", "initrd", "iso"], &["user-data", "meta-data", "finish.sh"]),
+        (1, "debian12", &["linux", "initrd"][..], &["preseed.cfg", "check-disk.sh", "classify.sh", "finish.sh"][..]),
+        (2, "alma9", &["linux", "initrd"], &["kickstart.cfg", "check-disk.sh", "classify.sh", "finish.sh"]),
+        (3, "ubuntu2404", &["linux", "initrd", "iso"], &["user-data", "meta-data", "check-disk.sh", "classify.sh", "finish.sh"]),
         (4, "diskless", &["linux", "initrd"], &[]),
     ] {
         let files = files.iter().map(|file| format!("--file={file}={local}"));
@@ -523,6 +523,7 @@ fn the_shipped_profiles_render() {
             let (status, text) = service.get(node, &format!("/self/{ticket}/{template}"));
             assert_eq!(status, 200, "{name}/{template}: {text}");
             assert!(*template != templates[0] || text.contains(disk), "{text}");
+            assert!(*template != "classify.sh" || text.contains("classify_disk() {"), "{text}");
             assert!(*template != "finish.sh" || text.contains("ssh-ed25519 "), "{text}");
         }
     }

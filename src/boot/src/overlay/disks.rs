@@ -165,12 +165,10 @@ mod tests {
     /// Runs a command after the functions that classify disks, on a node whose disks are LVM members.
     fn classify(command: &str) -> String {
         const NODE: &str = r#"lsblk() {
-            case $* in
-                *NAME,TYPE*) printf '%s disk\n' /dev/sda /dev/mtdblock0 /dev/zram0 ;;
-                *SIZE*) echo 1000 ;;
-                *NAME*) echo /dev/test; [ -z "${fails:-}" ] ;;
-            esac
+            printf '%s disk\n' /dev/sda /dev/mtdblock0 /dev/zram0
         }
+        sysfs_value() { [ "$2" != size ] || echo 1000; }
+        devices_of() { echo /dev/test; [ -z "${fails:-}" ]; }
         blkid() { echo TYPE=LVM2_member; }"#;
         let script = format!("{CLASSIFY_DISKS}\n{NODE}\n{command}");
         let output = std::process::Command::new("sh").args(["-euc", &script]).output().expect("a shell");

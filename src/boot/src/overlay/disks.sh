@@ -28,13 +28,19 @@ find_partition() { # DISK NAME
     [ -n "$partition" ]
 }
 
+# Succeeds if this name may select `disk`. Otherwise `reason` says why not.
+is_meant() { # DEVICE
+    classify_disk "$disk"
+    # A blank local disk behind a SAS expander becomes doubtful through the partitions that it gets here.
+    is_selected_by "$1" || { [ "$class" = protected ] && partitions "$disk" | grep -qF 'name="collective-'; }
+}
+
 # Adds a partition, unless the disk has it.
 create() { # NAME DEVICE SIZE FORMAT MOUNT
     find_named_disk "$2" || fail "$2 is not a disk of this node"
+    is_meant "$2" || fail "$2 is not used, because $reason"
     ! find_partition "$disk" "$1" || return 0
     ! hides_files "$5" || fail "$1 is not mounted, because it would hide the files in $5"
-    classify_disk "$disk"
-    is_usable || fail "$2 is not partitioned, because $reason"
     signatures=$(signatures_of "$disk") || fail "cannot read $2"
     # A pipe would take a table that cannot be read for one without other partitions.
     case $signatures in *gpt* | PMBR) table=$(sfdisk -d "$disk") || fail "cannot read the partitions of $2" ;; *) table= ;; esac
@@ -54,7 +60,8 @@ create() { # NAME DEVICE SIZE FORMAT MOUNT
 # Mounts a partition. It formats only a blank one that the collective has created.
 activate() { # NAME DEVICE SIZE FORMAT MOUNT OPTIONS
     # `create` has reported the reason.
-    find_partition "$(readlink -f "$2")" "$1" || exit 1
+    disk=$(readlink -f "$2")
+    { is_meant "$2" && find_partition "$disk" "$1"; } || exit 1
     [ -b "$partition" ] || udevadm settle
     ! is_active "$partition" || return 0
     ! hides_files "$5" || fail "$1 is not mounted, because it would hide the files in $5"

@@ -3,12 +3,13 @@
 #
 #   class      what it is                                                  used
 #   local      a disk of this node alone                                   also without being named
-#   protected  a disk whose data may belong to somebody else               only if it is named
-#   shared     a volume on a fabric, or of an external array               only if it is named
+#   protected  a disk whose data may belong to somebody else               only by its path below /dev/disk
+#   shared     a volume on a fabric, or of an external array               only by its path below /dev/disk
 #   unusable   a local disk that cannot be written                         never
 #   no-disk    an empty card reader, or virtual media of the BMC           never
 #
 # Only `shared` and `no-disk` let a wipe succeed with data left, so they need proof. Any mere sign means `protected`.
+# The example installers run `classify_disk` too, so it uses only sysfs and the tools that Debian's installer has.
 
 # How many seconds the list of disks must stay the same, and how long a missing disk or driver is waited for.
 quiet_seconds=10
@@ -19,6 +20,20 @@ gpfs_partition=37affc90-ef7d-4e96-91c3-2d7ae055b174
 list_disks() { lsblk -adnpo NAME,TYPE | sed -nE '\,^/dev/(z?ram|fd|nbd|mtd|mmcblk[0-9]+(boot|rpmb)),d; s/ +disk *$//p'; }
 
 property() { lsblk -abdno "$2" "$1" | sed 's/^ *//; s/ *$//'; } # DISK COLUMN
+
+# Prints a file of a disk's directory in sysfs, or nothing if the disk lacks it.
+sysfs_value() { sed 's/^ *//; s/ *$//' "/sys/block/${1##*/}/$2" 2>/dev/null || true; } # DISK FILE
+
+product_of() { echo "$(sysfs_value "$1" device/vendor)/$(sysfs_value "$1" device/model)"; } # DISK
+
+# Prints the devices of a disk and its partitions. Fails if the kernel has no such disk.
+devices_of() { # DISK
+    [ -d "/sys/block/${1##*/}" ] || return 1
+    echo "$1"
+    for file in "/sys/block/${1##*/}"/*/partition; do
+        [ ! -f "$file" ] || echo "/dev/$(basename "${file%/partition}")"
+    done
+}
 
 describe_disk() { # DISK
     serial=$(property "$1" SERIAL)
@@ -75,21 +90,25 @@ transport_of() { # DISK
     done
     device=$(readlink -f "$device")
     host=${device##*/host}
-    case $device:$(cat "/sys/class/scsi_host/host${host%%/*}/proc_name" 2>/dev/null) in
+    host=host${host%%/*}
+    for fabric in fc iscsi; do
+        [ ! -d "/sys/class/${fabric}_host/$host" ] || { echo $fabric && return; }
+    done
+    case $device:$(cat "/sys/class/scsi_host/$host/proc_name" 2>/dev/null) in
         */rport-*) echo fc ;;
         */session[0-9]* | *:*iscsi*) echo iscsi ;;
         *:ib_srp) echo srp ;;
         */nvme-fabrics/* | */rbd[0-9]* | */drbd[0-9]* | */etherd*) echo network ;;
         */usb[0-9]* | *:usb* | *:uas) echo usb ;;
-        *) property "$1" TRAN ;;
     esac
 }
 
 # Succeeds if the SCSI vendor and product of a disk are those of an external array. Most of these vendors also sell
 # drives and internal RAID controllers, so the product has to match, too.
 is_array_volume() { # DISK
-    device=/sys/block/${1##*/}/device
-    case $(cat "$device/vendor" "$device/model" 2>/dev/null | sed 's/ *$//' | paste -sd/ | tr '[:lower:]' '[:upper:]') in
+    # The tr of Debian's installer knows no character classes.
+    # shellcheck disable=SC2018,SC2019
+    case $(product_of "$1" | tr a-z A-Z) in
         DELL*/MD3* | DELL*/ME[45]* | DELL*/POWERSTORE* | COMPELNT/* | DGC/* | EMC/SYMMETRIX*) ;;
         HP*/MSA* | HP*/P2000* | HP*/HSV* | 3PARDATA/* | NIMBLE/*) ;;
         */INF-01-00 | */UNIVERSAL\ XPORT | NETAPP/LUN*) ;;
@@ -104,8 +123,9 @@ is_array_volume() { # DISK
 
 # Succeeds if the TPGS field of a disk's INQUIRY data announces ALUA, as arrays and a few internal controllers do.
 has_port_groups() { # DISK
-    flags=$(od -An -tu1 -j5 -N1 "/sys/block/${1##*/}/device/inquiry" 2>/dev/null) || return 1
-    [ $((${flags:-0} & 0x30)) != 0 ]
+    # The field is the bits 0x30 of the sixth byte. These are the values in which both are clear.
+    without='\000-\017\100-\117\200-\217\300-\317'
+    [ -n "$(dd if="/sys/block/${1##*/}/device/inquiry" bs=1 skip=5 count=1 2>/dev/null | tr -d "$without")" ]
 }
 
 # Succeeds if a disk is behind a SAS expander, and not known to be blank. Another server may reach that enclosure, too.
@@ -125,7 +145,7 @@ other_paths() { # DISK
 
 # Prints the name of the first cluster file system on a disk or its partitions. Fails if it cannot tell.
 cluster_file_system() { # DISK
-    devices=$(lsblk -lnpo NAME "$1") || return 1
+    devices=$(devices_of "$1") || return 1
     for device in $devices; do
         # blkid prints nothing for a device with conflicting signatures, and wipefs no partition types.
         found=$({ blkid -p -o export "$device" || wipefs -n -i -O TYPE "$device" | sed 's/^/TYPE=/'; } 2>/dev/null)
@@ -138,7 +158,7 @@ cluster_file_system() { # DISK
             *LABEL=*[-:]OST[0-9a-f][0-9a-f]* | *LABEL=*[-:]MDT[0-9a-f][0-9a-f]* | *LABEL=MGS[[:space:]]*) echo Lustre ;;
             *TYPE=LVM2_member*)
                 signs='lock_type = "(dlm|sanlock|idm)"|"CLUSTERED"|^all was read$'
-                case $({ head -c 1M "$device" && printf '\nall was read\n'; } | grep -aoE "$signs") in
+                case $({ head -c 1048576 "$device" && printf '\nall was read\n'; } | grep -aoE "$signs") in
                     '') return 1 ;;
                     'all was read') continue ;;
                     *) echo shared LVM ;;
@@ -152,10 +172,11 @@ cluster_file_system() { # DISK
 
 # Sets `class`, and for any class but `local` the `reason`.
 classify_disk() { # DISK
-    transport=$(transport_of "$1") removable=$(property "$1" RM) bytes=$(property "$1" SIZE)
+    transport=$(transport_of "$1") removable=$(sysfs_value "$1" removable) sectors=$(sysfs_value "$1" size)
+    bytes=$((${sectors:-0} * 512))
     class=local reason=
-    case $transport:$(property "$1" VENDOR,MODEL) in
-        fc:* | fcoe:* | iscsi:* | srp:* | rdma:* | tcp:* | network:*)
+    case $transport:$(product_of "$1") in
+        fc:* | iscsi:* | srp:* | rdma:* | tcp:* | network:*)
             class=shared reason="it is a SAN volume ($transport)"
             ;;
         usb:*[Vv]irtual* | usb:*iDRAC* | usb:*iLO*Media* | usb:*File-Stor*)
@@ -168,11 +189,11 @@ classify_disk() { # DISK
 classify_attached_disk() { # DISK
     if is_array_volume "$1"; then
         class=shared reason="it is a volume of an external array"
-    elif [ "${bytes:-0}" = 0 ] && [ "$removable" = 1 ]; then
+    elif [ "$bytes" = 0 ] && [ "$removable" = 1 ]; then
         class=no-disk reason="it has no medium"
-    elif [ "${bytes:-0}" = 0 ]; then
+    elif [ "$bytes" = 0 ]; then
         class=unusable reason="it reports no capacity"
-    elif [ "$(property "$1" RO)" = 1 ]; then
+    elif [ "$(sysfs_value "$1" ro)" = 1 ]; then
         class=unusable reason="it is read-only"
     elif ! content=$(cluster_file_system "$1"); then
         class=protected reason="it cannot be checked for a cluster file system"
@@ -190,5 +211,16 @@ classify_attached_disk() { # DISK
     fi
 }
 
-# Succeeds if the classified disk may be written once it is named.
-is_usable() { [ "$class" != unusable ] && [ "$class" != no-disk ]; }
+is_stable_path() { case $1 in /dev/disk/*) ;; *) return 1 ;; esac } # PATH
+
+# Succeeds if the classified disk may be written under this name. Otherwise `reason` says why not.
+is_selected_by() { # PATH
+    case $class in
+        local) return 0 ;;
+        unusable | no-disk) return 1 ;;
+    esac
+    # The kernel names disks in the order in which it finds them, so such a name shows no intent to use this one.
+    is_stable_path "$1" && return
+    reason="$reason; to use it anyway, name it by its path below /dev/disk"
+    return 1
+}

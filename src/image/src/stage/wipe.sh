@@ -73,7 +73,7 @@ handle_disk() { # DISK
     case $wants_local:$class in
         true:protected | true:unusable)
             record_failure "$description" "$reason"
-            remedy="; name the disks to erase in deployment.wipedisks"
+            remedy="; name the disks to erase by their paths below /dev/disk in deployment.wipedisks"
             ;;
         *) record "left $description, because ${reason:-it is not named}" ;;
     esac

@@ -47,6 +47,16 @@ fn an_installation_guesses_no_disk() {
 }
 
 #[test]
+fn a_kernel_name_selects_only_a_local_disk_also_in_the_example_installers() {
+    run_case("kernel_names");
+}
+
+#[test]
+fn scratch_space_is_on_a_shared_volume_only_by_its_stable_path() {
+    run_case("scratch_names");
+}
+
+#[test]
 fn an_existing_scratch_partition_is_mounted_and_never_formatted() {
     run_case("scratch");
 }

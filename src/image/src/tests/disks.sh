@@ -49,6 +49,8 @@ add_disk() { # NAME DRIVER [SYSFS-FILE=VALUE]...
     truncate --size 32M "$home/$1"
     poke "$1" $((15 << 20)) data
     attach "$1" "$home/$1"
+    mkdir -p dev/disk/by-id
+    ln -s "../../$1" "dev/disk/by-id/S-$1"
     number=$(cat "/sys/block/${loops[-1]##*/}/dev")
     device=devices/host$host/${expander:+expander-$host:0/}$host:0:0:0
     mkdir -p "sys/$device/block/$1" sys/bus/scsi/devices
@@ -124,13 +126,13 @@ case_doubtful_disks() {
     make_gfs2 sdf
     run 1 disk prepare disk
     says 'the node has 6 disks'
-    run 1 disk wipe /dev/local,/dev/sdc
+    run 1 disk wipe /dev/local,/dev/disk/by-id/S-sdc
     is_erased sdc
     is_left sdb Lustre
     is_left sdd 'ID of another disk'
     is_left sde ALUA
     for name in sd{b,d,e,f}; do says "^data remains on .*$name.*deployment.wipedisks"; done
-    run 0 disk wipe /dev/local,/dev/sdb,/dev/sdc,/dev/sdd,/dev/sde,/dev/sdf
+    run 0 disk wipe "/dev/local$(printf ,/dev/disk/by-id/S-%s sd{b,c,d,e,f})"
     for name in sd{b,d,e,f}; do is_erased "$name"; done
 }
 
@@ -143,7 +145,7 @@ case_expander() {
     run 1 disk wipe all
     for name in sda sdd; do is_erased $name; done
     for name in sdb sdc; do is_left $name 'SAS expander'; done
-    run 0 disk wipe /dev/local,/dev/sdb,/dev/sdc
+    run 0 disk wipe /dev/local,/dev/disk/by-id/S-sdb,/dev/disk/by-id/S-sdc
     for name in sdb sdc; do is_erased $name; done
 }
 
@@ -161,19 +163,19 @@ case_incomplete_wipe() {
     is_left sdd GFS2
     for name in /dev/sd{b,c,d} 'controller 0000:03:00.0 ([^,]*$'; do says "^data remains on .*$name"; done
     replace blkdiscard 'exit 1'
-    run 1 disk wipe /dev/sdc
+    run 1 disk wipe /dev/disk/by-id/S-sdc
     says '^data remains on /dev/sdc (writing zeros failed)$'
 }
 
 case_named_wipe() {
     add_disk sda ahci
     add_disk sdb lpfc
-    run 1 disk wipe /dev/sdb,/dev/sdx
+    run 1 disk wipe /dev/disk/by-id/S-sdb,/dev/sdx
     is_unchanged sdb
-    run 0 disk wipe /dev/sdb
+    run 0 disk wipe /dev/disk/by-id/S-sdb
     is_erased sdb
     is_left sda 'not named'
-    run 0 disk wipe /dev/local,/dev/sdb
+    run 0 disk wipe /dev/local,/dev/disk/by-id/S-sdb
     is_erased sda
 }
 
@@ -198,7 +200,7 @@ case_installation() {
     add_disk sda lpfc
     run 1 disk prepare disk
     says 'no local disk'
-    run 9 disk prepare /dev/sda
+    run 9 disk prepare /dev/disk/by-id/S-sda
     add_disk sdb ahci removable=1
     add_disk sdd mpt3sas device/vendor=NETAPP device/model=INF-01-00
     add_disk sde usb-storage removable=1
@@ -211,6 +213,58 @@ case_installation() {
     add_disk sdc ahci
     run 1 disk prepare disk
     says 'the node has 2 disks'
+}
+
+case_kernel_names() {
+    replace sfdisk 'echo "partitioning $*"; exit 9'
+    replace wget 'echo "reporting $*"'
+    cp "$sources/../packaging/examples/profiles/check-disk.sh" run/collective-boot
+    sed -i 's/{{[^}]*}}/-/g' run/collective-boot/check-disk.sh
+    add_disk sda ahci
+    add_disk sdb lpfc
+    add_disk sdc mpt3sas device/vendor=NETAPP device/model=INF-01-00
+    add_disk sdd ahci
+    make_gfs2 sdd
+    add_disk sde mpt3sas device/inquiry=AAAAAP
+    check() { run "$1" check-disk.sh "$2" /run/collective-boot/classify.sh; } # EXPECTED-EXIT-CODE DEVICE
+
+    for name in sd{b,c,d,e}; do
+        for step in prepare wipe; do
+            run 1 disk $step "/dev/sda,/dev/$name"
+            says "^/dev/$name cannot be used, because .*path below /dev/disk; nothing was erased"
+            is_unchanged sda
+            is_unchanged "$name"
+        done
+        check 1 "/dev/$name"
+        says "^reporting .*failed /dev/$name cannot be used"
+        check 0 "/dev/disk/by-id/S-$name"
+    done
+
+    check 1 /dev/sdx
+    check 0 /dev/sda
+    run 9 disk prepare /dev/sda
+    run 0 disk wipe /dev/sda
+    is_erased sda
+}
+
+case_scratch_names() {
+    create() { # EXPECTED-EXIT-CODE NAME DEVICE
+        cat "$stage/classify.sh" "$sources/boot/src/overlay/disks.sh" - >run/collective-boot/scratch \
+            <<<"create $2 $3 4MiB ext4 /$2 nosuid"
+        run "$1" scratch
+    }
+    add_disk sda lpfc
+    create 1 one /dev/sda
+    is_unchanged sda
+    create 0 one /dev/disk/by-id/S-sda
+    # The partition may be that of another node, so it is not mounted either.
+    attach sda1 --offset 1M --sizelimit 4M "$home/sda"
+    scratch 1 one ext4 /one
+    says 'SAN volume'
+
+    expander=yes add_disk sdb mpt3sas
+    for name in one two one; do create 0 $name /dev/sdb; done
+    [ "$(sfdisk -d "$home/sdb" | grep -c collective-)" = 2 ]
 }
 
 scratch() { # EXPECTED-EXIT-CODE NAME FORMAT MOUNT

@@ -1,0 +1,1 @@
+../../../../src/image/src/stage/classify.sh
