@@ -16,7 +16,12 @@ fn assert_pinned<A>(answer: &A, text: &str)
 where
     A: Clone + Debug + PartialEq + DeserializeOwned + Into<Response> + TryFrom<Response, Error = Refusal>,
 {
-    assert_eq!(answer.clone().into().to_json().expect("plain data"), text);
+    // The previous release ignores the typed notes, and sends none.
+    let mut encoded = answer.clone().into().to_json().expect("plain data");
+    if let Some((start, end)) = encoded.find(r#","note_details":"#).zip(encoded.find(r#","changes":"#)) {
+        encoded.replace_range(start..end, "");
+    }
+    assert_eq!(encoded, text);
     assert_eq!(A::try_from(parsed(text)).as_ref(), Ok(answer));
     assert_eq!(&serde_json::from_str::<A>(text).expect("its serde form"), answer);
 
