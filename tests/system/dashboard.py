@@ -9,10 +9,13 @@ import re
 import signal
 import socket
 import sys
+import time
 import traceback
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+import members
 from confluent_api import start_bmc
 from dashboard_lab import DESKTOP, PHONE, Lab, calls, launch, url_of
 from playwright.sync_api import expect, sync_playwright
@@ -28,6 +31,9 @@ from sandbox import (
 )
 
 MARKUP = "<img src=x onerror=alert(1)><b id=injected>bold</b>"
+PROXIED = "https://127.0.0.2/hpc/"
+# How long a member stays frozen after the others have noticed it.
+FROZEN_S = 8
 FITS_80_COLUMNS = """block => {
     const text = block.firstChild.firstChild;
     const line = new Range();
@@ -510,9 +516,137 @@ def test_drain(lab: Lab) -> None:
     lab.cli("node remove pinned")
 
 
+def test_drain_is_calm(lab: Lab) -> None:
+    lab.define("calm[1-40]", "collective.managercandidates=mgt3,mgt2 collective.managerpolicy=ordered")
+    tab = lab.sign_in("calm members")
+    page = partial(tab.page.request.get, "http://127.0.9.1:7462/?filter=calm")
+    wait_until("the page has the managers", lambda: 'class="name">mgt3' in page().text().replace("extra ", ""))
+    tab.click("Drain mgt3")
+    expect(tab.confirm).to_be_enabled()
+    tab.confirm.click()
+
+    def has_moved() -> bool:
+        text = page().text()
+        assert "No manager" not in text
+        return 'class="name">mgt3' not in text.replace("extra ", "") and text.count(">mgt2<") >= 40
+
+    members.wait_until("the nodes have moved", has_moved, every=0.02)
+    tab.shows("dialog .message.good", "mgt3")
+    tab.page.keyboard.press("Escape")
+    expect(tab.button("Undrain mgt3")).to_be_focused()
+    lab.cli("undrain mgt3")
+    lab.cli("node remove calm[1-40] -y")
+
+
+def test_paused_job_is_followed_behind_a_proxy(lab: Lab) -> None:
+    lab.define("p[1-2]")
+    write("machines/p1.error", "connection refused\n")
+    job = lab.document("power p[1-2] reset --at-once 1 --max-failures 1 --detach -y")["jobs"][0]["id"]
+    tab = lab.open(PROXIED + "?theme=dark")
+    tab.sign_in(lab.token("follower all"))
+    tab.shows("#alerts", f"{job} (power reset) is paused")
+    tab.shows("#headline .collective", "Healthy")
+    tab.click("Jobs")
+    tab.click(f"Show {job}")
+    tab.shows("dialog", "): paused")
+    lab.cli(f"jobs resume {job}")
+    tab.has_result("done", "p2")
+    tab.click("Close")
+    tab.page.get_by_role("link", name="Nodes", exact=True).click()
+    tab.find("p1")
+    assert tab.page.url.startswith(PROXIED) and "theme=dark" in tab.page.url
+    attempt(f"collective --socket {lab.members[0].socket} jobs cancel {job}")
+
+
+def test_late_cancellation(lab: Lab) -> None:
+    lab.define("late1")
+    hold = write("machines/late1.hold", "")
+    job = lab.document("power late1 reset --detach -y")["jobs"][0]["id"]
+    tab = lab.sign_in("late all")
+    tab.click(f"Cancel {job}")
+    expect(tab.confirm).to_be_enabled()
+    hold.unlink()
+    lab.cli(f"jobs watch {job}")
+    tab.finish("too late to cancel", "): done")
+
+
+def test_reload_after_closing_the_dialog(lab: Lab) -> None:
+    lab.define("slow1")
+    hold = write("machines/slow1.hold", "")
+    tab = lab.sign_in("impatient switch", "?node=slow1")
+    tab.choose_power("Power off", "slow1")
+    tab.confirm.click()
+    wait_until("the BMC has the command", lambda: calls("slow1"))
+    tab.click("Close")
+    tab.click("Jobs")
+    tab.page.reload()
+    tab.shows("dialog", "Power off slow1", "Outcome unknown")
+    hold.unlink()
+    tab.click("Close")
+    wait_until("the notice is forgotten", lambda: "slow1" not in tab.page.evaluate("JSON.stringify(sessionStorage)"))
+
+
+def test_script_fails_to_load(lab: Lab) -> None:
+    for script in "scripts/dom.js", "page.js":
+        tab = lab.open("about:blank")
+        tab.page.route(f"**/{script}", lambda route: route.abort(), times=1)
+        tab.page.goto(url_of(1))
+        tab.shows("#notice", "reload the page")
+        expect(tab.page.get_by_label("API token")).to_be_editable()
+
+
+def test_sort_while_typing(lab: Lab) -> None:
+    lab.define("typed[1-2]")
+    tab = lab.open("http://127.0.9.1:7462/?filter=&sort=-manager", PHONE)
+    expect(tab.page.locator("#sort-manager")).to_be_visible()
+    tab.page.get_by_label("Filter the nodes").evaluate("""field => {
+        field.value = "typed";
+        field.dispatchEvent(new Event("input", {bubbles: true}));
+        document.getElementById("sort-node").click();
+    }""")
+    tab.shows("#rows [aria-sort]", "Node")
+    expect(tab.page.locator("#rows th.name")).to_have_text(["typed1", "typed2"])
+    expect(tab.page.get_by_label("Filter the nodes")).to_have_value("typed")
+
+
+def test_top_bar_beside_the_panel(lab: Lab) -> None:
+    lab.define("side1", "collective.monitor.power=1h")
+    wait_until("the state is recorded", lambda: "power finds" in lab.cli("log side1"))
+    tab = lab.open(url_of(1) + "?node=side1", {"width": 1280, "height": 720})
+    tab.sign_in(lab.token("sidebar all"))
+    tab.inspect("History", "power: on")
+    bar, panel = (tab.page.locator(part).bounding_box() for part in ("header", "#details"))
+    assert panel["y"] >= bar["y"] + bar["height"] - 1, (bar, panel)
+    tab.click("Jobs")
+    tab.shows("dialog h2", "Jobs")
+
+
+def test_frozen_member(lab: Lab) -> None:
+    lab.define("frozen1", "collective.managercandidates=mgt3")
+    tab = lab.sign_in("historian all", "?node=frozen1")
+    lab.members[2].process.send_signal(signal.SIGSTOP)
+    try:
+        tab.shows("#headline", "mgt3 is down")
+        time.sleep(FROZEN_S)
+    finally:
+        woken = datetime.now(UTC)
+        lab.members[2].process.send_signal(signal.SIGCONT)
+        lab.settle()
+
+    def lines(event: str) -> list[dict]:
+        return [line for line in lab.document("log frozen1")["lines"] if line["arguments"] == [event]]
+
+    [regained] = members.wait_until("the outage is recorded", partial(lines, "regained quorum"))
+    [lost] = lines("lost quorum")
+    assert (woken - datetime.fromisoformat(lost["time"])).total_seconds() >= FROZEN_S, lost
+    assert int(re.search(r"lasted (\d+)s", regained["result"])[1]) >= FROZEN_S, regained
+    tab.inspect("History", "mgt3 lost quorum", regained["result"])
+    lab.cli("node remove frozen1 -y")
+
+
 def test_unknown_outcomes_behind_a_proxy(lab: Lab) -> None:
     lab.define("i1")
-    tab = lab.open("https://127.0.0.2/hpc/?node=i1")
+    tab = lab.open(PROXIED + "?node=i1")
     tab.sign_in(lab.token("proxied switch"))
     write("machines/i1.unanswered", "")
     tab.choose_power("Power off", "i1")

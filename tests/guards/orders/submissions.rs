@@ -18,7 +18,10 @@ fn job(operation: &str, mut options: Value) -> Value {
 /// Returns the preview of a job as text, with its steps and warnings.
 fn preview(bench: &mut Bench, job: Value, built_in: &[&str]) -> String {
     let question = Box::new(described(job, built_in));
-    json!(bench.send(ADMIN, Request::Preview(call::Preview { question })).expect("the job is valid")).to_string()
+    let mut preview = json!(bench.send(ADMIN, Request::Preview(call::Preview { question })).expect("the job is valid"));
+    // It repeats the notes.
+    preview["note_details"].take();
+    preview.to_string()
 }
 
 #[test]

@@ -63,8 +63,8 @@ impl Forms {
     /// Returns the exit code that the response stands for, and its text.
     fn send(&self, member: &TestMember, route: Route) -> (i64, String) {
         let submission = json!({ "request": "submit-job", "job": self.job });
-        let response = match route {
-            Cli => {
+        let mut response = match route {
+Cli => {
                 let output = member.run(&self.command.split(' ').collect::<Vec<_>>());
                 return (output.code.into(), output.stdout + &output.stderr);
             }
@@ -73,7 +73,9 @@ impl Forms {
             Preview => request(member, &json!({ "request": "preview", "question": submission })),
             Direct => request(member, &self.direct),
         };
-        (response["error"]["exit"].as_i64().unwrap_or(0), response.to_string())
+        // It repeats the notes and warnings.
+response["note_details"].take();
+(response["error"]["exit"].as_i64().unwrap_or(0), response.to_string())
     }
 }
 

@@ -8,6 +8,8 @@ const LOADING_MS = 1000;
 // A member that hangs must not look healthy.
 const TIMEOUT_MS = 4000;
 const STALE_MS = 15000;
+// The pause before the page is reloaded because one of its files is missing.
+const RELOAD_MS = 3000;
 // The pause in typing after which the node table is filtered.
 const TYPING_MS = 200;
 // The parameters of the node table. Any of them selects the view of the nodes.
@@ -62,6 +64,17 @@ function storedTheme(theme) {
 function toggleTheme() {
   root.dataset.theme = root.dataset.theme === "dark" ? "light" : "dark";
   storedTheme(root.dataset.theme);
+  // The theme in the address would override the choice at the next reload.
+  const url = new URL(location);
+  url.searchParams.delete("theme");
+  history.replaceState(null, "", url);
+}
+
+// Adds an entry to the history. Links do not name the theme, so it is carried over.
+function pushAddress(url) {
+  const theme = new URLSearchParams(location.search).get("theme");
+  if (theme) url.searchParams.set("theme", theme);
+  history.pushState(null, "", url);
 }
 
 // Replaces the parts that changed. The parts themselves stay, and so do their scroll positions.
@@ -76,7 +89,8 @@ function apply(page) {
     part.className = next.className;
     part.replaceChildren(...next.childNodes);
     part.scrollTop = top;
-    if (focused) part.querySelector(focused)?.focus({ preventScroll: true });
+    // A control that is gone leaves the focus to another one of its part.
+    if (focused) (part.querySelector(focused) ?? part.querySelector("button, a"))?.focus({ preventScroll: true });
   }
   document.title = page.title;
   dispatchEvent(new Event("refreshed"));
@@ -154,7 +168,7 @@ async function navigate(address) {
   for (const [name, value] of new URLSearchParams(location.search)) {
     if (TABLE.includes(name)) url.searchParams.set(name, value);
   }
-  history.pushState(null, "", url);
+  pushAddress(url);
   if (!opens) closeDetails();
   else if (!document.activeElement.closest("#details")) detailsOpener = locate(document.activeElement);
   await refresh();
@@ -174,7 +188,13 @@ function closeDetails() {
 
 // Follows a link to a view, or to another selection of the table.
 async function showView(url) {
-  history.pushState(null, "", url);
+  // The links that sort, page or select a status have the filter of the last refresh, and more may have been typed since.
+  const typed = document.forms.filter?.filter.value;
+  if (url.searchParams.has("sort") && typed !== undefined && typed !== url.searchParams.get("filter")) {
+    url.searchParams.set("filter", typed);
+    url.searchParams.delete("page");
+  }
+  pushAddress(url);
   await restore();
   // The link may be gone.
   if (document.activeElement === document.body) document.getElementById("nodes")?.focus({ preventScroll: true });
@@ -223,7 +243,7 @@ function onClick(event) {
   if (!link || link.origin !== location.origin || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   if (link.matches(".close") || hasAny(new URL(link.href), DETAILS)) navigate(link.href);
-  else showView(link.href);
+  else showView(new URL(link.href));
 }
 
 function onSubmit(event) {
@@ -261,6 +281,9 @@ function start() {
 // `?theme=dark` is for screens without a keyboard or mouse.
 const preferred = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
 root.dataset.theme = new URLSearchParams(location.search).get("theme") ?? storedTheme() ?? preferred;
+
+// A browser never fetches a module again that has failed to load, so only a reload helps. The event does not bubble.
+addEventListener("error", (event) => event.target instanceof HTMLScriptElement && setTimeout(() => location.reload(), RELOAD_MS), { capture: true });
 
 // The sign-in form starts the page itself, once it has loaded it.
 addEventListener("DOMContentLoaded", () => document.forms["sign-in"] || start());

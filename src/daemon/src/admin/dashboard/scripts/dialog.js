@@ -157,8 +157,10 @@ class Confirmation {
 
 // `exceptions` describe the selected nodes that the request leaves out.
 async function sendOnce(title, request, state, exceptions) {
-  const { subject } = state;
-  store("dialog", { title, subject, isPending: true });
+  const { subject, key } = state;
+  // The dialog may be closed, or show something else, while the request is on its way.
+  store("unanswered", [...(load("unanswered") ?? []), { key, title, subject }]);
+  store("dialog", undefined);
   const bar = element("div", progress());
   const region = liveRegion(note("Waiting for the result… Keep this tab open."), bar);
   open(title, region);
@@ -171,11 +173,28 @@ async function sendOnce(title, request, state, exceptions) {
   }
   // A dialog that was closed comes back with its result, but does not replace another one.
   while (dialog.open && !region.isConnected) await sleep(POLL_MS);
-  if (result.job) return followJob(title, result.job, [result.content, exceptions]);
-  if (!result.isUnknown) store("dialog", undefined);
+  if (result.isUnknown) forgetOnClose([key]);
+  else forget([key]);
+  if (result.job) return followJob(title, result.job, [result.content, exceptions], request.order);
   if (!dialog.open) open(title, region);
   fill(region, result.content, exceptions);
   showChanges();
+}
+
+// Forgets requests whose outcome the user has seen.
+function forget(keys) {
+  store("unanswered", load("unanswered").filter(({ key }) => !keys.includes(key)));
+}
+
+function forgetOnClose(keys) {
+  dialog.addEventListener("close", () => forget(keys), { once: true });
+}
+
+// Reports the requests that were on their way when the page was reloaded.
+function showUnanswered(requests) {
+  const title = requests.map((request) => request.title).join("; ");
+  open(title, [requests.map(({ subject }) => namesOf(subject)), unknownOutcome("The page was reloaded without a result.")]);
+  forgetOnClose(requests.map(({ key }) => key));
 }
 
 // The manager records a new state just after it has answered, so the page is read twice.
@@ -186,19 +205,22 @@ async function showChanges() {
   dispatchEvent(new Event("changed"));
 }
 
-async function followJob(title, id, notes) {
+// Shows a job for as long as the dialog is open, because others may resume or retry it. `order` is the one just sent.
+async function followJob(title, id, notes, order) {
   store("dialog", { title, job: id });
   const region = liveRegion(note("Waiting for the result…"));
   const contact = liveRegion();
   open(title, [notes, contact, region]);
+  let wasAtRest = false;
   while (region.isConnected) {
     try {
       const job = await readJob(id);
       const bar = progress(job.nodes.length - job.counts.waiting - job.counts.running, job.nodes.length);
-      const next = liveRegion(!isAtRest(job) && [bar, note("The job continues if you close this dialog.")], drawJob(job));
+      const next = liveRegion(!isAtRest(job) && [bar, note("The job continues if you close this dialog.")], drawJob(job, order));
       if (!next.isEqualNode(region)) fill(region, [...next.childNodes]);
       fill(contact);
-      if (isAtRest(job)) return showChanges();
+      if (isAtRest(job) && !wasAtRest) showChanges();
+      wasAtRest = isAtRest(job);
       // A large job is expensive to read, so each node adds a millisecond.
       await sleep(POLL_MS + job.nodes.length);
     } catch (error) {
@@ -251,7 +273,7 @@ function onClose() {
   if (dialog.open) return;
   fill(dialog);
   store("dialog", undefined);
-  // An action may replace its own button, as "Drain" does.
+  // An action may remove its own button, as "Cancel" does.
   (document.getElementById(openerId) ?? document.getElementById("list-jobs")).focus({ preventScroll: true });
 }
 
@@ -269,10 +291,11 @@ export function startDialog() {
   dialog.addEventListener("close", onClose);
   dialog.addEventListener("click", ignoreRepetition, { capture: true });
   dialog.addEventListener("keydown", ignoreRepetition, { capture: true });
+  const unanswered = load("unanswered") ?? [];
+  if (unanswered.length > 0) return showUnanswered(unanswered);
   const state = load("dialog");
   if (!state) return;
   if (state.job) followJob(state.title, state.job);
-  else if (state.isPending) open(state.title, [namesOf(state.subject), unknownOutcome("The page was reloaded without a result.")]);
   else if (state.isJobList) openJobList();
   else new Confirmation(state);
 }

@@ -128,7 +128,14 @@ function latest(entries, heading, row) {
   ];
 }
 
+// The command of such a line begins with the name of the monitor.
+function stateRow(line) {
+  const [monitor] = line.command.split(" ");
+  return [element("time", time(line.time)), [`${monitor}: ${line.result}`, element("small", "reported by its monitor")]];
+}
+
 function auditRow(line) {
+  if (line.kind === "state") return stateRow(line);
   // An outage concerns a member, and not the node.
   const words = [line.command, line.kind === "member" && line.target, ...line.arguments].filter(Boolean);
   const details = [line.result, line.user && `by ${line.user}`].filter(Boolean).join(", ");

@@ -59,9 +59,11 @@ function stateIn(job, state) {
   return job.state === "cancelled" && state === "waiting" ? "skipped" : state;
 }
 
-export function drawJob(job) {
+// `order` is the one that the user has given, which may have come too late.
+export function drawJob(job, order) {
   const state = job.pending ? `${job.state}, ${job.pending} pending` : job.state;
-  return [drawState(job, state), job.reason && note(withDashes(job.reason)), drawNodes(job)];
+  const wasTooLate = ["pause", "cancel"].includes(order) && job.state === "done";
+  return [wasTooLate && warning(`It was too late to ${order} the job, which has finished on all its nodes.`), drawState(job, state), job.reason && note(withDashes(job.reason)), drawNodes(job)];
 }
 
 function ordersFor({ state, counts }) {

@@ -85,7 +85,10 @@ form.addEventListener("submit", signIn);
 addEventListener("click", onClick);
 // The Back button must not bring back a page from before a sign-out.
 addEventListener("pageshow", (event) => event.persisted && location.reload());
-if (load("token")) {
+if (typeof dashboard === "undefined") {
+  // page.js has failed to load.
+  setTimeout(() => location.reload(), RETRY_MS);
+} else if (load("token")) {
   resume();
 } else {
   askForToken(load("notice") ?? "");

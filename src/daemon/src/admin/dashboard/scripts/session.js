@@ -34,7 +34,7 @@ export function store(name, value) {
 // Forgets the token and everything that was read with it. The sign-in form shows the notice.
 export function signOut(notice) {
   if (hasEnded) return;
-  const pending = state.dialog?.isPending ? " The outcome of your last action is unknown; check the audit log." : "";
+  const pending = state.unanswered?.length > 0 ? " The outcome of your last action is unknown; check the audit log." : "";
   state = {};
   store("notice", notice + pending);
   hasEnded = true;
