@@ -383,6 +383,20 @@ def test_reservations(lab: Lab) -> None:
     assert "DIMMs" not in lab.cli("reserve") and "burn-in" in lab.cli("reserve")
 
 
+def test_no_advice_about_options(lab: Lab) -> None:
+    lab.define("advised1")
+    lab.cli("reserve advised1 --for 1h theirs")
+    tab = lab.sign_in("advised switch", "?node=advised1")
+    for action, cause in ("Release", "stays reserved"), ("Reserve", "requires a reason"):
+        tab.click(f"{action} advised1")
+        if action == "Reserve":
+            tab.page.get_by_label("Reason").fill(" ")
+        tab.shows("dialog", cause)
+        expect(tab.page.locator("dialog")).not_to_contain_text(re.compile("--anyway|usage:"))
+        tab.click("Close")
+    lab.cli("release advised1")
+
+
 def test_rename(lab: Lab) -> None:
     lab.define("f[1-2]")
     tab = lab.sign_in("renamer switch", "?node=f1")

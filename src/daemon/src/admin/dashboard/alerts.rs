@@ -113,13 +113,7 @@ pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
     }
     alerts.sort_by_key(|alert| (alert.cause.unwrap_or(usize::MAX), !alert.is_about_collective(), alert.tone));
     for alert in &mut alerts {
-        // The name of a member keeps its case.
-        if !status.members.iter().any(|member| alert.message.starts_with(member.name.as_str()))
-            && !alert.message.split(' ').next().is_some_and(|word| word.contains(['[', '.']))
-            && let Some(first) = alert.message.get_mut(..1)
-        {
-            first.make_ascii_uppercase();
-        }
+        text::capitalize(&mut alert.message, status.members.iter().map(|member| member.name.as_str()));
     }
     alerts
 }

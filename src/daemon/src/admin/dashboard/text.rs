@@ -86,6 +86,15 @@ pub(super) fn sentence(text: &str) -> Html {
     }
 }
 
+/// Prints the first letter of a sentence as a capital, unless it belongs to one of `names`, a noderange or an address.
+pub(super) fn capitalize<'a>(sentence: &mut str, mut names: impl Iterator<Item = &'a str>) {
+    let first_word = sentence.split(' ').next().unwrap_or_default();
+    let is_name = first_word.contains(['[', '.']) || names.any(|name| first_word.starts_with(name));
+    if !is_name && let Some(first) = sentence.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+}
+
 /// Cuts a text after a number of characters.
 pub(super) fn cut(text: &str, most: usize) -> Cow<'_, str> {
     match text.char_indices().nth(most) {

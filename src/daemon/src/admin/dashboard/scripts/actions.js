@@ -52,12 +52,13 @@ function requireNodes(subject, { nodes }) {
 
 function drawDone(done) {
   const lines = new Set([done.message, ...(done.changes ?? [])].filter(Boolean));
-  const notes = new Set([...(done.notes ?? []), ...(done.warnings ?? [])]);
-  return [[...lines].map((line) => element("p", withDashes(line))), drawWarnings([...notes])];
+  return [[...lines].map((line) => element("p", withDashes(line))), drawNotes(done)];
 }
 
-function drawWarnings(texts) {
-  return texts.map(withDashes).map(warning);
+// Behind a proxy, the response may come from a member of the previous release, which sends only the printed lines.
+function drawNotes({ note_details: details, notes = [], warnings = [] }) {
+  const texts = details?.map(({ text, command }) => (command ? `${text}: ${command}` : text)) ?? [...notes, ...warnings];
+  return [...new Set(texts)].map(withDashes).map(warning);
 }
 
 async function preview(question) {
@@ -95,7 +96,7 @@ async function planPower(subject, { command, anyway }) {
   const target = { nodes: folded || found.folded, anyway: Boolean(anyway) };
   const asJob = { request: "submit-job", job: { ...target, named_at: found.named_at, run: call } };
   // The API previews only jobs. Their checks and warnings apply to a direct call too, but they ignore reservations.
-  const { notes, warnings } = await send({ request: "preview", question: asJob });
+  const planned = await send({ request: "preview", question: asJob });
   if (nodes.length === 0) return { nodes, label: command, preview: [element("p.effect", "No node is changed."), exceptions] };
   return {
     request: POWER_COMMANDS[command] === "cycle" ? asJob : { request: "run", ...target, ...call },
@@ -108,7 +109,7 @@ async function planPower(subject, { command, anyway }) {
       element("p.effect", `${fold(nodes)}: power ${POWER_COMMANDS[command]}`),
       command in DESTRUCTIVE && element("p.message.critical", DESTRUCTIVE[command]),
       exceptions,
-      drawDone({ notes, warnings }),
+      drawNotes(planned),
     ],
   };
 }
@@ -232,16 +233,16 @@ export async function execute(request, state, onProgress) {
   const { key } = state;
   switch (request.request) {
     case "submit-job": {
-      const { jobs, warnings = [] } = await sendChange({ ...request, idempotency_key: key }, key);
-      return { job: jobs[0].id, content: drawWarnings(warnings) };
+      const submitted = await sendChange({ ...request, idempotency_key: key }, key);
+      return { job: submitted.jobs[0].id, content: drawNotes(submitted) };
     }
     case "control-job": {
-      const { notes = [], warnings = [] } = await sendChange(request, key);
-      return { job: request.job, content: drawWarnings([...notes, ...warnings]) };
+      const done = await sendChange(request, key);
+      return { job: request.job, content: drawNotes(done) };
     }
     case "run": {
-      const { results, warnings = [] } = await run(request, state, onProgress);
-      return { content: [drawWarnings(warnings), drawResults(results.map(resultOf))] };
+      const ran = await run(request, state, onProgress);
+      return { content: [drawNotes(ran), drawResults(ran.results.map(resultOf))] };
     }
     default:
       return { content: element("div.message.good", drawDone(await sendChange(request, key))) };

@@ -3,6 +3,9 @@
 // Characters that are invisible, or that reverse the text around them.
 const CONTROLS = /[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
 
+// The errors whose hints name the options of a command, which the dashboard does not have.
+const ABOUT_OPTIONS = ["usage", "needs_force"];
+
 function escapeControls(text) {
   return text.replace(CONTROLS, (letter) => `\\u{${letter.codePointAt(0).toString(16)}}`);
 }
@@ -43,7 +46,8 @@ export function warning(text) {
 }
 
 export function problem(error) {
-  return element("p.message.critical", error.message, error.hint && element("small", error.hint));
+  const hint = !ABOUT_OPTIONS.includes(error.code) && error.hint;
+  return element("p.message.critical", error.message, hint && element("small", hint));
 }
 
 export function nodeCount(count) {
