@@ -64,7 +64,7 @@ impl Forms {
     fn send(&self, member: &TestMember, route: Route) -> (i64, String) {
         let submission = json!({ "request": "submit-job", "job": self.job });
         let mut response = match route {
-Cli => {
+            Cli => {
                 let output = member.run(&self.command.split(' ').collect::<Vec<_>>());
                 return (output.code.into(), output.stdout + &output.stderr);
             }
@@ -74,8 +74,8 @@ Cli => {
             Direct => request(member, &self.direct),
         };
         // It repeats the notes and warnings.
-response["note_details"].take();
-(response["error"]["exit"].as_i64().unwrap_or(0), response.to_string())
+        response["note_details"].take();
+        (response["error"]["exit"].as_i64().unwrap_or(0), response.to_string())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use collective_api::{Done, ErrorCode, Notes, Refusal, Response};
+use collective_api::{Done, ErrorCode, Note, Notes, Refusal, Response};
 use collective_protocols::facts::{self, PeerRecord};
 use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
@@ -140,7 +140,7 @@ impl Peers {
             _ => {
                 let keys = cx.roster.member(id).map(|member| member.fingerprints.clone()).unwrap_or_default();
                 keys.into_iter().for_each(|key| cx.out.push(Effect::DialNow(key)));
-                notes.push("to check the connection: collective members".to_owned());
+                notes.push(Note::info("to check the connection").with_command("collective members"));
             }
         }
         Ok(Response::Done(Done { message, notes, changed, ..Done::default() }))

@@ -177,7 +177,10 @@ impl EventLoop {
         if self.answers_on_admission {
             let mut notes = losses;
             notes.extend(notes_on_name(self.own_name.as_ref(), &roster, me));
-            notes.push("this member is syncing and will then get its vote; for progress: collective status");
+            notes.push(
+                Note::info("this member is syncing and will then get its vote; for progress")
+                    .with_command("collective status"),
+            );
             let _ = pending.answer.send(joined(notes).into());
         } else {
             state.pending_join = Some(PendingJoin { losses, ..pending });
@@ -211,7 +214,10 @@ impl EventLoop {
         } else if is_seated && (!view.awaits_vote() || is_late) {
             let mut notes = self.notes_on_new_member();
             if view.awaits_vote() {
-                notes.push("this member will get its vote automatically; for progress: collective status");
+                notes.push(
+                    Note::info("this member will get its vote automatically; for progress")
+                        .with_command("collective status"),
+                );
             }
             joined(notes)
         } else if is_late {

@@ -23,8 +23,8 @@ use collective_api::Right::Deploy;
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, JobWrite};
 use collective_api::{
-    BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, Notes,
-    OVERLAYS, OsProfile, Person, Phase, Refusal, StateChange, call, internal, overlay_names,
+    BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, Note,
+    Notes, OVERLAYS, OsProfile, Person, Phase, Refusal, StateChange, call, internal, overlay_names,
 };
 use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY};
 use collective_db::{Put, ReservationRecord, Values};
@@ -498,9 +498,10 @@ impl Deployer<'_> {
         plan.is_precaution = cancelled == 0;
         if !still_diskless.is_empty() {
             let nodes = some_of(&still_diskless);
-            plan.notes.push(format!(
-                "{nodes} still boots a diskless profile; to end that: collective attrib NODES {PROFILE}="
-            ));
+            plan.notes.push(
+                Note::info(format!("{nodes} still boots a diskless profile; to end that"))
+                    .with_command(format!("collective attrib NODES {PROFILE}=")),
+            );
         }
         plan
     }

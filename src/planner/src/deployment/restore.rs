@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Phase, Refusal, call};
+use collective_api::{ErrorCode, Note, Phase, Refusal, call};
 use collective_db::internal_keys::{
     ASSIGNED_REVISION, DEPLOYMENT, LAST_BOOT, PRIVATE_FILES, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
 };
@@ -81,10 +81,13 @@ impl Planner {
             }
         }
         for profile in changed {
-            plan.notes.push(format!(
-                "not restored: profile {profile}: it has other versions than in the backup; to add the backup's \
-                 newest one: collective restore DIR --profile {profile}"
-            ));
+            plan.notes.push(
+                Note::info(format!(
+                    "not restored: profile {profile}: it has other versions than in the backup; to add the backup's \
+                 newest one"
+                ))
+                .with_command(format!("collective restore DIR --profile {profile}")),
+            );
         }
         Ok(restored.len())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::Refusal;
+use collective_api::{Note, Notes, Refusal};
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Entity, Put};
 use collective_nodes::schema::MANAGER;
@@ -99,21 +99,25 @@ impl Planner {
     }
 
     /// Explains why a member does not take its nodes now.
-    fn notes_on_assignment(&self, member: &Member, nodes: BTreeSet<NodeName>, dry_run: bool) -> Vec<String> {
+    fn notes_on_assignment(&self, member: &Member, nodes: BTreeSet<NodeName>, dry_run: bool) -> Notes {
         let Member { id, name, .. } = member;
         if !member.role.manages() {
-            return vec![format!("{name} is a witness, and takes no nodes until: collective member role {name} voter")];
+            let note = Note::info(format!("{name} is a witness, and takes no nodes until"));
+            return [note.with_command(format!("collective member role {name} voter"))].into();
         }
 
         // These obstacles remain until an administrator acts.
-        let mut notes = Vec::new();
+        let mut notes = Notes::new();
         let is_foreign = |node: &NodeName| self.site_of(node).is_some_and(|site| !site.members.contains(id));
         let foreign: Vec<_> = nodes.into_iter().filter(is_foreign).collect();
         if !foreign.is_empty() {
             notes.push(format!("{name} cannot manage {}: only members of their site can", some_of(&foreign)));
         }
         if self.values.get(&Entity::Settings, &format!("{DRAIN_PREFIX}{id}")).is_some() {
-            notes.push(format!("{name} is draining, and takes no nodes until: collective member undrain {name}"));
+            notes.push(
+                Note::info(format!("{name} is draining, and takes no nodes until"))
+                    .with_command(format!("collective member undrain {name}")),
+            );
         }
 
         // These end when the member recovers. Only the first one that applies is named.

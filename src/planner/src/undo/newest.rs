@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::text::shell_word;
-use collective_api::{ErrorCode, Refusal, Target, UndoPlan};
+use collective_api::{ErrorCode, Note, Refusal, Target, UndoPlan};
 use collective_db::internal_keys::NAME;
 use collective_db::{ChangeHistory, Entity, LogicalTime, Values, Writing};
 use collective_nodes::attributes::{self, Nodes, PRESENT, Source};
@@ -114,10 +114,10 @@ impl Undo<'_> {
         // The noderange may select other nodes by the time the plan is carried out.
         let mut plan = takeback.into_plan(&change, Some(fold(&Vec::from_iter(nodes.iter().cloned()))));
         if is_partial {
-            plan.notes.push(format!(
-                "the change also affected nodes or groups outside {range}; to undo that too: collective attrib undo \
-                 --change {change}"
-            ));
+            plan.notes.push(
+                Note::info(format!("the change also affected nodes or groups outside {range}; to undo that too"))
+                    .with_command(format!("collective attrib undo --change {change}")),
+            );
         }
         Ok(plan)
     }
