@@ -76,18 +76,19 @@ fn a_move_to_a_draining_member_reports_that_it_waits() {
 }
 
 #[test]
-fn a_pacing_option_after_the_remote_command_is_refused() {
+fn an_option_of_rollouts_after_the_remote_command_is_refused() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&["node", "define", "n1"]);
     let run = |line: &str| member.run(&Vec::from_iter(line.split(' ')));
-    for option in ["--at-once 1", "--at-once=1", "--every 5s", "--canary 1", "--max-failures=2"] {
+    let pacing = ["--at-once 1", "--at-once=1", "--every 5s", "--canary 1", "--max-failures=2"];
+    for option in pacing.into_iter().chain(["--before alive", "--check alive", "--after=alive"]) {
         let refused = run(&format!("shell -y n1 update {option}"));
         assert!(refused.code == 64 && refused.stderr.contains("before the noderange"), "{refused:?}");
         for line in ["OPTION n1 update", "n1 -- update OPTION", "OPTION n1 -- update OPTION"] {
             run(&format!("shell --dry-run {}", line.replace("OPTION", option))).good();
         }
     }
-    run("shell --dry-run n1 sha256sum --check sums --canary-file x").good();
+    run("shell --dry-run n1 sha256sum --check-all sums --canary-file x").good();
     member.ok(&["shell", "--dry-run", "n1", "update --canary 1"]);
 }
 

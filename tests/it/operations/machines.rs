@@ -290,8 +290,12 @@ fn a_trailing_help_or_dry_run_flag_prevents_the_action_from_running() {
     }
     let (code, screen) = at_terminal(&member, "run n1 say a --dry-run", "");
     assert!(code == Some(64) && screen.contains("nothing was done"), "{screen}");
+    for line in ["run n1 say a --dry-run", "-q shell n1 echo >>calls --dry-run"] {
+        assert!(member.refuses(&line.split(' ').collect::<Vec<_>>(), 64).contains("nothing was done"), "{line}");
+    }
     assert_eq!(calls(&member, ""), [""; 0]);
-    for line in ["shell n1 -- echo >>calls a --help", "shell n1 echo >>calls b --dry-run -h", "run n1 say -- c --help"]
+    for line in
+        ["shell n1 -- echo >>calls a --help", "shell n1 -- echo >>calls b --dry-run -h", "run n1 say -- c --help"]
     {
         member.ok(&line.split(' ').collect::<Vec<_>>());
     }

@@ -134,8 +134,8 @@ impl RunOptions {
 /// The arguments of `collective run`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Words after ACTION are passed to it as arguments. If the first one is also an option of
-`collective`, or is --help (or, on a terminal, --dry-run), put -- before it:
+Words after ACTION are passed to it as arguments. Put -- before them if the first one is also an
+option of `collective`, or if any is --help, --dry-run or an option of rollouts such as --check:
 collective run n1 where -- -o
 
 Exit codes:

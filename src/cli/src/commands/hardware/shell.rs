@@ -21,8 +21,8 @@ use crate::timeouts::MANY_TIMEOUT;
 #[command(after_help = "\
 Each node's manager connects over SSH to net.ipv4_address, or else to the node name, with the keys
 of the daemon's user. The command gets no input. Put options of `collective` before NODERANGE. To
-pass --help, --dry-run or a pacing option such as --canary to the remote command, put -- first:
-collective shell n1 -- dnf --help
+pass --help, --dry-run or an option of rollouts such as --check to the remote command, put -- first:
+collective shell n1 -- sha256sum --check sums
 
 Expressions such as {node}, {n1} and {location.rack} are replaced by each node's value, quoted for
 the shell. Other braces, such as those of awk and ${HOME}, are left unchanged. A value with special

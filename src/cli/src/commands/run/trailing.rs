@@ -1,17 +1,16 @@
-//! Intercepts our own options among an action's trailing arguments, so that a user who wanted help, a preview or a slow
-//! pace does not run the action on all nodes at once.
+//! Intercepts our own options among an action's trailing arguments, so that a user who wanted help, a preview or a
+//! rollout does not run the action on all nodes at once.
 
 use collective_api::{ErrorCode, Note};
 
 use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
-use crate::prompts::is_interactive;
 
 const HELP: &str = "--help";
-const DRY_RUN: &str = "--dry-run";
 const FOLD: &str = "--fold";
-/// The options that limit how many nodes a command reaches at a time.
-const PACING: [&str; 4] = ["--at-once", "--every", "--canary", "--max-failures"];
+/// The options that keep a command from reaching nodes, or from reaching all of them at once and unchecked.
+const SAFEGUARDS: [&str; 8] =
+    ["--dry-run", "--at-once", "--every", "--canary", "--max-failures", "--before", "--check", "--after"];
 /// The separator after which such an option is passed to the action.
 const PASS_ON: &str = "--";
 
@@ -26,23 +25,16 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
         writeln!(cx.io.stderr, "the command was not run; to pass {HELP} to the nodes, put -- before the command")?;
         return Ok(false);
     }
-    // Scripts pass it on to programs such as rsync.
-    if is_asked(DRY_RUN) && is_interactive(cx) {
-        let message =
-            format!("nothing was done: in this position, {DRY_RUN} would be passed to the nodes, which may ignore it");
-        let hint = "for a preview, put it before the noderange; to pass it to the nodes, put -- before the command";
+
+    if let Some(option) = SAFEGUARDS.into_iter().find(|option| is_asked(option)) {
+        let message = format!("nothing was done: in this position, {option} would be passed to the nodes");
+        let hint = "to apply it to this command, put it before the noderange; \
+                    to pass it to the nodes, put -- before the command";
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
-    if let Some(option) = PACING.into_iter().find(|option| is_asked(option)) {
-        let message = format!("nothing was done: in this position, {option} would be passed to all nodes at once");
-        let hint =
-            "to pace the command, put it before the noderange; to pass it to the nodes, put -- before the command";
-        return Err(refuse(ErrorCode::Usage, message, hint));
-    }
-    for option in [DRY_RUN, FOLD].into_iter().filter(|option| is_asked(option)) {
-        cx.note(Note::caution(format!(
-            "{option} is passed to the nodes; to apply it to this command, put it before the noderange"
-        )))?;
+    if is_asked(FOLD) {
+        let text = format!("{FOLD} is passed to the nodes; to apply it to this command, put it before the noderange");
+        cx.note(Note::caution(text))?;
     }
     Ok(true)
 }
@@ -58,5 +50,5 @@ fn is_trailing(option: &str, typed: &[String], words: &[String]) -> bool {
 /// Returns whether the arguments of an action contain an option that was probably meant for this command.
 pub(super) fn has_misplaced_option(typed: &[String], arguments: &[String]) -> bool {
     let words: Vec<_> = arguments.iter().flat_map(|argument| argument.split(' ')).map(str::to_owned).collect();
-    [DRY_RUN, FOLD].iter().any(|option| is_trailing(option, typed, &words))
+    is_trailing(FOLD, typed, &words)
 }
