@@ -13,7 +13,7 @@ pub const ACCEPT_EXCLUSIONS: &str = "COLLECTIVE_ACCEPT_EXCLUSIONS";
 /// The requests with assignments. These take both keys.
 const WITH_ASSIGNMENTS: [&str; 5] = ["claim", "define-groups", "define-nodes", "set-attributes", "set-attributes-if"];
 /// The other requests that change the nodes of a noderange, or the rights for them. These take `yes`.
-const WITH_NODERANGE: [&str; 16] = [
+const WITH_NODERANGE: [&str; 17] = [
     "add-site",
     "allow-private-files",
     "cancel-deployment",
@@ -27,6 +27,7 @@ const WITH_NODERANGE: [&str; 16] = [
     "reserve",
     "retry-job-nodes",
     "run",
+    "run-paced",
     "submit-job",
     "trust-host-keys",
     "undo",
@@ -163,7 +164,7 @@ mod tests {
         for line in include_str!("testdata/requests.jsonl").lines() {
             let request = Request::from_json(line.as_bytes()).expect("a request");
             let request = request.previewed();
-            if request.noderange().is_some() && (request.is_change() || matches!(request, Request::Run { .. })) {
+            if request.noderange().is_some() && (request.is_change() || request.as_run().is_some()) {
                 assert!(takes_yes(request.kind()), "{line}");
             }
             assert!(request.assignments().is_empty() || WITH_ASSIGNMENTS.contains(&request.kind()), "{line}");

@@ -160,7 +160,8 @@ impl Request {
 
     /// Returns whether the body may exceed the size limit of ordinary requests.
     pub const fn may_be_large(&self) -> bool {
-        matches!(row(self).load, Load::Large | Load::Bulk)
+        // The arguments for each node make a request both long and large.
+        matches!(row(self).load, Load::Large | Load::Bulk) || matches!(self, Self::RunPaced(_))
     }
 
     /// Returns whether the request is an import, which takes much time and memory to plan.
@@ -181,6 +182,14 @@ impl Request {
     /// Returns the write that a preview plans, or else the request itself.
     pub fn previewed(&self) -> &Self {
         if let Self::Preview(preview) = self { &preview.question } else { self }
+    }
+
+    /// Returns the action that this request runs, at whichever pace.
+    pub const fn as_run(&self) -> Option<&call::Run> {
+        match self {
+            Self::Run(run) | Self::RunPaced(call::RunPaced { run, .. }) => Some(run),
+            _ => None,
+        }
     }
 
     /// Returns the message, if this request is an import whose document was parsed.

@@ -91,6 +91,12 @@ impl Refusal {
         Self::new(ErrorCode::NotBegunInTime, "the time ran out before the action could start", "increase --timeout")
     }
 
+    /// Creates the refusal of a direct call that needs the protection of a job: a canary, and exclusive use of the node.
+    pub fn runs_only_as_job(action: &str) -> Self {
+        let message = format!("nothing was done: this call of {action} runs only as a job");
+        Self::new(ErrorCode::Usage, message, "submit it with POST /v1/jobs")
+    }
+
     /// Creates a refusal. The exit code follows from the kind.
     pub fn new(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self {

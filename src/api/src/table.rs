@@ -202,6 +202,8 @@ table! {
     // Actions, jobs, reservations and consoles.
     Run(Run)
         => "run",                        Seat,    Wait,     Checked,   Site,  Any,   Acts,    Open,     Never,  Long;
+    RunPaced(RunPaced)
+        => "run-paced",                  Seat,    Daemon,   Checked,   Site,  Any,   Acts,    Open,     Never,  Long;
     SubmitJob(SubmitJob)
         => "submit-job",                 Seat,    Jobs,     Checked,   Site,  Any,   Writes,  Open,     Plan,   Large;
     Jobs(Jobs)

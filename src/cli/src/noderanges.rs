@@ -38,24 +38,21 @@ fn look_up(cx: &mut Context<'_, '_>, word: &str) -> Option<Nodes> {
 
 /// Like [`expand`], without the nodes that actions and deployments skip.
 pub(crate) fn expand_machines(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes, Failure> {
-    expand(cx, noderange).map(only_machines)
+    expand(cx, noderange).map(Nodes::into_machines)
 }
 
 /// Returns a noderange without the nodes that actions and deployments skip. It is unchanged if there are none, or if it
 /// is invalid: the next request reports that.
 pub(crate) fn machine_range(cx: &mut Context<'_, '_>, noderange: &str) -> Result<String, Failure> {
     match cx.call_in_advance(call::Expand { expression: noderange.to_owned(), stale: false })? {
-        Some(found) if !found.not_machines.is_empty() => Ok(only_machines(found).folded),
+        Some(found) if !found.not_machines.is_empty() => Ok(found.into_machines().folded),
         _ => Ok(noderange.to_owned()),
     }
 }
 
-fn only_machines(mut found: Nodes) -> Nodes {
-    if !found.not_machines.is_empty() {
-        found.nodes.retain(|node| !found.not_machines.contains(node));
-        found.folded = fold(found.nodes.iter().map(NodeName::as_str));
-    }
-    found
+/// Returns a noderange of these nodes.
+pub(crate) fn range_of<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+    fold(nodes.into_iter().map(NodeName::as_str))
 }
 
 /// Returns the nodes of a noderange.

@@ -15,6 +15,7 @@ mod joining;
 pub(crate) mod maintenance;
 mod network;
 mod own_requests;
+mod paced_run;
 pub(crate) mod preflight;
 mod requests;
 mod restore_probes;
@@ -160,6 +161,7 @@ pub(super) struct EventLoop {
     to_loop: mpsc::UnboundedSender<LoopEvent>,
     batching: Batching,
     replies: BTreeMap<RequestId, oneshot::Sender<Answer>>,
+    paced_runs: paced_run::PacedRuns,
     join_replies: BTreeMap<JoinId, oneshot::Sender<JoinAnswer>>,
     /// Saves that a full disk refused, and all later ones, in order.
     held_back: BTreeMap<Ticket, Vec<StoredRecord>>,
@@ -332,6 +334,7 @@ impl EventLoop {
             to_loop,
             batching: Batching::default(),
             replies: BTreeMap::new(),
+            paced_runs: paced_run::PacedRuns::default(),
             join_replies: BTreeMap::new(),
             held_back: BTreeMap::new(),
             unsaved: BTreeMap::new(),

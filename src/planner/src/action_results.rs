@@ -157,7 +157,7 @@ pub fn keep_end(result: &mut ActionResult) {
     let bytes: usize = result.output[..=last_dropped].iter().map(|line| line.len() + 1).sum();
     result.output = result.output.split_off(last_dropped);
     result.output[0] =
-        format!("[... {bytes} bytes left out: the output of all nodes is too large; use --at-once or fewer nodes ...]");
+        format!("[... {bytes} bytes left out: the output of all nodes is too large; select fewer nodes ...]");
     let stderr = result.stderr.iter().filter(|index| **index > last_dropped).map(|index| index - last_dropped);
     // On standard error, the note is also seen if the output goes to a file.
     result.stderr = [0].into_iter().chain(stderr).collect();

@@ -1,5 +1,9 @@
 //! The requests about actions, hooks and consoles.
 
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
 use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -77,6 +81,43 @@ impl Call for Run {
     }
 }
 
+/// Runs an action as [`Request::Run`] does, but at a pace, or with arguments for each node. It stores no job, and
+/// starts no further node once its client has left. Needs quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunPaced {
+    /// The action and its nodes.
+    #[serde(flatten)]
+    pub run: Run,
+    /// The key `named_at` of an earlier `expand` response. Nothing starts on a node that has got its name since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named_at: Option<u64>,
+    /// For the action `shell`: the arguments of single nodes, in place of `arguments`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_arguments: BTreeMap<NodeName, Vec<String>>,
+    /// How many nodes may be in progress at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_once: Option<NonZeroUsize>,
+    /// The same as a percentage of the nodes. It is rounded down, but to at least one node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_once_percent: Option<u8>,
+    /// The pause between batches, in milliseconds. Without a limit of their own, batches have one node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every_ms: Option<u64>,
+}
+
+impl RunPaced {
+    /// The longest time for which a member serves this request.
+    pub const DURATION_MAX: Duration = Duration::from_hours(7 * 24);
+}
+
+impl Call for RunPaced {
+    type Output = Ran;
+
+    fn scope(&self) -> Scope<'_> {
+        self.run.scope()
+    }
+}
+
 /// Lists the actions in progress on a member. The output of the one result has a line for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Running {
@@ -88,7 +129,7 @@ impl Call for Running {
     type Output = Ran;
 }
 
-/// Returns the results that a [`Request::Run`] has so far.
+/// Returns the results that a [`Request::Run`] or [`Request::RunPaced`] has so far.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunSoFar {
     /// The number of that request.

@@ -29,6 +29,18 @@ pub struct Nodes {
     pub stale: bool,
 }
 
+impl Nodes {
+    /// Leaves out the nodes that actions and deployments skip.
+    #[must_use]
+    pub fn into_machines(mut self) -> Self {
+        if !self.not_machines.is_empty() {
+            self.nodes.retain(|node| !self.not_machines.contains(node));
+            self.folded = collective_nodes::noderange::fold(self.nodes.iter().map(NodeName::as_str));
+        }
+        self
+    }
+}
+
 /// Names of groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Groups {

@@ -1,8 +1,6 @@
 //! `collective run`: runs an action on nodes, each through its manager.
 
-mod batches;
 mod confirm;
-mod failover;
 mod failures;
 mod interrupt;
 mod job;
@@ -14,6 +12,7 @@ mod trailing;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,7 +34,7 @@ pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
 use crate::aliases::formats::ConfluentFormat;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::noderanges::{expand_machines, is_node};
+use crate::noderanges::{expand_machines, is_node, range_of};
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
 use crate::render::{self, Form};
@@ -79,6 +78,9 @@ pub(crate) struct RunOptions {
     /// Combine identical output from several nodes
     #[arg(short, long)]
     pub(crate) fold: bool,
+    /// The command's own limit on the nodes at a time, beside `--at-once`.
+    #[arg(skip)]
+    pub(crate) count: Option<NonZeroUsize>,
     /// Whether the action's exit status is the health of the node: 0 OK, 1 warning, 2 critical, 3 unknown.
     #[arg(skip)]
     pub(crate) is_verdict: bool,
@@ -102,7 +104,7 @@ impl RunOptions {
     }
 
     pub(crate) const fn is_paced(&self) -> bool {
-        self.at_once.is_some() || self.every.is_some()
+        self.at_once.is_some() || self.count.is_some() || self.every.is_some()
     }
 
     /// Returns what the user sees before the prompt, or in a dry run.
@@ -233,8 +235,6 @@ pub(crate) struct Run {
     agreed: Option<Preview>,
     /// When the last of the selected nodes got its name. A node that gets one of the names later was not selected.
     named_at: Option<u64>,
-    /// The deadline that `--timeout` sets for a paced command.
-    deadline: Option<Instant>,
     /// The node whose action runs this command.
     part_of: Option<NodeName>,
     so_far: Option<Progress>,
@@ -275,7 +275,6 @@ impl Run {
             return Ok(None);
         }
         let agreed = confirm::confirm_if_needed(cx, order, &run_options)?;
-        let deadline = if run_options.is_paced() { cx.timeout.map(|timeout| Instant::now() + timeout) } else { None };
         let interrupt = Interrupt::watch(interrupted_message(cx, &order.action));
         let part_of = match cx.environment.get("COLLECTIVE_NODE") {
             Some(node) if cx.environment.contains_key("COLLECTIVE_ACTION") => NodeName::new(node).ok(),
@@ -288,7 +287,6 @@ impl Run {
             order,
             agreed,
             named_at,
-            deadline,
             part_of,
             so_far,
             confluent_format: None,
@@ -321,20 +319,8 @@ impl Run {
 
     /// Adds the results of the nodes that the prompt has shown as left out.
     fn with_left_out(&self, mut ran: Ran) -> Ran {
-        self.agreed.iter().for_each(|agreed| failover::replace(&mut ran, agreed.refusals.clone()));
+        self.agreed.iter().for_each(|agreed| replace_results(&mut ran, agreed.refusals.clone()));
         ran
-    }
-
-    fn request(&self, order: &ActionCall, nodes: String, number: Option<u64>) -> Request {
-        let (action, arguments) = (order.action.clone(), order.arguments.clone());
-        Request::Run(call::Run {
-            nodes,
-            action,
-            arguments,
-            number,
-            anyway: self.run_options.anyway,
-            part_of: self.part_of.clone(),
-        })
     }
 
     /// Disables streaming of results, because the caller still has to process them.
@@ -357,42 +343,90 @@ impl Run {
 
     /// Executes a call with the user's pacing options, and returns a result for each node.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
-        let execution = self.execution(cx, order, false);
-        if let Some(ran) = self.try_job(cx, execution, order.to_job())? {
-            return Ok(ran);
+        self.execute(cx, order, order.to_job())
+    }
+
+    /// Like [`Self::ask`], with the arguments of each node, or the reason why it has none.
+    pub(crate) fn ask_each(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        order: &ActionCall,
+        nodes: Vec<(NodeName, Result<Vec<String>, Refusal>)>,
+    ) -> Result<Ran, Failure> {
+        let mut operation = order.to_job();
+        operation.nodes = range_of(nodes.iter().filter(|(_, own)| own.is_ok()).map(|(node, _)| node));
+        let mut refused = Vec::new();
+        for (node, arguments) in nodes {
+            match arguments {
+                Ok(arguments) if arguments == order.arguments => {}
+                Ok(arguments) => drop(operation.node_arguments.insert(node, arguments)),
+                // Without this node, a rollout would seem complete.
+                Err(refusal) if self.run_options.rollout.is_set() => {
+                    let message = format!("nothing was done: {node}: {}", refusal.message);
+                    return Err(Refusal { message, ..refusal }.into());
+                }
+                Err(refusal) => refused.push(ActionResult::not_run(node, None, refusal)),
+            }
         }
-        if !self.run_options.is_paced() {
-            return self.ask_at_once(cx, order);
-        }
-        let orders = self.nodes(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone())));
-        self.ask_each(cx, &order.action, orders.collect(), None)
+
+        let mut ran = match operation.nodes.is_empty() {
+            true => self.with_left_out(Ran::default()),
+            false => self.execute(cx, order, operation)?,
+        };
+        replace_results(&mut ran, refused);
+        Ok(ran)
     }
 
     /// Executes a call without pacing, and returns a result for each node.
     pub(crate) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
-        let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
-        let number = self.so_far.as_mut().map(Progress::begin);
-        let nodes = self.agreed_nodes(&order.nodes).map_or_else(|| order.nodes.clone(), failover::fold);
-        let request = self.request(order, nodes, number);
-        let answer = match &mut self.so_far {
-            Some(so_far) => so_far.ask(cx, &request, RUN_TIMEOUT),
-            None => cx.request(&request, RUN_TIMEOUT),
+        self.run_without_job(cx, order, order.to_job())
+    }
+
+    /// Runs the operation of a call as a job if it needs one, and otherwise with one request.
+    fn execute(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall, operation: JobSpec) -> Result<Ran, Failure> {
+        let execution = self.execution(cx, order);
+        match self.try_job(cx, execution, &operation)? {
+            Some(ran) => Ok(ran),
+            None => self.run_without_job(cx, order, self.run_options.apply(operation)),
+        }
+    }
+
+    /// Sends a call with the nodes and the pace of `spec`, and shows its progress until the member responds.
+    fn run_without_job(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall, spec: JobSpec) -> Result<Ran, Failure> {
+        let run = call::Run {
+            nodes: self.agreed_nodes(&spec.nodes).map_or_else(|| spec.nodes.clone(), range_of),
+            action: order.action.clone(),
+            arguments: order.arguments.clone(),
+            number: self.so_far.as_mut().map(Progress::begin),
+            anyway: self.run_options.anyway,
+            part_of: self.part_of.clone(),
         };
-        let mut ran = match answer {
+        // Only the plain request is served without quorum.
+        let (request, limit) = if spec.is_paced() || !spec.node_arguments.is_empty() {
+            let JobSpec { node_arguments, at_once, at_once_percent, every_ms, .. } = spec;
+            let paced =
+                call::RunPaced { run, named_at: self.named_at, node_arguments, at_once, at_once_percent, every_ms };
+            (paced.into(), call::RunPaced::DURATION_MAX)
+        } else {
+            (run.into(), RUN_TIMEOUT)
+        };
+
+        let start = Instant::now();
+        let answer = match &mut self.so_far {
+            Some(so_far) => so_far.ask(cx, &request, limit),
+            None => cx.request(&request, limit),
+        };
+        match answer {
             // The daemon exited during the request, but other managers may still run the action.
             Err(Failure::Refused(refusal))
                 if refusal.code == ErrorCode::Unreachable && start.elapsed() > ANSWERS_AT_ONCE =>
             {
                 let message = format!("{}; the action may still be running", refusal.message);
                 let hint = "check on another member: collective jobs, then collective log NODERANGE";
-                return Err(Refusal::new(refusal.code, message, hint).for_other_host().into());
+                Err(Refusal::new(refusal.code, message, hint).for_other_host().into())
             }
-            Err(failure) => return Err(failure),
-            Ok(response) => Ran::try_from(response)?,
-        };
-        let left = limit.saturating_sub(start.elapsed());
-        failover::run_on_late_nodes(cx, &mut ran, left, |nodes| self.request(order, nodes, number))?;
-        Ok(self.with_left_out(ran))
+            answer => Ok(self.with_left_out(Ran::try_from(answer?)?)),
+        }
     }
 
     /// Runs another action on the nodes with the selected results, and replaces those results.
@@ -405,8 +439,8 @@ impl Run {
     ) -> Result<(), Failure> {
         let chosen: Vec<_> = ran.results.iter().filter(|result| is_chosen(result)).map(|result| &result.node).collect();
         if !chosen.is_empty() {
-            let again = self.ask(cx, &ActionCall::new(&failover::fold(chosen), action, arguments))?;
-            failover::replace(ran, again.results);
+            let again = self.ask(cx, &ActionCall::new(&range_of(chosen), action, arguments))?;
+            replace_results(ran, again.results);
         }
         Ok(())
     }
@@ -520,6 +554,14 @@ impl Run {
         }
         Ok(if is_verdict { verdict(ran) } else { exit_code(ran) })
     }
+}
+
+/// Puts newer results in the place of those of the same nodes.
+fn replace_results(ran: &mut Ran, newer: Vec<ActionResult>) {
+    let nodes: BTreeSet<_> = newer.iter().map(|result| &result.node).collect();
+    ran.results.retain(|result| !nodes.contains(&result.node));
+    ran.results.extend(newer);
+    ran.results.sort_by(|a, b| a.node.cmp(&b.node));
 }
 
 /// Returns the hint for an action that has rejected its arguments.
@@ -680,8 +722,6 @@ fn interrupted_message(cx: &Context<'_, '_>, action: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use collective_api::Refusal;
-
     use super::*;
 
     fn result(status: Option<i32>, error: Option<ErrorCode>) -> ActionResult {

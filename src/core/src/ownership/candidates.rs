@@ -138,7 +138,7 @@ impl Ownership {
     }
 
     /// Elects the manager of one node, as [`Self::verdict`] does, but may leave out the ranking.
-    pub(super) fn outcome(
+    pub(crate) fn outcome(
         &self,
         cx: &Context,
         leases: &Leases,

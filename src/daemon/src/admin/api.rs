@@ -95,10 +95,19 @@ impl Api {
 
     /// Answers a request in a task of its own, so that a client that disconnects does not interrupt a change halfway.
     pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
-        let ends_with_client =
-            matches!(Kind::of(&request), Some(Kind::ConsoleOutput)) || matches!(request, Request::Run { .. });
+        let ends_with_client = matches!(Kind::of(&request), Some(Kind::ConsoleOutput)) || request.as_run().is_some();
         let (api, caller) = (self.clone(), caller.clone());
-        let work = tokio::spawn(async move { api.authorize_and_execute(request, &caller).await });
+        let work = tokio::spawn(async move {
+            match &caller.bearer {
+                // It may go on for days, and the rights of an administrator's token are checked nowhere else.
+                Some(bearer) if matches!(request, Request::RunPaced(_)) => tokio::select! {
+                    biased;
+                    answer = api.authorize_and_execute(request, &caller) => answer,
+                    refusal = api.await_revocation(bearer) => refusal.into(),
+                },
+                _ => api.authorize_and_execute(request, &caller).await,
+            }
+        });
         // Actions and polls of consoles take long, so they end when their client disconnects.
         let _abort = ends_with_client.then(|| AbortOnDrop(work.abort_handle()));
         work.await.unwrap_or_else(|error| {
@@ -196,7 +205,7 @@ impl Api {
             Ok(by) => by,
             Err(refusal) => return refusal.into(),
         };
-        let deadline = caller.deadline;
+        let deadline = caller.deadline_for(&request);
         let (is_write, began) = (request.is_write(), Instant::now());
         let revokes_token = matches!(request, Request::RevokeToken { .. });
         let creates_token = matches!(request, Request::CreateToken { .. });

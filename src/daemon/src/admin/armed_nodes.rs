@@ -16,8 +16,8 @@ const LOOKUP_WITHIN: Duration = Duration::from_secs(1);
 /// Returns the noderange that a request, or the job that it previews, would boot.
 pub(super) fn booted_by(request: &Request) -> Option<String> {
     match request.previewed() {
-        Request::Run(call::Run { nodes, action, arguments, .. }) if Operation::from_call(action, arguments).boots() => {
-            Some(nodes.clone())
+        Request::Run(run) | Request::RunPaced(call::RunPaced { run, .. }) => {
+            Operation::from_call(&run.action, &run.arguments).boots().then(|| run.nodes.clone())
         }
         Request::SubmitJob(call::SubmitJob { job, .. }) if Operation::from_job(job).boots() => Some(job.nodes.clone()),
         _ => None,

@@ -23,7 +23,7 @@ use crate::clock;
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
-/// The longest time that a client may specify.
+/// The longest time that a client may specify, except for a paced action.
 const DEADLINE_MAX: Duration = Duration::from_hours(1);
 /// How long the lookup of a user's name may take. The system may have to ask a directory server, which may be gone.
 const NAME_WITHIN: Duration = Duration::from_secs(1);
@@ -134,6 +134,8 @@ impl Drop for Process {
 pub(super) struct Caller {
     process: Arc<Process>,
     pub(super) deadline: Duration,
+    /// The time that the client has specified, which may exceed the limit of `deadline`.
+    asked_deadline: Duration,
     /// Whether the client has set the deadline explicitly. Such a client disconnects only when it gives up.
     pub(super) waits: bool,
     precondition: Option<String>,
@@ -152,6 +154,7 @@ impl Caller {
     /// Identifies the sender of a request from its headers.
     pub(super) fn new<'a>(process: Arc<Process>, header: impl Fn(&str) -> Option<&'a str>) -> Self {
         let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
+        let asked_deadline = deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis);
         // Root could become that user anyway. No other user may act on behalf of others.
         let person = if process.peer.uid == Some(0) { header(USER_HEADER).map(plain) } else { None };
         Self {
@@ -162,8 +165,17 @@ impl Caller {
             precondition: header(PRECONDITION_HEADER).map(str::to_owned),
             undoes: header(UNDOES_HEADER).map(plain),
             overrides: header(OVERRIDE_HEADER).map(Overrides::from_header).unwrap_or_default(),
-            deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
+            deadline: asked_deadline.min(DEADLINE_MAX),
+            asked_deadline,
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
+        }
+    }
+
+    /// Returns how long a request of this sender may take.
+    pub(super) fn deadline_for(&self, request: &Request) -> Duration {
+        match request {
+            Request::RunPaced(_) => self.asked_deadline.min(call::RunPaced::DURATION_MAX),
+            _ => self.deadline,
         }
     }
 

@@ -54,7 +54,9 @@ async fn warnings(api: &Api, caller: &Caller, nodes: &str, for_change: bool) -> 
 
 async fn is_change(api: &Api, caller: &Caller, request: &Request) -> bool {
     match request {
-        Request::Run(call::Run { action, arguments, .. }) => action_changes(api, caller, action, arguments).await,
+        Request::Run(run) | Request::RunPaced(call::RunPaced { run, .. }) => {
+            action_changes(api, caller, &run.action, &run.arguments).await
+        }
         Request::SubmitJob(call::SubmitJob { job, .. }) if job.deploy.is_none() && !job.boot => {
             for step in [&job.before, &job.run, &job.check, &job.after] {
                 if let Some(call) = step

@@ -70,7 +70,7 @@ impl Kind {
     pub(super) fn of(request: &Request) -> Option<Self> {
         match request {
             Request::At(call::At { call: question, .. }) => Self::of(question),
-            Request::Run(call::Run { action, .. }) if action == CONSOLE_ACTION => Some(Self::Console),
+            _ if request.as_run().is_some_and(|run| run.action == CONSOLE_ACTION) => Some(Self::Console),
             Request::Console(call::Console(ask)) if ask.wait_ms > 0 => Some(Self::ConsoleOutput),
             _ => request.is_long_running().then_some(Self::Action),
         }

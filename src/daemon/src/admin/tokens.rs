@@ -110,6 +110,18 @@ impl Api {
         }
     }
 
+    /// Returns the refusal for a client whose token has been revoked or has expired since its request began.
+    pub(super) async fn await_revocation(&self, bearer: &Bearer) -> Refusal {
+        loop {
+            tokio::time::sleep(TRUSTED_FOR).await;
+            if let Err(Denied::Refused(refusal)) = self.authenticate(&bearer.text, None).await
+                && refusal.code == ErrorCode::Unauthenticated
+            {
+                return refusal;
+            }
+        }
+    }
+
     async fn check_token(&self, text: &TokenText) -> Result<ApiToken, Refusal> {
         let busy = || Refusal::new(ErrorCode::TryAgain, "the API token could not be checked in time", "try again");
         if token_name(&text.0).is_some() {

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use collective_api::call::Call;
 use collective_api::{ErrorCode, Refusal, Request, Response, internal};
+use collective_planner::lookups::streaming::Answer;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{EventLoop, LoopEvent, internal};
 use crate::admin::RequestOrigin;
@@ -24,11 +25,26 @@ pub(super) struct Delegate {
 }
 
 impl EventLoop {
-    pub(super) fn delegate_for(&self, asked: &PendingRequest) -> Delegate {
-        let waited = asked.by.arrived.map_or(Duration::ZERO, |arrived| self.machine.now().boot.since(arrived));
-        let deadline = Instant::now() + asked.within.saturating_sub(waited);
-        Delegate { to_loop: self.to_loop.clone(), by: asked.by.clone(), within: asked.within, deadline }
+    pub(super) fn delegate_for(&self, by: &RequestOrigin, within: Duration) -> Delegate {
+        let waited = by.arrived.map_or(Duration::ZERO, |arrived| self.machine.now().boot.since(arrived));
+        let deadline = Instant::now() + within.saturating_sub(waited);
+        Delegate { to_loop: self.to_loop.clone(), by: by.clone(), within, deadline }
     }
+}
+
+/// Answers a client with the result of a task. The task is dropped if the client leaves, so no further step begins.
+pub(super) fn answer_in_task(
+    mut answer: oneshot::Sender<Answer>,
+    work: impl Future<Output = Result<impl Into<Answer> + Send, Refusal>> + Send + 'static,
+) {
+    tokio::spawn(async move {
+        let outcome = tokio::select! {
+            biased;
+            () = answer.closed() => return,
+            outcome = work => outcome.map_or_else(Answer::from, Into::into),
+        };
+        let _ = answer.send(outcome);
+    });
 }
 
 impl Delegate {
@@ -40,6 +56,25 @@ impl Delegate {
     /// Like [`Self::send`], for a typed call.
     pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Output, Refusal> {
         C::parse(self.send(call.into()).await)
+    }
+
+    /// Returns how long the client still waits.
+    pub(super) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Returns a delegate whose requests may take this long.
+    pub(super) fn within(&self, within: Duration) -> Self {
+        Self { to_loop: self.to_loop.clone(), by: self.by.clone(), within, ..*self }
+    }
+
+    /// Waits for a time, but no longer than the client does, or the daemon runs.
+    pub(super) async fn pause(&self, time: Duration) {
+        let time = time.min(self.time_left());
+        // Even the shortest timer takes a millisecond, which adds up over the batches that remain after the deadline.
+        if !time.is_zero() {
+            let _ = timeout(time, self.to_loop.closed()).await;
+        }
     }
 
     /// Passes the client's own request, which is authorized already, or its dry run to the core.
@@ -54,12 +89,12 @@ impl Delegate {
     }
 
     async fn enter_at(&self, stage: fn(PendingRequest) -> LoopEvent, request: Request) -> Response {
-        let is_write = request.is_write() && !request.is_dry_run();
+        let has_effect = (request.is_write() && !request.is_dry_run()) || request.as_run().is_some();
         let (answer, answered) = oneshot::channel();
         let _ = self.to_loop.send(stage(PendingRequest { request, by: self.by.clone(), within: self.within, answer }));
         let Ok(answer) = answered.await else {
-            // A write may be stored and sent already.
-            let code = if is_write { ErrorCode::Indeterminate } else { ErrorCode::Unreachable };
+            // A write may be stored and sent already, and an action may run on other members.
+            let code = if has_effect { ErrorCode::Indeterminate } else { ErrorCode::Unreachable };
             return Refusal::new(code, "the daemon stopped before it answered", "check on another member").into();
         };
         // This task shares its thread with the loop, and a large answer is computed as it is read.

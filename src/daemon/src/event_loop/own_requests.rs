@@ -29,8 +29,8 @@ pub(super) trait Serve {
 
 /// The sender of a request, who waits for the answer.
 pub(super) struct Client {
-    by: RequestOrigin,
-    within: Duration,
+    pub(super) by: RequestOrigin,
+    pub(super) within: Duration,
     pub(super) answer: oneshot::Sender<Answer>,
 }
 

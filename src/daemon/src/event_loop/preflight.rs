@@ -14,7 +14,7 @@ use collective_api::{Done, ErrorCode, JobNodeState, JobOrder, JobState, Notes, R
 use collective_provision::preflight::Preflight;
 
 use super::EventLoop;
-use super::delegate::Delegate;
+use super::delegate::{Delegate, answer_in_task};
 use crate::handler::PendingRequest;
 
 impl EventLoop {
@@ -24,18 +24,9 @@ impl EventLoop {
     }
 
     pub(super) fn begin_preflight(&self, asked: PendingRequest) {
-        let delegate = self.delegate_for(&asked);
-        let PendingRequest { request, mut answer, .. } = asked;
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                // R18: a write must not begin after its client has given up.
-                () = answer.closed() => {}
-                response = serve(&delegate, request) => {
-                    drop(answer.send(response.unwrap_or_else(Response::from).into()));
-                }
-            }
-        });
+        let delegate = self.delegate_for(&asked.by, asked.within);
+        // R18: a write must not begin after its client has given up.
+        answer_in_task(asked.answer, async move { serve(&delegate, asked.request).await });
     }
 }
 

@@ -133,6 +133,11 @@ impl EventLoop {
                     None => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
             }
+            Request::RunSoFar(call::RunSoFar { number, after })
+                if let Some(run) = self.paced_runs.find(number, &by) =>
+            {
+                tokio::task::spawn_blocking(move || drop(answer.send(Response::RunSoFar(run.so_far(after)).into())));
+            }
             request => self.pass_on(PendingRequest { request, by, within, answer }),
         }
     }

@@ -12,7 +12,7 @@ use collective_types::name::{MemberName, NodeName};
 use tokio::time::{sleep, timeout_at};
 
 use super::EventLoop;
-use super::delegate::Delegate;
+use super::delegate::{Delegate, answer_in_task};
 use crate::handler::PendingRequest;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
@@ -25,17 +25,10 @@ pub(super) fn runs_as_job(operation: Operation, is_tied_to_caller: bool) -> bool
 
 impl EventLoop {
     /// Runs a job in place of a request. The job is attached, so it pauses once the client has stopped waiting.
-    pub(super) fn run_as_job(&self, spec: JobSpec, mut asked: PendingRequest) {
-        let delegate = self.delegate_for(&asked);
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = asked.answer.closed() => {}
-                ran = run(&delegate, JobSpec { attached: true, ..spec }, asked.request) => {
-                    let _ = asked.answer.send(ran.map_or_else(Response::from, Response::Ran).into());
-                }
-            }
-        });
+    pub(super) fn run_as_job(&self, spec: JobSpec, asked: PendingRequest) {
+        let delegate = self.delegate_for(&asked.by, asked.within);
+        let spec = JobSpec { attached: true, ..spec };
+        answer_in_task(asked.answer, async move { run(&delegate, spec, asked.request).await.map(Response::Ran) });
     }
 }
 

@@ -28,6 +28,12 @@ impl Authorize for call::Run {
     }
 }
 
+impl Authorize for call::RunPaced {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        self.run.authorize(user)
+    }
+}
+
 impl Authorize for call::Console {
     fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
         let ask = &self.0;

@@ -57,8 +57,8 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     }
     // In batches, each node gets its boot device only when its turn has come.
     if now {
-        let execution = run.execution(cx, &boot, false);
-        if let Some(ran) = run.try_job(cx, execution, JobSpec { boot: true, ..order.to_job() })? {
+        let execution = run.execution(cx, &boot);
+        if let Some(ran) = run.try_job(cx, execution, &JobSpec { boot: true, ..order.to_job() })? {
             return run.finish(cx, &ran);
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use collective_api::{EntityAttributes, JobSpec, Target, call};
+use collective_api::{EntityAttributes, Target, call};
 
 use self::command::Command;
 use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions, may_be_sent};
@@ -85,13 +85,13 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
     let arguments =
         |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
     let order = ActionCall::new(&noderange, "shell", arguments(text));
-    run_options.operation = Some(JobSpec { at_once: count, ..order.to_job() });
+    run_options.count = count;
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {
         run.hold_back();
     }
-    let ran = if command.plain_text().is_some() && count.is_none() {
+    let ran = if command.plain_text().is_some() {
         run.ask(cx, &order)?
     } else {
         let nodes = run.nodes(cx, &noderange)?;
@@ -102,7 +102,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
             let filled = command.fill(&node, &value).map(arguments);
             (node, filled)
         });
-        run.ask_each_as_job(cx, &order, orders.collect(), count)?
+        run.ask_each(cx, &order, orders.collect())?
     };
     if !is_bare {
         return run.finish(cx, &ran);

@@ -9,9 +9,10 @@ use collective_types::bmc::ExitStatus;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
-use super::{failover, trouble};
+use super::trouble;
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
+use crate::noderanges::range_of;
 use crate::render::shortened;
 
 /// Messages about nodes. Those that differ only in names and addresses are folded into one.
@@ -80,7 +81,7 @@ pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &st
     let failed = ran.results.iter().filter(|result| trouble(result).is_some());
     let (doubtful, failed): (Vec<_>, Vec<_>) = failed.partition(|result| is_in_doubt(result));
     let of_all = |some: &[_]| format!("{} of {}", some.len(), count(ran.results.len(), "node"));
-    let nodes = |some: &[&ActionResult]| with_dashes(&failover::fold(some.iter().map(|result| &result.node)));
+    let nodes = |some: &[&ActionResult]| with_dashes(&range_of(some.iter().map(|result| &result.node)));
     let again = |some| repeated(typed, range, &nodes(some));
     let mut lines = Vec::new();
     if !failed.is_empty() && ran.results.len() > 1 {

@@ -2,7 +2,6 @@
 //! work.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -15,10 +14,10 @@ use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::millis;
 
-use super::batches::NodeArguments;
 use super::rollout::AtOnce;
-use super::{ActionCall, Run, RunOptions, failover, interrupt, known_actions};
+use super::{ActionCall, Run, RunOptions, interrupt, known_actions};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unique_number};
+use crate::noderanges::range_of;
 use crate::options::Format;
 use crate::polling::is_transient;
 use crate::prompts::is_interactive;
@@ -38,10 +37,11 @@ enum Abort {
 
 impl RunOptions {
     /// Adds these options to the operation of a job.
-    fn apply(&self, operation: JobSpec) -> JobSpec {
+    pub(super) fn apply(&self, operation: JobSpec) -> JobSpec {
         let mut spec = self.rollout.apply(operation);
+        spec.at_once = self.count;
         match self.at_once {
-            Some(AtOnce::Nodes(nodes)) => spec.at_once = Some(spec.at_once.map_or(nodes, |own| own.min(nodes))),
+            Some(AtOnce::Nodes(nodes)) => spec.at_once = Some(self.count.map_or(nodes, |count| count.min(nodes))),
             Some(AtOnce::Percent(percent)) => spec.at_once_percent = Some(percent),
             None => {}
         }
@@ -103,12 +103,11 @@ pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
 }
 
 impl Run {
-    /// Decides whether a call runs as a job. `is_batched` is whether the command has batches beside the user's.
-    pub(crate) fn execution(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> Execution {
-        let is_batched = is_batched || self.run_options.is_paced();
+    /// Decides whether a call runs as a job.
+    pub(crate) fn execution(&self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Execution {
         Operation::from_call(&order.action, &order.arguments).execution(Circumstances {
             is_rollout: self.run_options.rollout.is_set(),
-            changes_in_batches: is_batched && order.changes(&known_actions(cx)) != Some(false),
+            changes_in_batches: self.run_options.is_paced() && order.changes(&known_actions(cx)) != Some(false),
             is_tied_to_caller: self.part_of.is_some(),
         })
     }
@@ -118,12 +117,12 @@ impl Run {
         &mut self,
         cx: &mut Context<'_, '_>,
         execution: Execution,
-        operation: JobSpec,
+        operation: &JobSpec,
     ) -> Result<Option<Ran>, Failure> {
         if execution == Execution::Direct {
             return Ok(None);
         }
-        match self.submit(cx, operation) {
+        match self.submit(cx, operation.clone()) {
             Ok(job) => self.attach(cx, job).map(Some),
             Err(Failure::Refused(refusal)) if execution.falls_back_after(refusal.code) => {
                 self.job_refusal = Some(refusal.message);
@@ -133,53 +132,11 @@ impl Run {
         }
     }
 
-    /// Like [`Self::ask_each`], but as a job if the call needs one.
-    pub(crate) fn ask_each_as_job(
-        &mut self,
-        cx: &mut Context<'_, '_>,
-        order: &ActionCall,
-        orders: Vec<NodeArguments>,
-        at_once: Option<NonZeroUsize>,
-    ) -> Result<Ran, Failure> {
-        let mut operation = JobSpec { at_once, ..order.to_job() };
-        let mut nodes = Vec::new();
-        let mut refused = Vec::new();
-        for (node, arguments) in &orders {
-            match arguments {
-                Ok(arguments) if *arguments == order.arguments => nodes.push(node),
-                Ok(arguments) => {
-                    nodes.push(node);
-                    operation.node_arguments.insert(node.clone(), arguments.clone());
-                }
-                Err(refusal) => refused.push(ActionResult::not_run(node.clone(), None, refusal.clone())),
-            }
-        }
-
-        let execution = if nodes.is_empty() { Execution::Direct } else { self.execution(cx, order, at_once.is_some()) };
-        if execution == Execution::Direct {
-            return self.ask_each(cx, &order.action, orders, at_once);
-        }
-        // Without these nodes, a rollout would seem complete.
-        if let Some(ActionResult { node, error: Some(refusal), .. }) = refused.first()
-            && self.run_options.rollout.is_set()
-        {
-            let message = format!("nothing was done: {node}: {}", refusal.message);
-            return Err(Refusal { message, ..refusal.clone() }.into());
-        }
-
-        operation.nodes = failover::fold(nodes);
-        let Some(mut ran) = self.try_job(cx, execution, operation)? else {
-            return self.ask_each(cx, &order.action, orders, at_once);
-        };
-        failover::replace(&mut ran, refused);
-        Ok(ran)
-    }
-
     /// Stores a job with the command's options. Call [`Self::attach`] next.
     pub(crate) fn submit(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<JobReport, Failure> {
         let mut spec = self.run_options.apply(operation);
         if let Some(agreed) = self.agreed_nodes(&spec.nodes) {
-            spec.nodes = failover::fold(agreed);
+            spec.nodes = range_of(agreed);
         }
         spec.named_at = self.named_at;
         self.interrupt.defer(true);
@@ -238,7 +195,7 @@ impl Run {
         job: &mut JobReport,
         results: &mut Vec<ActionResult>,
     ) -> Option<Abort> {
-        let deadline = self.deadline.or(cx.timeout.map(|timeout| Instant::now() + timeout));
+        let deadline = cx.timeout.map(|timeout| Instant::now() + timeout);
         let mut cursors = BTreeMap::new();
         let mut answered_at = Instant::now();
         let mut interval = POLL_INTERVALS.0;

@@ -11,9 +11,9 @@ use collective_types::name::{NodeName, natural_cmp};
 use collective_types::person::owner_of;
 use serde::Serialize;
 
-use super::{ActionCall, failover, trouble};
+use super::{ActionCall, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::noderanges::expand;
+use crate::noderanges::{expand, range_of};
 use crate::render::{machines, shortened};
 use crate::reservations::running_changes;
 use crate::text::Text;
@@ -93,7 +93,7 @@ impl Preview {
     /// Returns whether the names still mean the same machines in the same places. With `anyway`, no reservation may
     /// have come since, either.
     pub(super) fn still_holds(&self, cx: &mut Context<'_, '_>, anyway: bool) -> Result<bool, Failure> {
-        let range = failover::fold(&self.nodes);
+        let range = range_of(&self.nodes);
         let now = expand(cx, &range)?;
         let has_same_names = now.nodes.iter().collect::<BTreeSet<_>>() == self.nodes.iter().collect();
         if !has_same_names || now.named_at > self.named_at || places(cx, &self.nodes) != self.places {
@@ -176,7 +176,7 @@ fn refusals(cx: &mut Context<'_, '_>, reserved: &[ReservedNodes]) -> BTreeMap<No
 /// Counts the nodes that are on and off, and how many of these states come from a monitor.
 fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) -> (BTreeMap<String, usize>, usize) {
     let (mut power, mut unknown) = (BTreeMap::new(), nodes.iter().collect::<BTreeSet<_>>());
-    let request = call::Machines { nodes: Some(failover::fold(nodes)), each: true };
+    let request = call::Machines { nodes: Some(range_of(nodes)), each: true };
     if let Some(found) = cx.call_optional(request, ANSWER_TIMEOUT) {
         let is_often = |every: &u64| (1..=MONITOR_TRUSTED_MS).contains(every);
         let watched =
@@ -192,7 +192,7 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
     // A custom action may override the built-in one, and change the power state with any argument.
     let may_ask = known.iter().any(|known| known.action == POWER && known.reads.iter().any(|word| word == "status"));
     let question = call::Run {
-        nodes: failover::fold(unknown.iter().copied()),
+        nodes: range_of(unknown.iter().copied()),
         action: POWER.to_owned(),
         arguments: vec!["status".to_owned()],
         number: None,
@@ -216,7 +216,7 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
 
 /// Counts the nodes in each place.
 fn places(cx: &mut Context<'_, '_>, nodes: &[NodeName]) -> BTreeMap<&'static str, BTreeMap<String, usize>> {
-    let (target, names) = (Target::Nodes(failover::fold(nodes)), PLACES.map(|(name, _)| name.to_owned()).into());
+    let (target, names) = (Target::Nodes(range_of(nodes)), PLACES.map(|(name, _)| name.to_owned()).into());
     let request = call::Attributes { target, names, blame: false, stale: false };
     let mut places: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     let Some(found) = cx.call_optional(request, ANSWER_TIMEOUT) else { return places };

@@ -90,7 +90,7 @@ impl Progress {
         self.after += found.results.len();
         report_lost_manager(&found, io);
         if self.prints_results && !found.results.is_empty() {
-            // A node that had no manager yet printed nothing, and gets another result.
+            // A node whose action has rejected its arguments printed nothing, and may get another result.
             let with_output = found.results.iter().filter(|result| !result.output.is_empty());
             self.printed.extend(with_output.map(|result| result.node.clone()));
             if let Some(format) = &self.confluent_format {

@@ -83,10 +83,8 @@ fn task_of(action: String, arguments: Vec<String>) -> Result<Task, Refusal> {
         let message = format!("invalid action name {action:?}: it must begin with a letter or digit");
         return Err(Refusal::new(ErrorCode::NotFound, message, "collective run --list"));
     }
-    // These operations need the protection of a job: a canary, and exclusive use of the node.
     if Operation::from_call(&action, &arguments).requires_job() {
-        let message = format!("nothing was done: this call of {action} runs only as a job");
-        return Err(Refusal::new(ErrorCode::Usage, message, "submit it with POST /v1/jobs"));
+        return Err(Refusal::runs_only_as_job(&action));
     }
     Ok(Task::Run { action, arguments })
 }

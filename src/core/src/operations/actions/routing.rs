@@ -11,6 +11,7 @@ use std::time::Duration;
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_planner::placement::manager_records::record_of;
 use collective_planner::sites::waiting::{awaited_site, refuse_waiting};
+use collective_protocols::election::Expressions;
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -119,7 +120,8 @@ impl Actions {
     /// Sends nodes of a batch to their acting managers.
     fn dispatch(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
         let mut by_manager: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
-        let failing_over = self.hurry_failover(cx, inputs, key, &nodes);
+        let mut unmanaged = Vec::new();
+        self.hurry_failover(cx, inputs, key, &nodes);
         for node in nodes {
             if self.batches.get(&key).is_some_and(|batch| batch.vacated.contains(&node)) {
                 self.close(key, ActionResult::not_run(node.clone(), None, vacated(&node)));
@@ -147,18 +149,10 @@ impl Actions {
                     );
                     self.await_manager(cx, key, ActionResult::not_run(node, Some(name), refusal));
                 }
-                None => {
-                    let had_one = self.batches.get(&key).is_some_and(|batch| batch.strays.times.contains_key(&node));
-                    let refusal = inputs.refuse_unmanaged(cx, &node);
-                    let result = ActionResult::not_run(node, None, refusal);
-                    if had_one || failing_over.contains(&result.node) {
-                        self.await_manager(cx, key, result);
-                    } else {
-                        self.close(key, result);
-                    }
-                }
+                None => unmanaged.push(node),
             }
         }
+        self.await_elected(cx, inputs, key, unmanaged);
         if let (Some(nodes), Some(batch)) = (by_manager.remove(&cx.me), self.batches.get_mut(&key)) {
             let is_listed = matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_));
             if is_listed { &mut batch.unlisted } else { &mut batch.queue }.extend(nodes.into_iter().rev());
@@ -170,16 +164,32 @@ impl Actions {
         }
     }
 
-    /// Asks the next managers of a small command's nodes to claim those first. Returns the nodes that are failing over.
-    fn hurry_failover(
-        &self,
-        cx: &mut Context,
-        inputs: ActionInputs<'_>,
-        key: u64,
-        nodes: &[NodeName],
-    ) -> BTreeSet<NodeName> {
+    /// Lets the nodes without a manager wait if they are about to get one, and fails the others.
+    fn await_elected(&mut self, cx: &Context, inputs: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
+        if nodes.is_empty() {
+            return;
+        }
+        let ActionInputs { ownership, leases, data, .. } = inputs;
+        let electorate = ownership.electorate(cx, data);
+        let mut expressions = Expressions::default();
+        for node in nodes {
+            // A node that waits already needs no further election each time its manager is looked up.
+            let waits = self.batches.get(&key).is_some_and(|batch| batch.strays.times.contains_key(&node))
+                || ownership.outcome(cx, leases, data, &node, &electorate, &mut expressions).desired.is_some();
+            let refusal = inputs.refuse_unmanaged(cx, &node);
+            let result = ActionResult::not_run(node, None, refusal);
+            if waits {
+                self.await_manager(cx, key, result);
+            } else {
+                self.close(key, result);
+            }
+        }
+    }
+
+    /// Asks the next managers of a small command's nodes to claim those first.
+    fn hurry_failover(&self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64, nodes: &[NodeName]) {
         if self.batches.get(&key).is_none_or(|batch| batch.open.len() > AWAITED_MAX) {
-            return BTreeSet::new();
+            return;
         }
         let mut by_successor: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
         for node in nodes.iter().filter(|node| !inputs.ownership.is_acting(node)) {
@@ -190,7 +200,6 @@ impl Actions {
         for (successor, nodes) in &by_successor {
             calls::send(cx, *successor, claim_first(nodes));
         }
-        by_successor.into_values().flatten().collect()
     }
 
     fn send_elsewhere(&mut self, cx: &mut Context, key: u64, member: MemberId, nodes: Vec<NodeName>) {

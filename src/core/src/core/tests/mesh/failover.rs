@@ -79,6 +79,23 @@ fn an_action_waits_for_the_next_manager_of_its_node() {
 }
 
 #[test]
+fn an_action_of_any_size_waits_for_elected_managers_and_for_no_others() {
+    let mut mesh = Mesh::with_assigned_nodes(101);
+    mesh.define("orphan", &["collective.managercandidates=m2"]);
+    mesh.blocked.insert((3, 1));
+    mesh.stop(2);
+    mesh.member(1).replies.clear();
+
+    mesh.called_for("orphan");
+    assert_eq!(mesh.member(1).take_action_outcomes(), [Err(ErrorCode::TryAgain)]);
+
+    mesh.called_for("n[1-101]");
+    assert_eq!(mesh.member(1).replies, []);
+    mesh.blocked.clear();
+    mesh.until(|mesh| !mesh.running[&3].ran.is_empty());
+}
+
+#[test]
 fn only_the_nodes_of_a_small_command_fail_over_first() {
     let mut mesh = Mesh::with_assigned_nodes(101);
     mesh.blocked.insert((3, 1));
