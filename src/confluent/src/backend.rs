@@ -9,6 +9,7 @@ use collective_api::{
     ActionResult, Attributes, EntityAttributes, ManagerStatus, Managers, Ran, Refusal, Request, Response, Target,
 };
 use collective_types::memory::Allowance;
+use tokio::net::UnixStream;
 
 use crate::turns::Turns;
 
@@ -31,6 +32,10 @@ pub trait Backend: Send + Sync {
     /// # Errors
     /// The member's refusal.
     async fn request(&self, request: Request, timeout: Duration) -> Result<Responses, Refusal>;
+
+    /// Completes when the client of a socket has left, and at its first poll if it has left already. A client that has
+    /// closed only its sending side has not left.
+    async fn departure(&self, socket: &UnixStream);
 
     /// Returns the turns of the client's user.
     fn turns(&self) -> Arc<Turns>;

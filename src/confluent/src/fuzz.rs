@@ -10,8 +10,8 @@ pub fn requests(bytes: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(async {
         let mut stream = bytes;
-        while let Ok(Some(kind)) = socket::read_kind(&mut stream).await
-            && socket::read_request(&mut stream, kind, Allowance::default()).await.is_ok()
+        while let Ok(Some(header)) = socket::read_header(&mut stream).await
+            && socket::read_request(&mut stream, header, Allowance::default()).await.is_ok()
         {}
     });
 

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
@@ -72,7 +72,7 @@ async fn try_respond(request: Request, authenticator: &dyn Authenticator) -> Res
         return Ok(json_response(json!({ "username": client.name, "sessionid": "" }).to_string()));
     }
 
-    let mut turn = Turn::wait(client.backend.turns()).await;
+    let mut turn = Turn::wait_to_read(client.backend.turns(), body.size_hint().upper().unwrap_or(u64::MAX)).await;
     let body = timeout(REQUEST_WITHIN, to_bytes(body, REQUEST_BYTES_MAX)).await;
     let body = body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"))?;
     let body = body.map_err(|_| Error::too_large("the body", REQUEST_BYTES_MAX))?;
@@ -80,8 +80,9 @@ async fn try_respond(request: Request, authenticator: &dyn Authenticator) -> Res
     let operation = parse_request(&head, &body)?;
     drop(body);
 
-    turn.adapt_to(&operation).await;
+    turn.wait_to_perform(&operation).await;
     let reply = tree::perform(&*client.backend, operation).await?;
+    turn.begin_reply();
     Ok(json_response(encode(reply, links(path, suffix), suffix, turn)))
 }
 

@@ -17,6 +17,7 @@ use collective_types::memory::Allowance;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use crate::backend::Backend;
@@ -44,23 +45,24 @@ const CHUNK_WITHIN: Duration = Duration::from_secs(60);
 /// Serves a client until it disconnects. It may stay idle for any time, as an interactive `confetty` does.
 ///
 /// # Errors
-/// When the connection fails, or the client stalls within a frame or stops reading.
-pub async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, backend: &dyn Backend) -> io::Result<()> {
+/// When the connection fails, or the client leaves during a request, stalls within a frame or stops reading.
+pub async fn serve(mut stream: UnixStream, backend: &dyn Backend) -> io::Result<()> {
     let mut frames = Frames::default();
     frames.push_greeting();
     frames.flush(&mut stream).await?;
 
-    while let Some(kind) = read_kind(&mut stream).await? {
-        // The rest of the frame stays with the kernel or the client while the request waits.
-        let mut turn = Turn::wait(backend.turns()).await;
-        let Some(request) = read_request(&mut stream, kind, backend.allowance()).await? else { continue };
+    while let Some(header) = read_header(&mut stream).await? {
+        let mut turn = while_connected(&stream, backend, Turn::wait_to_read(backend.turns(), header.length)).await?;
+        let Some(request) = read_request(&mut stream, header, backend.allowance()).await? else { continue };
         let outcome = match request {
             Ok(operation) => {
-                turn.adapt_to(&operation).await;
-                tree::perform(backend, operation).await
+                while_connected(&stream, backend, turn.wait_to_perform(&operation)).await?;
+                while_connected(&stream, backend, tree::perform(backend, operation)).await?
             }
             Err(error) => Err(error),
         };
+
+        turn.begin_reply();
         match outcome {
             Ok(reply) => write_reply(&mut stream, &mut frames, reply).await?,
             Err(error) => frames.push_error(&error),
@@ -69,6 +71,19 @@ pub async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, backend: &dy
         frames.flush(&mut stream).await?;
     }
     Ok(())
+}
+
+/// R18: does one step of a request, unless its client has left or leaves meanwhile.
+async fn while_connected<T>(
+    stream: &UnixStream,
+    backend: &dyn Backend,
+    step: impl Future<Output = T>,
+) -> io::Result<T> {
+    tokio::select! {
+        biased;
+        () = backend.departure(stream) => Err(io::ErrorKind::ConnectionAborted.into()),
+        output = step => Ok(output),
+    }
 }
 
 /// Tells a client why it is not served. The protocol has no error before the first request, so that request gets it.
@@ -85,19 +100,30 @@ pub async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, refusal: Re
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
 }
 
-/// Waits for the next frame, and returns its type; none if the client has disconnected.
-pub(crate) async fn read_kind(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<u8>> {
+/// The type of a frame, and the length of its payload in bytes.
+pub(crate) struct Header {
+    kind: u8,
+    length: u64,
+}
+
+/// Waits for the next frame, and returns its header; none if the client sends no more.
+pub(crate) async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Header>> {
     let mut kind = [0];
-    Ok((stream.read(&mut kind).await? > 0).then_some(kind[0]))
+    if stream.read(&mut kind).await? == 0 {
+        return Ok(None);
+    }
+    let mut length = [0; 8];
+    timeout(REQUEST_WITHIN, stream.read_exact(&mut length[5..])).await??;
+    Ok(Some(Header { kind: kind[0], length: u64::from_be_bytes(length) }))
 }
 
 /// Reads the rest of a frame; none if it gets no reply. After an invalid request, the next one can be read.
 pub(crate) async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
-    kind: u8,
+    Header { kind, length }: Header,
     memory: Allowance,
 ) -> io::Result<Option<Result<Operation, Error>>> {
-    let payload = timeout(REQUEST_WITHIN, read_payload(stream)).await??;
+    let payload = timeout(REQUEST_WITHIN, read_payload(stream, length)).await??;
     Ok(match (kind, payload) {
         // It announces a file for a later request. The kernel has closed the descriptor.
         (JSON_WITH_FILE, _) => None,
@@ -107,11 +133,8 @@ pub(crate) async fn read_request(
     })
 }
 
-/// Reads the length and the payload of a frame. A payload that is too large is skipped.
-async fn read_payload(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
-    let mut header = [0; 4];
-    stream.read_exact(&mut header[1..]).await?;
-    let length = u64::from(u32::from_be_bytes(header));
+/// Reads the payload of a frame. One that is too large is skipped.
+async fn read_payload(stream: &mut (impl AsyncRead + Unpin), length: u64) -> io::Result<Option<Vec<u8>>> {
     let mut rest = stream.take(length);
 
     let payload = if length > REQUEST_BYTES_MAX as u64 {

@@ -276,13 +276,7 @@ impl Core {
             }
             Event::Planned { id, plan } => self.on_planned(id, *plan.0),
             Event::SnapshotEncoded(encoded) => self.data.on_snapshot_encoded(&mut self.cx, *encoded),
-            Event::Abandoned { id } => {
-                self.deferred.retain(|deferred| deferred.id != id);
-                if self.pipeline.abandon(id) {
-                    self.cx.reply(id, Response::Ran(Ran::default()));
-                }
-                self.actions.stop_request(&mut self.cx, id);
-            }
+            Event::Abandoned { id } => self.on_abandoned(id),
             Event::Machine { trouble } => {
                 self.cx.files = trouble.files;
                 self.cx.setup.clone_from(&trouble.setup);

@@ -185,7 +185,7 @@ pub enum Event {
     },
     /// The draft of an [`Effect::EncodeSnapshot`] is encoded.
     SnapshotEncoded(Box<EncodedSnapshot>),
-    /// Nobody waits for the answer to a [`Request::Run`] any more.
+    /// The client of a [`Request`] has left.
     Abandoned {
         /// The id of the request.
         id: RequestId,

@@ -15,6 +15,7 @@ mod caller;
 mod certificate;
 mod confluent;
 mod dashboard;
+mod departure;
 mod exclusions;
 mod fast_path;
 mod json_stream;

@@ -7,6 +7,7 @@ mod addresses;
 mod batching;
 mod boot_watch;
 mod delegate;
+mod departures;
 mod discovery;
 mod fault_watch;
 mod history;
@@ -161,6 +162,8 @@ pub(super) struct EventLoop {
     to_loop: mpsc::UnboundedSender<LoopEvent>,
     batching: Batching,
     replies: BTreeMap<RequestId, oneshot::Sender<Answer>>,
+    /// The requests in `replies` that change something for a client.
+    watched_changes: Vec<RequestId>,
     paced_runs: paced_run::PacedRuns,
     join_replies: BTreeMap<JoinId, oneshot::Sender<JoinAnswer>>,
     /// Saves that a full disk refused, and all later ones, in order.
@@ -334,6 +337,7 @@ impl EventLoop {
             to_loop,
             batching: Batching::default(),
             replies: BTreeMap::new(),
+            watched_changes: Vec::new(),
             paced_runs: paced_run::PacedRuns::default(),
             join_replies: BTreeMap::new(),
             held_back: BTreeMap::new(),

@@ -110,6 +110,16 @@ impl Core {
         }
     }
 
+    /// R18: takes a request whose client has left out of its queue. A change that has begun runs to its end.
+    pub(crate) fn on_abandoned(&mut self, id: RequestId) {
+        let was_deferred = self.deferred.extract_if(.., |deferred| deferred.id == id).count() > 0;
+        if was_deferred || self.pipeline.abandon(id) || self.membership.abandon_change(&self.cx, id) {
+            // Only the audit log gets this response.
+            self.cx.reply(id, pipeline::try_again("the client disconnected"));
+        }
+        self.actions.stop_request(&mut self.cx, id);
+    }
+
     /// Adds a second key of this member, which the daemon has generated.
     pub(crate) fn on_rotate(&mut self, id: RequestId, fingerprint: Fingerprint) {
         if !self.view().is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {

@@ -48,6 +48,8 @@ pub(crate) struct PendingChange {
     from: Instant,
     /// Whether the proposer is working on it.
     proposed: bool,
+    /// Whether it was ever proposed, so that a voter may have accepted it.
+    was_proposed: bool,
 }
 
 impl PendingChange {
@@ -84,7 +86,28 @@ impl Membership {
     pub(crate) fn want_change(&mut self, cx: &Context, change: Change, origin: Origin) {
         let from = cx.now.boot;
         let until = from + DECIDE_WITHIN;
-        self.pending_changes.push_back(PendingChange { change, origin, until, from, proposed: false });
+        self.pending_changes.push_back(PendingChange {
+            change,
+            origin,
+            until,
+            from,
+            proposed: false,
+            was_proposed: false,
+        });
+    }
+
+    /// Drops the change of a request unless it has begun, and returns whether it was dropped.
+    pub(crate) fn abandon_change(&mut self, cx: &Context, request: RequestId) -> bool {
+        let is_abandoned = |pending: &PendingChange| {
+            // A leaving member has released its nodes, and the order for a role is stored before its change is queued.
+            let has_begun =
+                pending.was_proposed || pending.removes(cx.me) || matches!(pending.change, Change::SetRole { .. });
+            matches!(pending.origin, Origin::Request(id, _) if id == request) && !has_begun
+        };
+        let position = self.pending_changes.iter().position(is_abandoned);
+        let Some(pending) = position.and_then(|position| self.pending_changes.remove(position)) else { return false };
+        self.forget_renaming(&pending);
+        true
     }
 
     /// Returns whether this member was asked to leave.
@@ -249,6 +272,7 @@ impl Membership {
                 Ok(outs) => {
                     if let Some(pending) = self.pending_changes.front_mut() {
                         pending.proposed = true;
+                        pending.was_proposed = true;
                     }
                     self.on_proposer(cx, peers, leases, outs);
                     return;

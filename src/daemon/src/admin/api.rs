@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Counts;
 use super::caller::{Caller, RequestOrigin};
-use super::limits::Kind;
 use super::tokens::{Logins, REVOCATION_DELAY};
 use crate::{memory, token_owners};
 
@@ -28,8 +27,8 @@ const LARGE_WRITE: Duration = Duration::from_secs(1);
 pub trait Handler: Send + Sync + 'static {
     /// Answers one request.
     ///
-    /// Except for actions, the request runs to its end even if the client disconnects. It should be answered within
-    /// `deadline`, and is dropped a moment later.
+    /// The future is dropped if the client leaves, or a moment after `deadline`. A request that has not begun by then
+    /// must not begin, and a change that has begun runs to its end.
     async fn request(&self, request: Request, by: RequestOrigin, deadline: Duration) -> Answer;
 }
 
@@ -93,9 +92,14 @@ impl Api {
         timeout(within + GRACE, self.handler.request(request, by, within)).await.ok().map(Answer::whole)
     }
 
-    /// Answers a request in a task of its own, so that a client that disconnects does not interrupt a change halfway.
+    /// Answers a request in a task of its own, so that a panic becomes an error response.
     pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
-        let ends_with_client = matches!(Kind::of(&request), Some(Kind::ConsoleOutput)) || request.as_run().is_some();
+        // R18: the client may have given up while this process was stalled, or while the request waited for its turn.
+        // A task that yields continues once the runtime has polled the sockets, so the web server can drop the request.
+        if request.is_write() || !request.is_repeatable() {
+            let _ = tokio::spawn(tokio::task::yield_now()).await;
+        }
+
         let (api, caller) = (self.clone(), caller.clone());
         let work = tokio::spawn(async move {
             match &caller.bearer {
@@ -108,8 +112,7 @@ impl Api {
                 _ => api.authorize_and_execute(request, &caller).await,
             }
         });
-        // Actions and polls of consoles take long, so they end when their client disconnects.
-        let _abort = ends_with_client.then(|| AbortOnDrop(work.abort_handle()));
+        let _ends_with_client = AbortOnDrop(work.abort_handle());
         work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "request handler failed");
             let hint = "this is a bug; please report it with the daemon's log";

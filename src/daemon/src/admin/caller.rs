@@ -18,6 +18,7 @@ use nix::unistd::{Uid, User};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{sleep, timeout};
 
+use super::departure::HalfClose;
 use super::tokens::Bearer;
 use crate::clock;
 
@@ -67,6 +68,7 @@ pub(super) struct Process {
     pub(super) peer: PeerCredentials,
     /// The address of a client of the HTTPS API.
     pub(super) address: Option<IpAddr>,
+    pub(super) half_close: Arc<HalfClose>,
     /// The name of its user, once it was looked up. Each lookup reads files or asks a server.
     user: OnceCell<String>,
     /// Its user, as last resolved among these grantees.
@@ -77,7 +79,9 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn new(peer: PeerCredentials) -> Self {
-        Self { peer, address: None, user: OnceCell::new(), person: Mutex::default(), untold: Mutex::default() }
+        let mut process = Self::default();
+        process.peer = peer;
+        process
     }
 
     /// Creates a client on another host.
@@ -192,14 +196,6 @@ impl Caller {
     /// Returns the same sender with the overrides from the body of its request, beside those from its header.
     pub(super) fn with_overrides(self, overrides: Overrides) -> Self {
         Self { overrides: self.overrides.union(overrides), ..self }
-    }
-
-    /// R18: lets the web server drop the request if its client gave up while this process was stalled.
-    pub(super) async fn notice_disconnect(&self) {
-        if self.waits {
-            // A task that yields continues once the runtime has polled the sockets.
-            let _ = tokio::spawn(tokio::task::yield_now()).await;
-        }
     }
 
     /// Logs a request.

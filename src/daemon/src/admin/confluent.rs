@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout};
 
 use super::api::{Access, Api, Handler};
 use super::caller::{Caller, PeerCredentials, Process};
+use super::departure::departure;
 use super::limits::{Connection, Kind, Limits, Peer};
 use super::server::{Listener, REFUSAL_LINGER, credentials_of, serve_socket};
 use super::sockets::{listen, listen_tcp};
@@ -213,6 +214,10 @@ impl Backend for Session {
             Answer::Whole(response) => Ok(Box::new([response].into_iter())),
             Answer::Parts(parts) => Ok(Box::new(parts)),
         }
+    }
+
+    async fn departure(&self, socket: &UnixStream) {
+        departure(socket, true).await;
     }
 
     fn turns(&self) -> Arc<Turns> {

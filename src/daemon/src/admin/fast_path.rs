@@ -12,7 +12,6 @@ use bytes::{Buf, BytesMut};
 use collective_api::{Overrides, Request, Response, Target};
 use collective_planner::lookups::streaming::Answer;
 use collective_types::name::NodeName;
-use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
@@ -20,6 +19,7 @@ use tokio::time::timeout;
 
 use super::api::{AbortOnDrop, Api};
 use super::caller::{Caller, Process};
+use super::departure::{Input, departure};
 use super::json_stream::json;
 use super::limits::Connection;
 use super::server::Stream;
@@ -73,6 +73,7 @@ pub(super) async fn serve(
         (stream, unanswered) = (UnixStream::from_std(socket).ok()?, rest);
     }
     let (reader, writer) = stream.into_split();
+    let reader = Input::new(reader, Arc::clone(&unanswered.process.half_close));
     Some(Box::new(tokio::io::join(AsyncReadExt::chain(Cursor::new(unanswered.bytes), reader), writer)))
 }
 
@@ -80,7 +81,14 @@ impl Unanswered {
     /// Answers requests as long as they are plain. Returns none if the connection has ended.
     async fn answer_plain(&mut self, stream: &mut UnixStream, api: &Api, mut next: Next) -> Option<()> {
         while let Next::Plain(request, caller, length) = next {
-            let response = match api.authorize_and_execute(*request, &caller).await {
+            let is_write = request.is_write();
+            let answer = tokio::select! {
+                biased;
+                // R18: a write must not begin after its client has given up.
+                () = departure(stream, !caller.waits), if is_write => return None,
+                answer = api.authorize_and_execute(*request, &caller) => answer,
+            };
+            let response = match answer {
                 // The name selected a group. Nothing was changed, so the web server can repeat the request.
                 Answer::Parts(_) => break,
                 Answer::Whole(Response::Attributes(found)) if found.nodes.len() > 1 => break,
@@ -104,10 +112,6 @@ impl Unanswered {
             match self.parse().unwrap_or(Next::Other) {
                 Next::Part if self.bytes.len() < REQUEST_BYTES_MAX => {}
                 Next::Part => return Some(Next::Other),
-                // R18: the client has given up while this process was stalled.
-                Next::Plain(request, caller, _) if caller.waits && request.is_write() && is_closed(stream) => {
-                    return None;
-                }
                 known => return Some(known),
             }
             let has_begun = !self.bytes.is_empty();
@@ -148,13 +152,7 @@ impl Unanswered {
     }
 }
 
-/// Returns whether the client has closed its end. This asks the kernel, because the runtime may not have noticed yet.
-fn is_closed(stream: &UnixStream) -> bool {
-    matches!(recv(stream, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT), Ok((0, _)))
-}
-
-/// Returns whether a request qualifies for the fast path: its response is small, and its client need not be monitored
-/// while it runs.
+/// Returns whether a request qualifies for the fast path: its response is small, and it needs no slot of another kind.
 fn is_plain(request: &Request) -> bool {
     match request {
         Request::SetAttributes { .. } | Request::SetAttributesIf { .. } => !request.is_dry_run(),

@@ -286,9 +286,6 @@ async fn requests(
         Ok(unmatched) => warnings.extend(unmatched),
         Err(refusal) => return answer(refusal),
     }
-    if request.is_write() || !request.is_repeatable() {
-        caller.notice_disconnect().await;
-    }
     let lists_audit_files = is_for_audit_files(&request);
     // The lookup runs beside the request, so that it never delays a power command.
     let armed = armed_nodes::warning(&api, &caller, armed_nodes::booted_by(&request));

@@ -2,12 +2,15 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderValue, header};
 use collective_api::Refusal;
+use collective_client::transport::DEADLINE_HEADER;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -21,6 +24,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::api::{Access, Api, Handler};
 use super::caller::{PeerCredentials, Process};
+use super::departure::Input;
 use super::limits::{Connection, Kind, Limits, Peer};
 pub use super::routes::router;
 use super::routes::{not_on_this_port, remote_routes, routes, watching};
@@ -113,17 +117,23 @@ impl Listener {
         let peer = if plain.is_some() { Peer::Admin } else { Peer::User(credentials.uid) };
         let process = Arc::new(Process::new(credentials));
         match limits.admit(peer) {
-            Ok(connection) => tasks.spawn(async move {
-                let rest = match plain {
-                    Some((api, runtime)) => {
-                        fast_path::serve(stream, api, Arc::clone(&process), Arc::clone(&connection), &runtime).await
+            Ok(connection) => {
+                tasks.spawn(async move {
+                    let rest = match plain {
+                        Some((api, runtime)) => {
+                            fast_path::serve(stream, api, Arc::clone(&process), Arc::clone(&connection), &runtime).await
+                        }
+                        None => {
+                            let (reader, writer) = stream.into_split();
+                            Some(Box::new(tokio::io::join(Input::new(reader, Arc::clone(&process.half_close)), writer))
+                                as _)
+                        }
+                    };
+                    if let Some(rest) = rest {
+                        serve_client(rest, process, router, connection).await;
                     }
-                    None => Some(Box::new(stream) as _),
-                };
-                if let Some(rest) = rest {
-                    serve_client(rest, process, router, connection).await;
-                }
-            }),
+                })
+            }
             Err(refusal) => tasks.spawn(refuse(Box::new(stream), refusal, limits.clone(), peer)),
         };
         Ok(())
@@ -195,7 +205,7 @@ pub(super) async fn serve_socket(listener: io::Result<Listener>, router: Router,
 async fn refuse(mut stream: Box<dyn Stream>, refusal: Refusal, limits: Limits, peer: Peer) {
     let response = fast_path::as_http(&refusal.into(), "connection: close\r\nretry-after: 1\r\n");
     let slot = limits.slot_for_refusal(peer).await;
-    let mut displaced = std::pin::pin!(limits.displaced());
+    let mut displaced = pin!(limits.displaced());
     let lingers = slot.is_some()
         && tokio::select! {
             biased;
@@ -225,7 +235,9 @@ pub(super) async fn serve_client(
     connection: Arc<Connection>,
 ) {
     let (inner, peer) = (TowerToHyperService::new(router), process.peer);
+    let half_close = Arc::clone(&process.half_close);
     let service = service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
+        process.half_close.is_allowed.store(!request.headers().contains_key(DEADLINE_HEADER), Ordering::Relaxed);
         request.extensions_mut().insert(Arc::clone(&process));
         request.extensions_mut().insert(Arc::clone(&connection));
         let inner = inner.clone();
@@ -242,14 +254,24 @@ pub(super) async fn serve_client(
             Ok::<_, std::convert::Infallible>(response)
         }
     });
+
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(UNREAD_TIMEOUT));
-    let served = hyper::server::conn::http1::Builder::new()
+    let serving = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(FIRST_BYTE_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(Box::pin(stream)), service)
-        .await;
+        .serve_connection(TokioIo::new(Box::pin(stream)), service);
+    let mut serving = pin!(serving);
+    let served = tokio::select! {
+        biased;
+        served = &mut serving => served,
+        // The client gets its last response, and then the end of the connection.
+        () = half_close.has_happened.notified() => {
+            serving.as_mut().graceful_shutdown();
+            serving.await
+        }
+    };
     if let Err(error) = served {
         tracing::debug!(uid = peer.uid, pid = peer.pid, %error, "a local connection was closed with an error");
     }

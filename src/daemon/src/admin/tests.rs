@@ -1,6 +1,7 @@
 //! Tests of the API server over real sockets, with well-behaved, slow and malformed clients.
 
 use std::io::{Read, Write};
+use std::net::Shutdown;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
 use std::path::Path;
@@ -472,5 +473,64 @@ fn openapi_describes_exactly_the_routes_and_their_methods() {
         let mut methods: Vec<_> = allowed.split(',').filter(|method| *method != "head").collect();
         methods.sort_unstable();
         assert!(operations.as_object().expect("operations").keys().eq(methods), "{path} allows {allowed}");
+    }
+}
+
+/// Hands each request to the test, which answers it or sees that it was dropped.
+struct Waiting(std::sync::mpsc::Sender<tokio::sync::oneshot::Sender<()>>);
+
+#[async_trait]
+impl Handler for Waiting {
+    async fn request(&self, request: Request, _: RequestOrigin, _: Duration) -> Answer {
+        if request.is_write() {
+            let (proceed, proceeds) = tokio::sync::oneshot::channel();
+            self.0.send(proceed).expect("the test waits");
+            let _ = proceeds.await;
+        }
+        match request {
+            Request::Rights(_) => Response::Rights(Rights::default()).into(),
+            _ => Response::done("carried out").into(),
+        }
+    }
+}
+
+#[test]
+fn a_waiting_change_is_dropped_when_its_client_leaves_but_not_when_it_only_stops_sending() {
+    let (sender, waiting) = std::sync::mpsc::channel();
+    let dir = tempfile::tempdir().expect("writable");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("threads");
+    runtime.spawn(serve(AdminSockets::bind(dir.path()).expect("free"), Arc::new(Waiting(sender))));
+    let server = Server { dir, runtime };
+
+    let other = r#"{"request":"define-groups","groups":"g"}"#;
+    for (socket, body) in [(ADMIN_SOCKET, SET), (ADMIN_SOCKET, other), (USERS_SOCKET, other)] {
+        let send = |headers: &str| {
+            let mut stream = server.dial(socket);
+            stream.write_all(kept(body, headers).as_bytes()).expect("open");
+            (stream, waiting.recv_timeout(Duration::from_secs(60)).expect("the request arrives"))
+        };
+        let await_drop = |mut request: tokio::sync::oneshot::Sender<()>| {
+            let dropped = async { tokio::time::timeout(Duration::from_secs(20), request.closed()).await };
+            assert!(server.runtime.block_on(dropped).is_ok(), "{socket}: {body}");
+        };
+
+        let (mut half_closed, request) = send("");
+        half_closed.shutdown(Shutdown::Write).expect("connected");
+
+        // This client leaves in two steps. By the time that is noticed, so is the half-close of the first one.
+        let (leaving, its_request) = send("");
+        leaving.shutdown(Shutdown::Write).expect("connected");
+        assert!(server.ask(&server.dir.path().join(socket), &Request::Show).is_ok());
+        leaving.shutdown(Shutdown::Both).expect("connected");
+        await_drop(its_request);
+
+        let (relayed, its_request) = send("collective-deadline-ms: 60000\r\n");
+        relayed.shutdown(Shutdown::Write).expect("connected");
+        await_drop(its_request);
+
+        request.send(()).expect("the request still waits");
+        let mut response = String::new();
+        half_closed.read_to_string(&mut response).expect("the server closes the connection");
+        assert!(response.contains("carried out"), "{socket}: {response}");
     }
 }

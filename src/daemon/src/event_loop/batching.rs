@@ -51,6 +51,9 @@ impl EventLoop {
     /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_batch`] if it may share a
     /// batch.
     pub(super) fn handle(&mut self, event: Event) {
+        if self.batching.open.is_none() {
+            self.abandon_changes();
+        }
         let is_alone = !self.core.view().may_share_batch(&event);
         if is_alone {
             self.end_batch();

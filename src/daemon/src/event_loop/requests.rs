@@ -210,7 +210,10 @@ impl EventLoop {
     /// Passes a request to the core.
     pub(super) fn pass_on(&mut self, asked: PendingRequest) {
         let PendingRequest { request, by, mut within, answer } = asked;
-        // R18: a write must not begin after its client has given up, and perhaps retried it on another member.
+        // R18: a request must not begin after its client has given up, and perhaps retried it on another member.
+        if answer.is_closed() {
+            return;
+        }
         if let Some(arrived) = by.arrived
             && request.is_write()
         {
@@ -222,10 +225,7 @@ impl EventLoop {
         }
         self.last_request = self.last_request.next();
         let id = self.last_request;
-        let answer = match &request {
-            Request::Run { .. } => self.cancel_on_disconnect(id, answer),
-            _ => answer,
-        };
+        let answer = self.watch_client(id, &request, answer);
         let Ok(entropy) = random(self.machine.as_ref()) else {
             let _ = answer.send(internal("the system's random number generator failed").into());
             return;
@@ -323,25 +323,5 @@ impl EventLoop {
         let done =
             |result| drop(answer.send(Response::Ran(Ran { schema: Default::default(), results: vec![result] }).into()));
         self.invoker.run(InvocationId::default(), invocation, me, self.machine.now().boot, Box::new(done));
-    }
-
-    /// Notifies the core when the client of an action disconnects. Returns the sender for the response.
-    fn cancel_on_disconnect(&self, id: RequestId, mut answer: oneshot::Sender<Answer>) -> oneshot::Sender<Answer> {
-        let (reply, replied) = oneshot::channel();
-        let to_loop = self.to_loop.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                response = replied => {
-                    if let Ok(response) = response {
-                        let _ = answer.send(response);
-                    }
-                }
-                () = answer.closed() => {
-                    let _ = to_loop.send(LoopEvent::Happened(Event::Abandoned { id }));
-                }
-            }
-        });
-        reply
     }
 }

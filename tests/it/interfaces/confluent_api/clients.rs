@@ -27,6 +27,10 @@ impl Socket {
         self.0.write_all(&[&[kind, high, middle, low], payload].concat()).expect("the daemon reads");
     }
 
+    pub(super) fn close_sending_side(&self) {
+        self.0.shutdown(std::net::Shutdown::Write).expect("it is connected");
+    }
+
     /// Returns the type and the payload of the next frame.
     pub(super) fn receive(&mut self) -> (u8, Vec<u8>) {
         let mut header = [0; 4];

@@ -6,20 +6,49 @@ fn long_expression() -> Value {
     json!({"expression": format!("{{node}}{}", "x".repeat(16_000))})
 }
 
+/// Sends an update on a new connection.
+fn send_update(member: &TestMember, path: &str, parameters: &Value) -> Socket {
+    let mut socket = Socket::connect(member);
+    socket.send(1, json!({"operation": "update", "path": path, "parameters": parameters}).to_string().as_bytes());
+    socket
+}
+
+/// Takes all turns of this user with replies that are not read.
+fn leave_replies_unread(member: &TestMember) -> Vec<Socket> {
+    member.ok(&words("node define x[1-100] collective.managercandidates=nobody"));
+    let path = "/noderange/everything/attributes/expression";
+    let mut unread: Vec<_> = (0..4).map(|_| send_update(member, path, &long_expression())).collect();
+    unread.iter_mut().for_each(|socket| drop(socket.receive()));
+    unread
+}
+
+#[test]
+fn unread_replies_hold_up_no_power_command_and_a_waiting_request_ends_with_its_client() {
+    let member = start();
+    let unread = leave_replies_unread(&member);
+    let note = |node: &str, text: String| {
+        send_update(&member, &format!("/nodes/{node}/attributes/current"), &json!({"info.note": text}))
+    };
+    // A large request waits before it is read, and a small one afterwards.
+    drop([note("n1", "cancelled".to_owned()), note("n2", "x".repeat(20_000))]);
+    let mut half_closed = note("n3", "wanted".to_owned());
+    half_closed.close_sending_side();
+
+    assert_eq!(Socket::connect(&member).status("update", "/nodes/n4/power/state", &off()), 200);
+    assert_eq!(powered_off(&member), "n4");
+    assert_eq!(member.attribute("n3", "info.note"), None);
+
+    drop(unread);
+    assert!(contains(&half_closed.reply(), &json!({"info.note": {"value": "wanted"}})));
+    assert_eq!(["n1", "n2"].map(|node| member.attribute(node, "info.note")), [None, None]);
+}
+
 #[test]
 fn requests_wait_while_the_replies_of_their_user_are_unread() {
     let member = start();
-    member.ok(&words("node define x[1-100] collective.managercandidates=nobody"));
-    let request = |operation, path, parameters| {
-        let mut socket = Socket::connect(&member);
-        socket.send(1, json!({"operation": operation, "path": path, "parameters": parameters}).to_string().as_bytes());
-        socket
-    };
-    let mut unread: Vec<_> =
-        (0..4).map(|_| request("update", "/noderange/everything/attributes/expression", long_expression())).collect();
-    unread.iter_mut().for_each(|socket| drop(socket.receive()));
+    let mut unread = leave_replies_unread(&member);
 
-    let mut waiting = request("update", "/nodes/n1/attributes/current", json!({"info.note": "fifth"}));
+    let mut waiting = send_update(&member, "/nodes/n1/attributes/current", &json!({"info.note": "fifth"}));
     let other_user = Http::with_token(&member, &words("script edit"));
     assert_eq!(other_user.request("PUT /nodes/n2/attributes/current", &json!({"info.note": "other"})).0, 200);
     assert_eq!(member.attribute("n1", "info.note"), None);

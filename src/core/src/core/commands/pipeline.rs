@@ -43,6 +43,8 @@ pub(super) struct Command {
     pub(super) works_at_site: bool,
     /// The collective's lock for this kind of command. The lock of a site may take its place.
     pub(super) lock: Option<Lock>,
+    /// Whether it completes a change of the roster that is in force already.
+    pub(super) is_follow_up: bool,
     /// When it arrived, which is its place in the queue for a lock.
     pub(super) arrived: LogicalTime,
     /// When the requester stops waiting.
@@ -80,9 +82,16 @@ impl Pipeline {
         waiting.map(|(command, _)| command.until).chain(self.turns.next_due()).min()
     }
 
-    /// Drops an action whose requester no longer waits, and returns whether it was here.
-    pub(crate) fn abandon(&mut self, id: RequestId) -> bool {
-        self.unlocked.remove(&id).is_some()
+    /// Drops a command that has changed nothing yet, and returns whether there was one.
+    pub(super) fn abandon(&mut self, id: RequestId) -> bool {
+        match self.unlocked.get(&id) {
+            Some((command, Stage::Barrier(..) | Stage::Planning)) if !command.is_follow_up => {
+                self.unlocked.remove(&id);
+                true
+            }
+            Some(_) => false,
+            None => self.turns.abandon(id),
+        }
     }
 }
 
@@ -97,7 +106,8 @@ impl Core {
             Subject::JobClearance { .. } => (Needs::Seat, true, None),
         };
         let arrived = self.cx.clock.tick(self.cx.now.boot);
-        let command = Command { id, needs, works_at_site, lock, arrived, until, entropy };
+        let is_follow_up = matches!(subject, Subject::MemberRename { .. } | Subject::SiteReturn { .. });
+        let command = Command { id, needs, works_at_site, lock, is_follow_up, arrived, until, entropy };
         if let Some((request, write)) = self.view().as_plain_write(id, &subject) {
             match self.try_write_at_once(&command, request, write) {
                 Ok(Some(stage)) => self.wait(command, stage),

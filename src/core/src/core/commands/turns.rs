@@ -28,7 +28,7 @@ use crate::core::commands::pipeline::{Command, barrier_timeout, plan_job, planni
 use crate::core::commands::turns::writing::{FollowUp, PendingReply};
 use crate::data::read_barrier::Round;
 use crate::data::writes::STALL_TIMEOUT;
-use crate::event::Effect;
+use crate::event::{Effect, RequestId};
 use crate::leases::write_lock::{Demand, HeldLocks, LockName, Locks};
 use crate::view::CoreView;
 
@@ -135,6 +135,15 @@ impl Turns {
     pub(super) fn next_due(&self) -> Option<Instant> {
         let deadlines = self.all.values().flat_map(|turn| turn.entries.iter().map(|entry| entry.command.until));
         deadlines.chain(self.all.values().filter_map(Turn::stalls_at)).min()
+    }
+
+    /// Drops a command that has written nothing, and returns whether there was one.
+    pub(super) fn abandon(&mut self, id: RequestId) -> bool {
+        let is_abandoned = |entry: &mut Entry| entry.command.id == id && !entry.command.is_follow_up;
+        let mut unwritten = self.all.values_mut().filter(|turn| !matches!(turn.stage, Stage::Writing(_)));
+        let was_found = unwritten.any(|turn| turn.entries.extract_if(.., is_abandoned).count() > 0);
+        self.all.retain(|_, turn| !turn.entries.is_empty());
+        was_found
     }
 
     /// Returns for each lock the turn that has it, or else the one that gets it next.

@@ -189,7 +189,6 @@ impl Write {
                 return Err(refusal);
             }
             let sender = caller.until(until).with_precondition(attempt.precondition.clone());
-            sender.notice_disconnect().await;
             match api.call(attempt.request.clone(), &sender).await {
                 Ok(done) => return Ok(self.respond(api, caller, current, done).await),
                 // Another write came first. Once the time is over, the next attempt fails with a timeout.

@@ -117,7 +117,6 @@ async fn write(
         let message = "If-Match and If-None-Match are not supported for changes of jobs";
         return Err(Refusal::new(ErrorCode::Usage, message, "to submit a job only once, use Idempotency-Key"));
     }
-    caller.notice_disconnect().await;
     only_job(api.call(request, caller).await?)
 }
 

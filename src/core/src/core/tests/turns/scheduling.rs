@@ -197,3 +197,28 @@ fn a_change_of_settings_does_not_wait_for_the_lock_of_the_nodes() {
     lone.send(r#"{"request":"grant","to":"ops","rights":["look"]}"#);
     assert!(lone.last_outcome().is_ok());
 }
+
+#[test]
+fn a_command_is_dropped_with_its_client_until_it_is_written() {
+    let abandon = |lone: &mut Lone| lone.handle(Event::Abandoned { id: RequestId(lone.requests) });
+
+    let mut lone = with_two_nodes(Lone::start());
+    lone.send(&swap("n1", "", "written"));
+    abandon(&mut lone);
+    lone.send(&swap("n2", "", "waits for the lock"));
+    abandon(&mut lone);
+    lone.finish_saves();
+    assert_eq!([value_of(&lone, "n1"), value_of(&lone, "n2")], [Some("written"), None]);
+    assert_eq!(Vec::from_iter(lone.replies.iter().rev().take(2).map(code)), [None, Some(ErrorCode::TryAgain)]);
+
+    // With a site, the first plan only finds the owners of the nodes.
+    for mut lone in [with_two_nodes(Lone::start()), with_own_site()] {
+        let planned = plan(&mut lone, &swap("n[1-2]", "", "is planned"));
+        abandon(&mut lone);
+        lone.is_planner_stalled = false;
+        lone.handle(planned);
+        lone.send(&swap("n[1-2]", "", "next"));
+        assert!(lone.last_outcome().is_ok());
+        assert_eq!(value_of(&lone, "n1"), Some("next"));
+    }
+}

@@ -219,3 +219,20 @@ fn an_added_member_gets_five_seconds_to_start() {
     assert!(!core.membership.is_starting(&core.cx, id(3)));
     core.assert_lasts(Duration::from_secs(5), |core| core.membership.is_starting(&core.cx, id(4)));
 }
+
+#[test]
+fn a_change_is_dropped_with_its_client_unless_it_has_begun() {
+    let remove = |member| Change::Remove { id: id(member) };
+    for (change, is_proposed, is_dropped) in
+        [(remove(3), false, true), (remove(3), true, false), (remove(1), false, false)]
+    {
+        let mut core = requesting(change);
+        assert!(!is_proposed || core.proposes());
+        core.on_abandoned(RequestId(2));
+        assert!(core.membership.is_changing(), "that is another request");
+
+        core.on_abandoned(RequestId(1));
+        assert_eq!(core.membership.is_changing(), !is_dropped);
+        assert_eq!(replied(&mut core), is_dropped.then_some(Err(ErrorCode::TryAgain)));
+    }
+}
