@@ -5,6 +5,7 @@ pub(crate) mod consoles;
 mod discovery;
 pub(crate) mod jobs;
 mod machines;
+pub(crate) mod paced_queries;
 mod power;
 mod rollouts;
 mod ssh_host_keys;

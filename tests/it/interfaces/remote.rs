@@ -402,3 +402,24 @@ fn the_job_of_a_token_pauses_when_the_token_is_revoked() {
     assert_eq!(crate::operations::jobs::outcome(member, id.trim()), "paused: done waiting");
     assert!(member.run(&["jobs", "show", id.trim()]).stderr.contains("was revoked or has expired"));
 }
+
+#[test]
+fn a_paced_query_ends_when_its_token_is_revoked() {
+    let cluster = Cluster::start(1, Plan::wan);
+    let member = &cluster.members[0];
+    let (begun, gate) = crate::operations::paced_queries::probe(&cluster.members);
+    std::fs::write(gate, "").expect("our own directory");
+    crate::support::nodes::managed(member, "n[1-3]", &[]);
+
+    let tenant = cluster.token("tenant run:probe,look --nodes n[1-2]");
+    assert_eq!(cluster.run(0, &tenant, "run --at-once 1 n[1-3] probe").code, 77);
+    assert_eq!(cluster.run(0, &tenant, "run --at-once 1 n[1-2] probe").good(), "n1: mgt1\nn2: mgt1\n");
+
+    let token = cluster.token("ci all");
+    std::thread::scope(|scope| {
+        let running = scope.spawn(|| cluster.run(0, &token, "run --every 2h n[1-3] probe"));
+        wait_until("n1 has begun", PATIENCE, || crate::support::scripts::lines_of(&begun).len() == 3);
+        member.ok(&words("token revoke ci"));
+        assert_eq!(running.join().expect("it ends").code, 77);
+    });
+}
