@@ -102,7 +102,7 @@ fn note_selection(cx: &mut Context<'_, '_>, name: &str, verb: &str, is_action: b
     if is_action && !found.not_machines.is_empty() {
         let names = fold_for_people(found.not_machines.iter().map(NodeName::as_str));
         skipped = format!("; skipped, because not a machine: {}", shortened(&names));
-        found = only_machines(found);
+        found = found.into_machines();
     }
     cx.note(format!("{name} {verb} {}{skipped}", counted(&found)))
 }

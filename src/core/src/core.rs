@@ -51,7 +51,6 @@ mod wake;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::{Ran, Response};
 use collective_db::Requester;
 use collective_planner::jobs::record::JobName;
 use collective_protocols::epoch::{Acceptor, Proposer};

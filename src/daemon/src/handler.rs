@@ -45,6 +45,21 @@ pub(super) async fn ask(
     answered.await.ok().map(Answer::whole)
 }
 
+/// Answers a client with the result of a task. The task is dropped if the client leaves, so no further step begins.
+pub(super) fn answer_in_task(
+    mut answer: oneshot::Sender<Answer>,
+    work: impl Future<Output = Result<impl Into<Answer> + Send, Refusal>> + Send + 'static,
+) {
+    tokio::spawn(async move {
+        let outcome = tokio::select! {
+            biased;
+            () = answer.closed() => return,
+            outcome = work => outcome.map_or_else(Answer::from, Into::into),
+        };
+        let _ = answer.send(outcome);
+    });
+}
+
 /// The local API's end of the channel.
 struct ToLoop(mpsc::Sender<PendingRequest>);
 

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use super::invocations::{Cause, refusal_of, status_and_error};
 use crate::actions::{self, Action, Authority, Captured, Runner, Stop};
 use crate::admin::Counts;
+use crate::handler::answer_in_task;
 
 /// The number of nodes that one request queries at a time.
 const AT_ONCE: usize = 64;
@@ -49,15 +50,9 @@ impl ReadOnlyAction {
     }
 
     /// Runs the action on a noderange outside the event loop, and responds. It is cancelled if the client disconnects.
-    pub(super) fn begin(self, copy: OwnCopy, nodes: String, within: Duration, mut answer: oneshot::Sender<Answer>) {
+    pub(super) fn begin(self, copy: OwnCopy, nodes: String, within: Duration, answer: oneshot::Sender<Answer>) {
         let until = actions::now() + within;
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = answer.closed() => {}
-                ran = self.at_all(copy, nodes, until) => drop(answer.send(ran.map_or_else(Answer::from, Answer::from))),
-            }
-        });
+        answer_in_task(answer, async move { self.at_all(copy, nodes, until).await });
     }
 
     async fn at_all(&self, mut copy: OwnCopy, nodes: String, until: Instant) -> Result<ActionResults, Refusal> {

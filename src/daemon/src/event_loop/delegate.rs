@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use collective_api::call::Call;
 use collective_api::{ErrorCode, Refusal, Request, Response, internal};
-use collective_planner::lookups::streaming::Answer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
@@ -30,21 +29,6 @@ impl EventLoop {
         let deadline = Instant::now() + within.saturating_sub(waited);
         Delegate { to_loop: self.to_loop.clone(), by: by.clone(), within, deadline }
     }
-}
-
-/// Answers a client with the result of a task. The task is dropped if the client leaves, so no further step begins.
-pub(super) fn answer_in_task(
-    mut answer: oneshot::Sender<Answer>,
-    work: impl Future<Output = Result<impl Into<Answer> + Send, Refusal>> + Send + 'static,
-) {
-    tokio::spawn(async move {
-        let outcome = tokio::select! {
-            biased;
-            () = answer.closed() => return,
-            outcome = work => outcome.map_or_else(Answer::from, Into::into),
-        };
-        let _ = answer.send(outcome);
-    });
 }
 
 impl Delegate {

@@ -20,9 +20,10 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::EventLoop;
-use super::delegate::{Delegate, answer_in_task};
+use super::delegate::Delegate;
 use super::own_requests::{Client, Serve};
 use crate::admin::RequestOrigin;
+use crate::handler::answer_in_task;
 
 /// How many calls of one request are in progress at a time. Each has an audit record of its own.
 const CALLS_AT_ONCE: usize = 24;

@@ -14,8 +14,8 @@ use collective_api::{Done, ErrorCode, JobNodeState, JobOrder, JobState, Notes, R
 use collective_provision::preflight::Preflight;
 
 use super::EventLoop;
-use super::delegate::{Delegate, answer_in_task};
-use crate::handler::PendingRequest;
+use super::delegate::Delegate;
+use crate::handler::{PendingRequest, answer_in_task};
 
 impl EventLoop {
     /// Returns whether a request may need preflight checks. A simulation has neither processes nor boot services.

@@ -12,8 +12,8 @@ use collective_types::name::{MemberName, NodeName};
 use tokio::time::{sleep, timeout_at};
 
 use super::EventLoop;
-use super::delegate::{Delegate, answer_in_task};
-use crate::handler::PendingRequest;
+use super::delegate::Delegate;
+use crate::handler::{PendingRequest, answer_in_task};
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
