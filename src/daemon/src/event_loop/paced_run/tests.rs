@@ -109,7 +109,10 @@ async fn each_node_gets_its_own_arguments() {
 async fn nothing_starts_after_the_deadline_or_on_the_next_holder_of_a_name() {
     let late = json!({"nodes": "n[1-3]", "action": "sensors", "every_ms": u64::MAX});
     let (starts, errors) = complete(late).await.expect("it is valid");
-    assert_eq!((starts.len(), errors), (1, vec![None, Some(ErrorCode::TimedOut), Some(ErrorCode::TimedOut)]));
+    assert_eq!(
+        (starts.len(), errors),
+        (1, vec![None, Some(ErrorCode::NotBegunInTime), Some(ErrorCode::NotBegunInTime)])
+    );
 
     let renamed = json!({"nodes": "a,taken,z", "action": "sensors", "every_ms": 5_000});
     let (starts, errors) = complete(renamed).await.expect("it is valid");

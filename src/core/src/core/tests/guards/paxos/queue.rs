@@ -224,7 +224,7 @@ fn an_added_member_gets_five_seconds_to_start() {
 fn a_change_is_dropped_with_its_client_unless_it_has_begun() {
     let remove = |member| Change::Remove { id: id(member) };
     for (change, is_proposed, is_dropped) in
-        [(remove(3), false, true), (remove(3), true, false), (remove(1), false, false)]
+        [(remove(3), false, true), (add_m4(), true, false), (remove(1), false, false)]
     {
         let mut core = requesting(change);
         assert!(!is_proposed || core.proposes());
