@@ -289,7 +289,16 @@ impl Client {
         }
         let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);
         let exchange = self.exchange(&message, retry_until, !is_for_console(request), nodes);
-        timeout(limit.saturating_add(GRACE), exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
+        let response =
+            timeout(limit.saturating_add(GRACE), exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))?;
+
+        match &self.daemon_version {
+            // That release has refused the request as unknown, although nothing is wrong with it.
+            Some(daemon) if daemon.starts_with("0.11.") && matches!(request, Request::RunPaced(_)) => {
+                Err(ClientError::Version { daemon: daemon.clone() })
+            }
+            _ => Ok(response),
+        }
     }
 
     /// Adds the headers that identify the sender of a request.
@@ -501,11 +510,11 @@ mod tests {
         assert!(status.accept().await.is_ok());
     }
 
-    /// Accepts a connection, reads a `leave` request, and sends a response with these headers unless there are none.
+    /// Accepts a connection, reads a flat request, and sends a response with these headers unless there are none.
     fn serve_one(listener: &UnixListener, headers: Option<&str>) -> StdStream {
         let (mut stream, _) = listener.accept().expect("a client");
         let mut request = Vec::new();
-        while !request.ends_with(br#""leave"}"#) {
+        while !request.ends_with(b"}") {
             let mut byte = [0];
             stream.read_exact(&mut byte).expect("a whole request");
             request.extend(byte);
@@ -551,6 +560,16 @@ mod tests {
             close.send(()).expect("the server waits");
             is_closed.recv().expect("the server closes");
         }
+    }
+
+    #[test]
+    fn a_paced_action_needs_a_member_of_this_release() {
+        let dir = tempfile::tempdir().expect("writable");
+        let (listener, runtime, mut client) = connected(dir.path());
+        std::thread::spawn(move || serve_one(&listener, Some(&format!("server: {SERVER_PREFIX}0.11.0\r\n"))));
+        let paced = Request::from_json(br#"{"request":"run-paced","nodes":"n1","action":"alive"}"#).expect("a request");
+        let error = runtime.block_on(client.request(&paced, LIMIT)).expect_err("the member is too old");
+        assert_eq!(Refusal::from(error).exit, 76);
     }
 
     #[test]
