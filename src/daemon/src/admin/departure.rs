@@ -5,19 +5,22 @@
 //!
 //! No event distinguishes the two states, so a half-closed socket is polled.
 
-use std::io;
+use std::io::{self, Cursor};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedReadHalf;
 use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep};
+
+use super::server::Stream;
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
@@ -47,17 +50,18 @@ pub(super) struct HalfClose {
     pub(super) has_happened: Notify,
 }
 
+/// Prepares a socket for the web server. `unread` was received from it already.
+pub(super) fn for_web_server(socket: UnixStream, unread: BytesMut, half_close: &Arc<HalfClose>) -> Box<dyn Stream> {
+    let (socket, output) = socket.into_split();
+    let input = Input { socket, half_close: Arc::clone(half_close), next_poll: None };
+    Box::new(tokio::io::join(Cursor::new(unread).chain(input), output))
+}
+
 /// The input of the web server, which takes its end for the client's departure. It therefore ends only then.
-pub(super) struct Input {
+struct Input {
     socket: OwnedReadHalf,
     half_close: Arc<HalfClose>,
     next_poll: Option<Pin<Box<Sleep>>>,
-}
-
-impl Input {
-    pub(super) const fn new(socket: OwnedReadHalf, half_close: Arc<HalfClose>) -> Self {
-        Self { socket, half_close, next_poll: None }
-    }
 }
 
 impl AsyncRead for Input {

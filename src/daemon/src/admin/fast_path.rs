@@ -4,7 +4,7 @@
 //! the write itself. Any other or unusual request is passed unchanged to the web server, which then keeps the
 //! connection. So all HTTP limits and errors stay in one place.
 
-use std::io::{Cursor, Write as _};
+use std::io::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::api::{AbortOnDrop, Api};
 use super::caller::{Caller, Process};
-use super::departure::{Input, departure};
+use super::departure::{departure, for_web_server};
 use super::json_stream::json;
 use super::limits::Connection;
 use super::server::Stream;
@@ -72,9 +72,7 @@ pub(super) async fn serve(
         let (socket, rest) = work.await.ok()??;
         (stream, unanswered) = (UnixStream::from_std(socket).ok()?, rest);
     }
-    let (reader, writer) = stream.into_split();
-    let reader = Input::new(reader, Arc::clone(&unanswered.process.half_close));
-    Some(Box::new(tokio::io::join(AsyncReadExt::chain(Cursor::new(unanswered.bytes), reader), writer)))
+    Some(for_web_server(stream, unanswered.bytes, &unanswered.process.half_close))
 }
 
 impl Unanswered {

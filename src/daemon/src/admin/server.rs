@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderValue, header};
+use bytes::BytesMut;
 use collective_api::Refusal;
 use collective_client::transport::DEADLINE_HEADER;
 use hyper::service::{Service, service_fn};
@@ -24,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::api::{Access, Api, Handler};
 use super::caller::{PeerCredentials, Process};
-use super::departure::Input;
+use super::departure::for_web_server;
 use super::limits::{Connection, Kind, Limits, Peer};
 pub use super::routes::router;
 use super::routes::{not_on_this_port, remote_routes, routes, watching};
@@ -117,23 +118,17 @@ impl Listener {
         let peer = if plain.is_some() { Peer::Admin } else { Peer::User(credentials.uid) };
         let process = Arc::new(Process::new(credentials));
         match limits.admit(peer) {
-            Ok(connection) => {
-                tasks.spawn(async move {
-                    let rest = match plain {
-                        Some((api, runtime)) => {
-                            fast_path::serve(stream, api, Arc::clone(&process), Arc::clone(&connection), &runtime).await
-                        }
-                        None => {
-                            let (reader, writer) = stream.into_split();
-                            Some(Box::new(tokio::io::join(Input::new(reader, Arc::clone(&process.half_close)), writer))
-                                as _)
-                        }
-                    };
-                    if let Some(rest) = rest {
-                        serve_client(rest, process, router, connection).await;
+            Ok(connection) => tasks.spawn(async move {
+                let rest = match plain {
+                    Some((api, runtime)) => {
+                        fast_path::serve(stream, api, Arc::clone(&process), Arc::clone(&connection), &runtime).await
                     }
-                })
-            }
+                    None => Some(for_web_server(stream, BytesMut::new(), &process.half_close)),
+                };
+                if let Some(rest) = rest {
+                    serve_client(rest, process, router, connection).await;
+                }
+            }),
             Err(refusal) => tasks.spawn(refuse(Box::new(stream), refusal, limits.clone(), peer)),
         };
         Ok(())
