@@ -4,9 +4,11 @@
 usage: BIN=target/release benches/dns.py
 
 The exit code is 0 if all members answer a changed address within a second and twice as soon as dnsmasq, and if they answer
-as many queries per CPU second. dnsmasq gets SIGHUP as soon as its file changes, which is faster than the example's restart.
+1.5 times as many queries per CPU second, as the median of alternating rounds. dnsmasq gets SIGHUP as soon as its file changes,
+which is faster than the example's restart.
 
-Needs root and Debian's packages dnsmasq-base and dnsperf. NODES (20000), CHANGES (9) and DNS_SECONDS (10) make a run shorter.
+Needs root and Debian's packages dnsmasq-base and dnsperf. NODES (20000), CHANGES (9), ROUNDS (9) and DNS_SECONDS (2) make a run
+shorter.
 """
 
 import os
@@ -32,7 +34,9 @@ from boot import address, cpu_seconds
 
 NODES = int(os.environ.get("NODES", "20000"))
 CHANGES = int(os.environ.get("CHANGES", "9"))
-DNS_SECONDS = os.environ.get("DNS_SECONDS", "10")
+ROUNDS = int(os.environ.get("ROUNDS", "9"))
+DNS_SECONDS = os.environ.get("DNS_SECONDS", "2")
+RATIO_MIN = 1.5
 EXAMPLES = ROOT / "packaging/examples/templates"
 PORT, DNSMASQ_PORT = 53, 5300
 QUERY = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + b"\2n0\3hpc\4test\0\0\1\0\1"
@@ -105,16 +109,28 @@ def queries_per_cpu_second(member: Member, port: int, pid: int) -> float:
     return int(answered[1]) / (cpu_seconds(pid) - before)
 
 
-def measure(name: str, members: list[Member], port: int, pids: list[int]) -> tuple[list[float], float]:
+def measure_changes(name: str, members: list[Member], port: int) -> list[float]:
     # The first change also waits for the start of the servers.
     change_seconds(members, port, "10.88.1.250")
     delays = []
     for change in range(CHANGES):
         time.sleep(2)
         delays.append(change_seconds(members, port, f"10.88.1.{1 + change}"))
-    rate = queries_per_cpu_second(members[0], port, pids[0])
-    print(f"{name}: a change takes {statistics.median(delays):.2f} s, at most {max(delays):.2f} s; {rate:.0f} queries per CPU second")
-    return delays, rate
+    print(f"{name}: a change takes {statistics.median(delays):.2f} s, at most {max(delays):.2f} s")
+    return delays
+
+
+def compare_rates(member: Member, pids: dict[int, int]) -> float:
+    """Returns the median ratio of our rate to dnsmasq's. Each round measures both, so that other load affects them alike."""
+    rates: dict[int, list[float]] = {PORT: [], DNSMASQ_PORT: []}
+    for number in range(ROUNDS):
+        for port in sorted(rates, reverse=number % 2 == 1):
+            rates[port].append(queries_per_cpu_second(member, port, pids[port]))
+    ratios = [ours / theirs for ours, theirs in zip(rates[PORT], rates[DNSMASQ_PORT], strict=True)]
+    ours, theirs, ratio = map(statistics.median, (rates[PORT], rates[DNSMASQ_PORT], ratios))
+    print(f"queries per CPU second: collective {ours:.0f}, dnsmasq {theirs:.0f}")
+    print(f"ratio: {ratio:.2f}, from {min(ratios):.2f} to {max(ratios):.2f} in {ROUNDS} rounds")
+    return ratio
 
 
 def main() -> int:
@@ -127,10 +143,17 @@ def main() -> int:
         members[0].collective("node", "import", lab.dir / "nodes.csv")
         members[0].collective("wait", "--converged", "--timeout", "5m")
 
-        delays, rate = measure("collective", members, PORT, [serve_builtin(member) for member in members])
-        their_delays, their_rate = measure("dnsmasq", members, DNSMASQ_PORT, [serve_dnsmasq(member) for member in members])
+        for member in members:
+            serve_builtin(member)
+        delays = measure_changes("collective", members, PORT)
+        their_pids = [serve_dnsmasq(member) for member in members]
+        their_delays = measure_changes("dnsmasq", members, DNSMASQ_PORT)
+
+        pids = {PORT: serve_builtin(members[0]), DNSMASQ_PORT: their_pids[0]}
+        wait_until("DNS answers again", partial(has_address, members[0], PORT, f"10.88.1.{CHANGES}"), 300)
+        ratio = compare_rates(members[0], pids)
     is_soon = max(delays) <= 1 and 2 * statistics.median(delays) <= statistics.median(their_delays)
-    return 0 if is_soon and rate >= their_rate else 1
+    return 0 if is_soon and ratio >= RATIO_MIN else 1
 
 
 if __name__ == "__main__":

@@ -217,6 +217,7 @@ impl Host {
             documents,
             is_refilling: kept.is_refilling,
             salvage: if kept.is_refilling { self.disk.salvage() } else { Default::default() },
+            awaits_first_sync: kept.awaits_first_sync,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             site_changes: kept.site_changes,
             logical_time: kept.logical_time,

@@ -68,6 +68,7 @@ fn a_host_name_is_in_a_domain_that_the_rack_has() {
         "ann",
         &[
             ("set n1 net.hostname=ldap.example.org", DENIED),
+            ("set n1 bmc=10.2.0.1 net.bmc.hostname=ldap.example.org", DENIED),
             ("set n1 net.hostname=ldap dns.domain=example.org", DENIED),
             ("set-group rack1 dns.domain=example.org", DENIED),
             ("define ldap.example.org groups=rack1", DENIED),

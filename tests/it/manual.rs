@@ -167,6 +167,9 @@ fn values(values: Values) -> String {
         Values::Groups => "names of groups".to_owned(),
         Values::Address => "an address or host name".to_owned(),
         Values::Addresses => "addresses or host names".to_owned(),
+        Values::HostNames => "host names".to_owned(),
+        Values::Domain => "a domain".to_owned(),
+        Values::Domains => "domains".to_owned(),
         Values::Time => "a time".to_owned(),
         Values::Interval => "a time from `5s`, `off`".to_owned(),
     }

@@ -1,16 +1,20 @@
 #!/usr/bin/env python3
-"""Asks three real members for names with dig, glibc, Unbound and a virtual machine.
+"""Asks three real members for names with dig, glibc, Unbound, BIND and a virtual machine.
 
 usage: [BIN=DIRECTORY] tests/system/dns.py
 
 All hosts are network namespaces without a route to the outside, and the only upstream resolver is a dnsmasq among them.
-It needs root, dig, unbound, dnsmasq, nft and QEMU.
+It needs root, dig, unbound, named, dnsmasq, nft and QEMU.
 """
 
 import re
+import shutil
 import socket
 import struct
 import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,6 +27,7 @@ from network import Failure, Host, Lab, Member, stop, until
 
 UPSTREAM, DEAD_UPSTREAM, SWITCH = "fd00:88::250", "10.88.0.251", "10.88.0.250"
 ZONE = "hpc.example.org"
+BIND_PORT = "5300"
 # Stands in for systemd: it starts the boot service again when systemctl has ended it.
 SUPERVISOR = 'while :; do "$0" os serve --state-dir /etc/collective/boot & echo $! >/etc/collective/pid; wait; done'
 SYSTEMCTL = '#!/bin/sh\nkill "$(cat /etc/collective/pid)"\n'
@@ -49,9 +54,20 @@ def with_etc(host: Host, *argv: str | Path) -> list[str | Path]:
     return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc && exec "$@"', etc_of(host), *environment, *argv]
 
 
-def block_of_guide(heading: str) -> str:
+def restart(member: Member, without: tuple[str, ...] = ()) -> None:
+    """Kills both programs of a member, deletes these directories, and starts the programs again."""
+    stop(member.daemon)
+    stop(member.service)
+    for directory in without:
+        shutil.rmtree(member.home / directory)
+    member.daemon = member.spawn("daemon", *member.programs.start_command())
+    member.service = member.spawn("boot", *with_etc(member, "sh", "-c", SUPERVISOR, "collective"))
+
+
+def block_of_guide(heading: str, number: int = 1) -> str:
     section = (ROOT / "docs/how-to/dns.md").read_text().split(f"## {heading}\n")[1]
-    return section.split("```")[1].split("\n", 1)[1].replace("10.0.0.25", "10.88.0.").replace("0.10.in-addr", "88.10.in-addr")
+    block = section.split("```")[2 * number - 1].split("\n", 1)[1]
+    return block.replace("10.0.0.25", "10.88.0.").replace("0.10.in-addr", "88.10.in-addr")
 
 
 def dig(client: Host, server: str, *question: str) -> str:
@@ -68,7 +84,7 @@ def query(identifier: int, name: str) -> bytes:
 
 
 class Trial:
-    """Three members, a node with glibc, and a campus resolver outside the boot network."""
+    """Three members, a node with glibc, and two campus resolvers outside the boot network."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -135,6 +151,22 @@ class Trial:
         # how-to/dns.md "Look up a name"
         expect("the guide's query", self.node.run("sh", "-ec", block_of_guide("Look up a name")), "10.88.2.1\n")
 
+    def ask_bind(self, *question: str) -> str:
+        return dig(self.campus, "127.0.0.1", "-p", BIND_PORT, *question)
+
+    def delegate_from_bind(self) -> None:
+        # how-to/dns.md "Delegate the zones" 2
+        home = self.lab.dir / "bind"
+        home.mkdir()
+        options = f'directory "{home}"; pid-file none; session-keyfile none; dnssec-validation no; max-cache-ttl 1;'
+        listen = f"listen-on port {BIND_PORT} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};"
+        (home / "named.conf").write_text(f"options {{ {options} {listen} }};\ncontrols {{ }};\n{block_of_guide('Delegate the zones', 2)}")
+        self.campus.spawn("named", "named", "-g", "-n", "1", "-c", home / "named.conf")
+        until("BIND answers", lambda: self.ask_bind(f"n1.{ZONE}") == "NOERROR 10.88.1.1", 90)
+        for kind in ("ANY", "A"):
+            expect(f"BIND for {kind}", self.ask_bind(f"n2.{ZONE}", kind), "NOERROR 10.88.1.2")
+        expect("BIND for an unknown name", self.ask_bind(f"n9.{ZONE}"), "NXDOMAIN")
+
     def edit(self) -> None:
         self.first.collective("node", "rename", "n2", "m2")
         self.all_clients_get(self.members, "m2", "10.88.1.2")
@@ -159,10 +191,12 @@ class Trial:
         expect("a loop", dig(self.node, first.address, "www.example.org"), "SERVFAIL")
         expect("the queries in a loop", first.metric(forwarded) - before, 1)
 
-        write_etc(first, f"nameserver {DEAD_UPSTREAM}\nnameserver {UPSTREAM}\n")
+        write_etc(first, f"options timeout:2\nnameserver {DEAD_UPSTREAM}\nnameserver {UPSTREAM}\n")
         self.answers([first, second], "www.example.org", "NOERROR 192.0.2.80")
-        write_etc(first, f"nameserver {DEAD_UPSTREAM}\n")
+        write_etc(first, f"options timeout:2\nnameserver {DEAD_UPSTREAM}\n")
         self.answers([first], "www.example.org", "SERVFAIL")
+        alert = f"mgt1 cannot forward DNS queries: it gets no answer from {DEAD_UPSTREAM}"
+        until("the dead resolver is reported", lambda: alert in second.collective("status", check=False))
         self.node.enter()
         with socket.create_connection((first.address, 53), 10) as stream, stream.makefile("rb") as reader:
             stream.sendall(query(1, "www.example.org") + query(2, "n1"))
@@ -170,6 +204,56 @@ class Trial:
         expect("our answer overtakes the dead resolver", [response[1] for response in responses], [2, 1])
         for member in self.members:
             write_etc(member, f"nameserver {UPSTREAM}\n")
+        until("the alert ends", lambda: "cannot forward" not in second.collective("status", check=False))
+
+    def fall_back(self) -> None:
+        """The first resolver loses packets for a while. Only it knows the campus name."""
+        options = "-k -C /dev/null --no-resolv --no-hosts --pid-file= --local=/#/ --host-record=ldap.example.org,192.0.2.89"
+        resolver = Host(self.lab, "resolver")
+        resolver.connect("10.88.0.53/16")
+        resolver.spawn("dnsmasq", "dnsmasq", *options.split())
+        write_etc(self.first, f"options timeout:1\nnameserver 10.88.0.53\nnameserver {UPSTREAM}\n")
+        self.answers([self.first], "ldap.example.org", "NOERROR 192.0.2.89")
+        resolver.drop("udp dport 53")
+        self.answers([self.first], "www.example.org", "NOERROR 192.0.2.80")
+        resolver.run("nft", "flush ruleset")
+        self.answers([self.first], "ldap.example.org", "NOERROR 192.0.2.89")
+
+    def look_up_until(self, is_done: threading.Event) -> int:
+        """Looks up a node with each kind of client, and returns how often."""
+        name, rounds = f"n3.{ZONE}", 0
+        while not is_done.is_set():
+            expect("glibc during a replacement", self.getent("n3"), ["10.88.1.3", name])
+            expect("Unbound during a replacement", dig(self.campus, "127.0.0.1", name), "NOERROR 10.88.1.3")
+            expect("BIND during a replacement", self.ask_bind(name), "NOERROR 10.88.1.3")
+            # The resolvers may prefer other members.
+            direct = dig(self.node, self.first.address, name)
+            expect(f"the replaced member, with {direct!r}", direct in ("NOERROR 10.88.1.3", "SERVFAIL", ""), True)
+            rounds += 1
+            time.sleep(0.1)
+        return rounds
+
+    def replace(self) -> None:
+        """The nodes' first resolver is removed, reinstalled with its old address and configuration, and joins again."""
+        old, second, _ = self.members
+        is_done = threading.Event()
+        with ThreadPoolExecutor() as pool:
+            lookups = pool.submit(self.look_up_until, is_done)
+            try:
+                second.collective("member", "delete", old.name, "--force", "--timeout", "5m")
+                self.answers([old], f"n3.{ZONE}", "SERVFAIL")
+
+                restart(old, without=("state", "boot"))
+                self.answers([old], f"{old.name}.{ZONE}", f"NOERROR {old.address}")
+                expect("the empty server", dig(self.node, old.address, f"n3.{ZONE}"), "SERVFAIL")
+
+                old.collective("join", second.address, "-i", second.collective("-q", "invite", old.name).strip())
+                second.collective("wait", "--voters", "3", "--timeout", "5m")
+                self.answers(self.members, f"n3.{ZONE}", "NOERROR 10.88.1.3")
+            finally:
+                is_done.set()
+            expect("lookups during the replacement", lookups.result() > 0, True)
+        self.answers(self.members, f"{old.name}.{ZONE}", f"NOERROR {old.address}")
 
     def limit_connections(self) -> None:
         def is_answered(stream: socket.socket) -> bool:
@@ -224,6 +308,8 @@ class Trial:
         until("the site writes alone", has_defined)
         self.answers([branch], f"br1.{ZONE}", "NOERROR 10.88.4.1")
         self.answers([branch], f"office1.{ZONE}", "NOERROR 10.88.3.1")
+        restart(branch)
+        self.answers([branch], f"office1.{ZONE}", "NOERROR 10.88.3.1")
         self.answers(office, f"br1.{ZONE}", "NXDOMAIN")
 
         for member in self.members:
@@ -248,8 +334,8 @@ class Trial:
 def main() -> None:
     with Lab() as lab:
         trial = Trial(lab)
-        connected = (trial.turn_on, trial.edit, trial.forward, trial.limit_connections, trial.boot)
-        for step in (*connected, trial.partition, trial.turn_off, trial.kill):
+        clients = (trial.turn_on, trial.delegate_from_bind, trial.edit, trial.forward, trial.fall_back, trial.limit_connections)
+        for step in (*clients, trial.boot, trial.replace, trial.partition, trial.turn_off, trial.kill):
             step()
             print(f"ok: {step.__name__}", flush=True)
 

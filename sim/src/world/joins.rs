@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use collective_core::event::{Event, JoinId};
-use collective_core::life_cycle::Milestone;
 use collective_daemon::persist;
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
@@ -146,7 +145,7 @@ impl World {
         let host = &mut self.hosts[joiner];
         host.forget_everything(key);
         host.disk.commit(&persist::encode_enrolment(me, roster, &peers));
-        host.disk.commit(&[persist::milestone(Milestone::Joined)]);
+        host.disk.commit(&persist::encode_join());
         host.me = Some(me);
         self.boot_later(50 * MS, joiner);
         self.end_join(id, Ok(()));

@@ -9,9 +9,9 @@ use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::dns::{NameServer, parse_zones};
-use crate::OsProfile;
+pub use self::dns::{BootAddress, NameServer, parse_zones};
 use crate::responses::schema;
+use crate::{ErrorCode, OsProfile, Refusal};
 
 /// The system user of the boot service. It may send the service's requests without being an administrator.
 pub const BOOT_USER: &str = "collective-boot";
@@ -69,6 +69,34 @@ impl InstallerReport {
     }
 }
 
+/// Whether a member has the whole database. A complete copy may still be out of date.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Completeness {
+    /// It has founded its collective, or has received all data from it.
+    #[default]
+    Complete,
+    /// It waits to join, has not finished its first sync, or is restoring lost data.
+    Incomplete,
+    /// It has left, was removed or was superseded, so it receives no changes any more.
+    Retired,
+}
+
+impl Completeness {
+    /// Checks that the absence of a node or a value from the copy means something.
+    ///
+    /// # Errors
+    /// When the copy is not complete. Another member may have one.
+    pub fn require(self) -> Result<(), Refusal> {
+        let message = match self {
+            Self::Complete => return Ok(()),
+            Self::Incomplete => "this member does not have the whole database yet",
+            Self::Retired => "this server is no longer a member of its collective",
+        };
+        Err(Refusal::new(ErrorCode::TryAgain, message, "for details: collective status"))
+    }
+}
+
 /// Tells the boot service whether it has to read its nodes again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootVersion {
@@ -78,6 +106,12 @@ pub struct BootVersion {
     pub member: MemberName,
     /// Whether it has no quorum.
     pub stale: bool,
+    /// Whether it has the whole database.
+    #[serde(default)]
+    pub completeness: Completeness,
+    /// A text that changes when the daemon starts or joins, which are the only times at which it can lose data.
+    #[serde(default)]
+    pub session: String,
     /// A text that changes with the database and the roster.
     pub version: String,
 }
@@ -143,6 +177,12 @@ pub struct BootNode {
     pub node: NodeName,
     /// Whether this member is one of its candidates.
     pub served: bool,
+    /// Whether it belongs to another site than this member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remote: bool,
+    /// When it got its name, in milliseconds since 1970.
+    #[serde(default)]
+    pub named_ms: u64,
     /// Its interfaces.
     pub interfaces: Vec<BootInterface>,
     /// The address and name of its BMC, if that is none of its interfaces.

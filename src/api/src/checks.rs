@@ -222,6 +222,8 @@ checks! {
     BootPoolFull        => "boot-pool-full",       Warning,  Other,     Unaffected;
     /// A member cannot serve DNS on one of its addresses.
     DnsDown             => "dns-down",             Warning,  Other,     Unaffected;
+    /// A member cannot forward DNS queries.
+    DnsForwarding       => "dns-forwarding",       Warning,  Other,     Unaffected;
     /// A boot file is lost or damaged on a member.
     BootFileDamaged     => "boot-file-damaged",    Warning,  Other,     Unaffected;
     /// A member cannot copy a boot file from the other members.

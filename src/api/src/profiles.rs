@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use collective_types::name::MemberName;
+use collective_types::name::{MemberName, SiteName};
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
@@ -219,6 +219,12 @@ pub struct Profiles {
     /// The members whose boot service answers DNS.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub name_servers: BTreeMap<MemberName, crate::NameServer>,
+    /// The addresses of the boot services in their boot networks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub boot_addresses: BTreeMap<MemberName, Vec<crate::BootAddress>>,
+    /// The sites of the members that belong to one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sites: BTreeMap<MemberName, SiteName>,
     /// All stored versions, including the current ones.
     #[serde(default)]
     pub versions: Vec<ProfileVersion>,

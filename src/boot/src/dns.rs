@@ -5,14 +5,19 @@
 //! | that of a host or of its address | Its A or PTR records; none for other types |
 //! | otherwise in a listed zone | NXDOMAIN, unless it is the zone itself or has names below it |
 //! | any other | That of the member's resolvers for a client in a boot network, and REFUSED for others |
+//!
+//! An inventory without any node may be that of a server which has yet to join, so each denial is then SERVFAIL.
 
-pub(crate) mod feed;
 mod forward;
 pub(crate) mod records;
+mod resolv_conf;
+mod resolvers;
 pub(crate) mod server;
 mod slots;
 #[cfg(test)]
 mod tests;
+
+use std::net::Ipv4Addr;
 
 use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
@@ -36,6 +41,9 @@ pub(crate) enum Transport {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client {
     pub(crate) transport: Transport,
+    pub(crate) address: Ipv4Addr,
+    /// The address of this member that it has asked.
+    pub(crate) server: Ipv4Addr,
     pub(crate) is_in_boot_network: bool,
 }
 
@@ -44,12 +52,20 @@ pub(crate) struct Client {
 pub(crate) enum Decision {
     Respond(Vec<u8>, Outcome),
     /// Ask the member's resolvers.
-    Forward(Message),
+    Forward(Forwarded),
     /// It is no query. Answering a response could start a loop between two servers.
     Ignore,
 }
 
-/// Decides about one packet. There are no `records` until the service has read the inventory.
+/// A query for the member's resolvers.
+#[derive(Clone, Debug)]
+pub(crate) struct Forwarded {
+    query: Message,
+    /// Whether the client may get a denial from them.
+    may_deny: bool,
+}
+
+/// Decides about one packet. There are `records` only while the service has a complete inventory.
 pub(crate) fn decide(bytes: &[u8], client: Client, records: Option<&Records>) -> Decision {
     let query = match Message::from_vec(bytes) {
         Ok(message) if message.message_type == MessageType::Query => message,
@@ -64,13 +80,22 @@ pub(crate) fn decide(bytes: &[u8], client: Client, records: Option<&Records>) ->
     let Some(records) = records else { return reject(ResponseCode::ServFail) };
 
     let mut response = empty_response(&query, client);
-    if records.answer(&query.queries[0], &mut response) {
+    if records.answer(&query.queries[0], client, &mut response) {
+        if !records.has_nodes && is_denial(&query, response.response_code, response.answers.len()) {
+            return reject(ResponseCode::ServFail);
+        }
         Decision::Respond(encode(&response, &query, client), Outcome::Answered)
     } else if client.is_in_boot_network {
-        Decision::Forward(query)
+        Decision::Forward(Forwarded { query, may_deny: records.has_nodes })
     } else {
         reject(ResponseCode::Refused)
     }
+}
+
+/// Returns whether a response denies a name, or a record that an inventory can have.
+fn is_denial(query: &Message, code: ResponseCode, answers: usize) -> bool {
+    let is_of_hosts = matches!(query.queries[0].query_type, RecordType::A | RecordType::PTR | RecordType::ANY);
+    code == ResponseCode::NXDomain || (code == ResponseCode::NoError && answers == 0 && is_of_hosts)
 }
 
 /// Returns the error for a query that is neither answered nor forwarded, whatever its name.

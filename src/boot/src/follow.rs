@@ -1,13 +1,16 @@
-//! Keeps the table of nodes and the catalog of profiles equal to the member's database.
+//! Keeps the table of nodes and the catalog of profiles equal to the last complete copy of the member's database.
+
+mod changes;
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{Refusal, call};
+use collective_api::{BootVersion, Completeness, Profiles, Refusal, call};
 
-use crate::dns::feed::Feed;
+use self::changes::Changes;
+use crate::hosts::HostsVersion;
 use crate::{Catalog, Pool, Service, lock, read, write};
 
 /// How often the daemon is asked whether anything has changed.
@@ -23,7 +26,7 @@ pub(crate) fn run(service: &Service) {
         let error = update(service).and_then(|()| register(service, &mut has_registered));
         let error = error.err().map(|refusal| refusal.message);
         if error != last_error {
-            eprintln!("{}", error.as_deref().unwrap_or("the daemon is reachable again"));
+            eprintln!("{}", error.as_deref().unwrap_or("following the database again"));
         }
         // In a mass boot, each report changes the database, and each update resends its bucket.
         let slows_down = error.is_some() || service.deliveries.has_backlog();
@@ -40,7 +43,8 @@ pub(crate) struct LastUpdate {
     version: String,
     began: Option<Instant>,
     error: Option<Refusal>,
-    dns: Feed,
+    /// The hosts that were last passed to the DNS server.
+    hosts: Option<HostsVersion>,
 }
 
 /// Reads what had changed before this call. Callers that wait at the same time share one update.
@@ -49,42 +53,64 @@ pub(crate) fn update(service: &Service) -> Result<(), Refusal> {
     let mut last = lock(&service.last_update);
     if last.began < Some(called) {
         last.began = Some(Instant::now());
-        let has_quorum = read_changes(service, &mut last.version);
+        let has_quorum = read_changes(service, &mut last);
         service.is_current.store(has_quorum == Ok(true), Ordering::Relaxed);
-        if let Ok(has_quorum) = has_quorum {
-            let LastUpdate { dns, version, .. } = &mut *last;
-            dns.update(service, version, has_quorum);
-        }
         last.error = has_quorum.err();
     }
     last.error.clone().map_or(Ok(()), Err)
 }
 
 /// Updates the service from one version of the database. Returns whether the member has quorum.
-fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal> {
+fn read_changes(service: &Service, last: &mut LastUpdate) -> Result<bool, Refusal> {
     let found = service.daemon.call(call::BootVersion)?;
-    if found.version == *version {
+    if found.completeness == Completeness::Complete && found.version == last.version {
         return Ok(!found.stale);
     }
-    let profiles = service.daemon.call(call::Profiles)?;
-    *write(&service.catalog) = Some(Catalog { member: found.member.clone(), profiles });
-    loop {
-        let known = read(&service.table).digests.clone();
-        let changes = service.daemon.call(call::BootNodes { member: found.member.clone(), known })?;
-        let conflicts = write(&service.table).update(changes.buckets);
-        if let Some(first) = conflicts.first() {
-            eprintln!(
-                "{first}; the address stays with the node that had it first, and neither node can be \
-                installed until this is fixed"
-            );
-        }
-        if !changes.more {
-            service.leases.set_stored(changes.leases);
-            break;
-        }
+
+    // The service reports its status under the member's name, also while it has no complete copy.
+    write(&service.catalog)
+        .get_or_insert_with(|| Catalog { member: found.member.clone(), profiles: Profiles::default() });
+    if found.completeness == Completeness::Retired {
+        forget_nodes(service, last);
     }
-    *version = found.version;
+
+    let known = read(&service.table).digests.clone();
+    apply(service, last, &found, Changes::read(&service.daemon, &found, known)?);
     Ok(!found.stale)
+}
+
+fn apply(service: &Service, last: &mut LastUpdate, found: &BootVersion, changes: Changes) {
+    let catalog = Catalog { member: found.member.clone(), profiles: changes.profiles };
+    *write(&service.catalog) = Some(catalog.clone());
+    let conflicts = write(&service.table).update(changes.buckets);
+    if let Some(first) = conflicts.first() {
+        eprintln!(
+            "{first}; the address stays with the node that had it first, and neither node can be \
+            installed until this is fixed"
+        );
+    }
+    service.leases.set_stored(changes.leases);
+    last.version.clone_from(&found.version);
+
+    let Some(server) = &service.dns else { return };
+    let table = read(&service.table);
+    let hosts = Some(HostsVersion::of(&table, &catalog));
+    // Most writes change no name and no address.
+    if last.hosts != hosts {
+        last.hosts = hosts;
+        server.update(Some((table.nodes().cloned().collect(), catalog)));
+    }
+}
+
+/// Stops serving the nodes of a collective that this server has left. It would never learn of their changes.
+fn forget_nodes(service: &Service, last: &mut LastUpdate) {
+    last.version.clear();
+    write(&service.table).clear();
+    if let Some(server) = &service.dns
+        && last.hosts.take().is_some()
+    {
+        server.update(None);
+    }
 }
 
 /// Publishes the networks and pools after a start, and the addresses for HTTP and DNS whenever they have changed.

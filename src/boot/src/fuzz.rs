@@ -36,9 +36,10 @@ pub fn dns(bytes: &[u8]) {
         node.interfaces[0].names = vec!["n1".to_owned()];
         let (me, profiles) = (MemberName::new("mgt1").expect("a name"), Profiles::default());
         let zones = ["example.org", "10.in-addr.arpa"].map(str::to_owned);
-        Records::new(&hosts([&node].into_iter(), &profiles), &zones, &me, &profiles)
+        Records::new(&hosts([&node].into_iter(), &profiles, &me), &zones, &me, &profiles)
     });
-    let stranger = Client { transport: Transport::Udp, is_in_boot_network: false };
+    let address = Ipv4Addr::LOCALHOST;
+    let stranger = Client { transport: Transport::Udp, address, server: address, is_in_boot_network: false };
     match decide(bytes, stranger, Some(&RECORDS)) {
         Decision::Respond(response, _) => {
             assert!(response.len() <= 1_232, "a response is not fragmented");
@@ -100,6 +101,8 @@ pub(crate) fn example_node() -> BootNode {
     BootNode {
         node: NodeName::new("n1").expect("a name"),
         served: true,
+        remote: false,
+        named_ms: 0,
         interfaces: vec![interface],
         bmc: None,
         domain: "example.org".to_owned(),

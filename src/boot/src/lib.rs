@@ -91,7 +91,7 @@ struct Service {
     store: Store,
     counters: Counters,
     table: RwLock<Table>,
-    /// None until the daemon has answered.
+    /// None until the daemon has answered, and without profiles until its copy of the database is complete.
     catalog: RwLock<Option<Catalog>>,
     /// Whoever updates the table and the catalog holds this lock.
     last_update: Mutex<follow::LastUpdate>,
@@ -177,6 +177,8 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     // The first registration must find the sockets open, or nodes would lose this resolver at each restart.
     if let Some(dns) = &service.dns {
         dns.follow_machine(&service);
+        let server = Arc::clone(dns);
+        service.spawn("dns-resolvers", move |_| server.watch_resolvers())?;
     }
     service.spawn("follow", |service| follow::run(service))?;
     service.spawn("replicate", |service| replicate::run(service))?;

@@ -90,6 +90,9 @@ pub struct Status {
     /// Why it cannot serve DNS on all of its addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_error: Option<String>,
+    /// Why it cannot forward DNS queries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forwarding_error: Option<String>,
     files: BTreeMap<String, FileStatus>,
 }
 

@@ -68,6 +68,15 @@ impl Table {
         added.iter().filter_map(|node| self.conflict(node)).collect()
     }
 
+    /// Returns whether it has the nodes of a complete copy of the database. They arrive all at once.
+    pub(crate) const fn is_loaded(&self) -> bool {
+        !self.digests.is_empty()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Self { host_changes: self.host_changes + 1, ..Self::default() };
+    }
+
     fn insert(&mut self, node: &Arc<BootNode>) {
         for interface in &node.interfaces {
             for key in keys_of(interface) {

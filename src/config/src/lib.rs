@@ -71,7 +71,7 @@ impl Profile {
     }
 }
 
-/// A part of the local setup that members compare with each other.
+/// A part of the local setup whose absence a health check reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
 pub enum SetupItem {
@@ -87,6 +87,9 @@ pub enum SetupItem {
     /// The permission to hold a virtual IP.
     #[display("vip")]
     Vip,
+    /// A resolver to which DNS queries can be forwarded.
+    #[display("forwarding")]
+    Forwarding,
 }
 
 /// An error in the configuration. The exit code is 78.

@@ -184,7 +184,7 @@ impl Core {
                 roster,
                 is_autonomous: false,
                 removed: initial.removed,
-                life,
+                life: LifeCycle { awaits_first_sync: initial.awaits_first_sync, ..life },
                 stopping: None,
                 links: BTreeMap::new(),
                 relays: BTreeMap::new(),

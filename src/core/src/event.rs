@@ -614,6 +614,8 @@ pub struct InitialState {
     pub is_refilling: bool,
     /// What is readable of the lost documents. It is merged for as long as the member refills.
     pub salvage: collective_db::Salvage,
+    /// Whether this member has joined, and has not received all documents yet.
+    pub awaits_first_sync: bool,
     /// Whether others found out that this disk is an old copy.
     pub old_disk: OldDisk,
     /// See [`Record::SiteChanges`].

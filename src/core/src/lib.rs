@@ -91,6 +91,7 @@
 //! | `Peer` | `peers` has the last one for each member. |
 //! | `Snapshot`, `Change` | `collective_db::Documents::load` takes the last snapshot of each document, and the changes that it does not cover. |
 //! | `Refilled` | It clears `is_refilling`, which the driver sets and stores when it has lost documents. Until then, `salvage` has their readable records. |
+//! | `Synced` | It clears `awaits_first_sync`, which the driver sets and stores when the member joins. |
 //!
 //! No incarnation may be used twice. Before each start, including the first, the driver must therefore raise the
 //! incarnation and make it durable. The driver also stores the value of

@@ -101,6 +101,8 @@ pub struct LifeCycle {
     /// Whether the stage is [`Stage::Waiting`]. This depends on the data, so it is computed when `seeds` is set.
     pub(crate) is_waiting: bool,
     pub(crate) is_joining: bool,
+    /// Whether this member has not been seated since it joined, so that it may lack any part of the data.
+    pub(crate) awaits_first_sync: bool,
     /// The key of this member's restore proofs; none if it makes none.
     pub(crate) proof_key: Option<hmac::Key>,
     /// The servers with which handshakes fail because of a key.

@@ -36,6 +36,7 @@ impl InitialState {
             documents: Documents::new(),
             is_refilling: false,
             salvage: Default::default(),
+            awaits_first_sync: false,
             old_disk: OldDisk::default(),
             site_changes: None,
             logical_time: None,

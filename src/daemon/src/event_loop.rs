@@ -252,6 +252,7 @@ impl EventLoop {
             documents: kept.documents,
             is_refilling: kept.is_refilling,
             salvage,
+            awaits_first_sync: kept.awaits_first_sync,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             site_changes: kept.site_changes,
             logical_time: kept.logical_time,

@@ -31,6 +31,8 @@ const OLD_DISK: &str = "old-disk";
 const SITE_CHANGES: &str = "site-changes";
 /// The setting that holds [`Record::LogicalTime`].
 const LOGICAL_TIME: &str = "logical-time";
+/// The setting that is not empty from a join until [`Record::Synced`].
+const UNSYNCED: &str = "unsynced";
 /// The setting that holds the [`Milestone`].
 const MILESTONE: &str = "life-cycle";
 
@@ -61,6 +63,8 @@ pub struct Restored {
     pub lacks_documents: bool,
     /// Whether documents were lost earlier and are not complete yet.
     pub is_refilling: bool,
+    /// Whether this member has joined, and has not received all documents yet.
+    pub awaits_first_sync: bool,
     /// The generation of rosters in which this disk is known to be an old copy.
     pub old_disk_in: Option<u64>,
     /// See [`Record::SiteChanges`].
@@ -145,6 +149,7 @@ pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Restored> {
         damage,
         lacks_documents,
         is_refilling: loaded.settings.get(REFILLING).is_some_and(|value| !value.is_empty()),
+        awaits_first_sync: loaded.settings.get(UNSYNCED).is_some_and(|value| !value.is_empty()),
         old_disk_in: number(OLD_DISK),
         site_changes: number(SITE_CHANGES),
         logical_time: number(LOGICAL_TIME).map(LogicalTime),
@@ -241,6 +246,7 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
         }
         Record::Peer { id, record } => vec![StoredRecord::Peer { id, bytes: bytes(&record) }],
         Record::Refilled => vec![refilling(false)],
+        Record::Synced => vec![setting(UNSYNCED, [])],
         Record::DocumentFormat2 => vec![setting(DOCUMENT_FORMAT, [2])],
         Record::OldDisk { generation } => vec![setting(OLD_DISK, generation.to_be_bytes())],
         Record::SiteChanges(Some(count)) => vec![setting(SITE_CHANGES, count.to_be_bytes())],
@@ -291,6 +297,11 @@ pub fn encode_enrolment(me: MemberId, roster: &Roster, peers: &BTreeMap<MemberId
     let mut records = vec![setting(ME, me.0), StoredRecord::Roster(bytes(roster))];
     records.extend(peers.iter().map(|(id, peer)| StoredRecord::Peer { id: *id, bytes: bytes(peer) }));
     records
+}
+
+/// Encodes what a member that has joined stores beside its enrolment.
+pub fn encode_join() -> [StoredRecord; 2] {
+    [milestone(Milestone::Joined), setting(UNSYNCED, [1])]
 }
 
 fn setting(key: &str, value: impl Into<Vec<u8>>) -> StoredRecord {
@@ -355,5 +366,17 @@ mod tests {
         store.commit(&[Record::Refilled, Record::DropInvite(invite.id)].map(encode).concat()).expect("in memory");
         let kept = decode(store.load().expect("in memory")).expect("whole");
         assert_eq!((kept.is_refilling, kept.invites), (false, Vec::new()));
+    }
+
+    #[test]
+    fn only_a_member_that_has_joined_awaits_its_first_sync() {
+        let mut store = MemoryStore::new();
+        let mut awaits_after = |records: &[StoredRecord]| {
+            store.commit(records).expect("in memory");
+            decode(store.load().expect("in memory")).expect("whole").awaits_first_sync
+        };
+        assert!(!awaits_after(&[milestone(Milestone::Joined)]), "release 0.11 stores nothing else");
+        assert!(awaits_after(&encode_join()));
+        assert!(!awaits_after(&encode(Record::Synced)));
     }
 }

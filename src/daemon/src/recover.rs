@@ -116,6 +116,9 @@ pub fn plan(kept: &mut Restored, keep: &str, now: WallTime) -> Result<Recovery, 
     if kept.has_lost_data() {
         records.push(Record::Refilled);
     }
+    if kept.awaits_first_sync {
+        records.push(Record::Synced);
+    }
     let (kept, lost): (Vec<_>, Vec<_>) = roster.members().partition(|member| keep.contains(&member.id));
     let names = |members: Vec<&Member>| members.iter().map(|member| member.name.clone()).collect();
     let lost_sites = lost_sites(roster, &recovered).map(|site| site.name.clone()).collect();

@@ -142,7 +142,7 @@ impl State {
         enrol_as(home.as_mut(), &identity)?;
         let mut store = home.open_store(OnDamage::Begin)?.store;
         let mut records = persist::encode_enrolment(me, roster, peers);
-        records.push(persist::milestone(Milestone::Joined));
+        records.extend(persist::encode_join());
         store.commit(&records)?;
         let mut kept = read_for_next_session(store.as_mut(), None)?;
         keep_secret(store.as_mut(), &mut kept, machine)?;

@@ -18,6 +18,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use crate::attributes::derived::Resolver;
 use crate::attributes::{Shown, Source};
+use crate::interfaces::{self, BMC, login, name_with_suffix, names};
 use crate::noderange;
 pub use crate::schema::address::{Address, Endpoint};
 use crate::schema::{CANDIDATES, CONTROLLER, MANAGER, SERVICE, address};
@@ -73,7 +74,10 @@ impl Role {
 
 /// Returns whether the addresses of a node, or their conflicts, depend on an attribute.
 pub fn is_indexed(attribute: &str) -> bool {
-    Role::of(attribute).is_some() || matches!(attribute, BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES)
+    Role::of(attribute).is_some()
+        || matches!(attribute, BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES)
+        // These decide which interface has the node's name, and so which others have a derived one.
+        || login::depends_on(attribute)
 }
 
 /// The members that may manage a node. It is empty if none is known, and then overlaps with all others.
@@ -262,6 +266,11 @@ impl<'a, S: Source> AddressReader<'a, S> {
             }
         }
         usages.retain(|usage| !is_placeholder(usage));
+        if is_wanted("net.hostname") {
+            for (attribute, name) in derived_names(node, &values, &usages) {
+                usages.extend(Address::host(&name).map(|name| usage(attribute, name, Role::Interface)));
+            }
+        }
         usages
     }
 
@@ -271,12 +280,37 @@ impl<'a, S: Source> AddressReader<'a, S> {
     }
 }
 
+/// Returns the host names such as `n1-ib0` and `n1-bmc` that no attribute lists, each with the attribute of its address.
+fn derived_names<'a>(
+    node: &NodeName,
+    values: &BTreeMap<&'a str, Shown<'a>>,
+    usages: &[Usage<'a>],
+) -> Vec<(&'a str, String)> {
+    let with_ip = |role| usages.iter().filter(move |it| it.role == role && matches!(it.address, Address::Ip(_)));
+    let mut found = Vec::from_iter(with_ip(Role::Bmc).map(|bmc| (bmc.attribute, name_with_suffix(node.as_str(), BMC))));
+
+    // Most nodes have a single address, which has the node's own name.
+    if with_ip(Role::Interface).count() < 2 {
+        return found;
+    }
+    let texts = values.iter().map(|(name, shown)| (*name, shown.text()));
+    for interface in interfaces::interfaces(node.as_str(), texts, &mut Vec::new()) {
+        let attributes = ["ipv4_address", "ipv6_address"].map(|last| interface.attribute(last));
+        let Some((&attribute, _)) = attributes.iter().find_map(|name| values.get_key_value(name.as_str())) else {
+            continue;
+        };
+        let is_derived = |name: &&String| *name != node.as_str() && !interface.hostnames.contains(name);
+        found.extend(interface.names.iter().filter(is_derived).map(|name| (attribute, name.clone())));
+    }
+    found
+}
+
 /// Parses the value of an address attribute under `net`.
 fn of_interface(attribute: &str, text: &str) -> Vec<Address> {
     if attribute.ends_with(".hwaddr") {
         return address::hardware_addresses(text).into_iter().map(Address::Mac).collect();
     }
-    text.split([',', ' ']).filter_map(Endpoint::parse).map(|endpoint| endpoint.host).collect()
+    names::split(text).filter_map(Endpoint::parse).map(|endpoint| endpoint.host).collect()
 }
 
 /// Returns the virtual IP of a service: the first word of its value, if that is a host address with a prefix length.
@@ -421,6 +455,8 @@ mod tests {
             ("net.ipv4_address=10.0.0.2/24", "groups=rack", "IP address 10.0.0.2"),
             ("net.ib0.ipv6_address=FD00:0::1", "collective.service.vip=fd00::1/64", "IP address fd00::1"),
             ("net.hostname=www,N2", "", "host name n2"),
+            ("net.ipv4_address=10.0.0.1 net.ib0.ipv4_address=10.1.0.1", "net.hostname=n1-ib0", "host name n1-ib0"),
+            ("bmc=10.0.0.1", "net.hostname=n1-bmc", "host name n1-bmc"),
             (
                 "groups=london net.hwaddr=5254.00AB.0001",
                 "groups=leeds net.a.hwaddr=52-54-00-ab-00-01",
@@ -439,6 +475,8 @@ mod tests {
             ("bmc=b1 hardwaremanagement.deviceid=1", "bmc=https://b1/redfish/v1/Systems/2"),
             ("bmc=b1:6230", "bmc=b1:6231"),
             ("bmc=n2", ""),
+            ("bmc=n1-bmc net.ib0.ipv4_address=10.1.0.1", "net.hostname=n1-ib0,n1-bmc"),
+            ("net.a.ipv4_address=10.0.0.1 net.b.ipv4_address=10.1.0.1 net.b.bootable=true", "net.hostname=n1-b"),
             ("net.ipv4_address=10.0.0.9", "bmc=10.0.0.9 hardwaremanagement.deviceid=2"),
             ("groups=london bmc=b1 net.ipv4_address=10.0.0.9", "groups=leeds bmc=b1 net.ipv4_address=10.0.0.9"),
             ("net.a.ipv4_address=10.0.0.9 net.b.ipv4_address=10.0.0.9", ""),

@@ -199,7 +199,7 @@ impl Entry<'_> {
             vlan: if is_infiniband { None } else { self.parse("vlan_id", "a VLAN ID", vlan, problems) },
             bond_mode: (is_word(bond_mode) && bond_mode != "none").then(|| bond_mode.to_owned()),
             devices: self.parse("interface_names", "a list of device names", words, problems).unwrap_or_default(),
-            hostnames: self.parse("hostname", "a list of host names", words, problems).unwrap_or_default(),
+            hostnames: self.parse("hostname", "a list of host names", hostnames, problems).unwrap_or_default(),
             names: Vec::new(),
             switch: self.text("switch").to_owned(),
             switchport: self.text("switchport").to_owned(),
@@ -269,8 +269,11 @@ fn is_word(text: &str) -> bool {
 }
 
 fn words(text: &str) -> Option<Vec<String>> {
-    let words = text.split([',', ' ']).filter(|word| !word.is_empty());
-    words.map(|word| is_word(word).then(|| word.to_owned())).collect()
+    names::split(text).map(|word| is_word(word).then(|| word.to_owned())).collect()
+}
+
+fn hostnames(text: &str) -> Option<Vec<String>> {
+    Some(words(text)?.iter().map(|name| name.trim_end_matches('.').to_owned()).collect())
 }
 
 fn unicast_hwaddrs(text: &str) -> Option<Vec<String>> {
@@ -355,6 +358,8 @@ fn assign_names(node: &str, interfaces: &mut [Interface]) {
         if Some(index) == main {
             interface.names.retain(|other| other != node);
             interface.names.insert(0, node.to_owned());
+        } else if interface.is_bmc() {
+            interface.names = names::of_bmc(node, &interface.hostnames);
         } else if interface.names.is_empty() {
             let suffix = if interface.name.is_empty() { "net".to_owned() } else { interface.name.replace('.', "-") };
             interface.names.push(name_with_suffix(node, &suffix));

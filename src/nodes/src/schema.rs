@@ -20,7 +20,7 @@ pub use self::confluent::is_unknown_to_confluent;
 pub use self::definitions::DEFINITIONS;
 pub use self::effect::{Effect, effect};
 use super::expression::Expression;
-use super::interfaces::routes;
+use super::interfaces::{names, routes};
 use super::secrets;
 
 /// The attribute with the preferred manager of a node.
@@ -53,6 +53,8 @@ pub const FIRMWARE: &str = "firmware.";
 
 /// Maximum length of an attribute's value in bytes.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;
+
+const DNS_NAME_RULE: &str = "each part between dots has 1 to 63 letters, digits, underscores or inner dashes";
 
 /// The family in which users may add attributes.
 const CUSTOM: &str = "custom.";
@@ -103,6 +105,12 @@ pub enum Values {
     Address,
     /// Addresses or names of hosts, separated by commas.
     Addresses,
+    /// Host names, separated by commas or white space.
+    HostNames,
+    /// One DNS domain.
+    Domain,
+    /// DNS domains, separated by commas, semicolons or white space.
+    Domains,
     /// A length of time, such as `30s`.
     Time,
     /// The polling interval of a monitor, or `off`.
@@ -136,6 +144,15 @@ impl Values {
             Self::Boolean if boolean(value).is_none() => Err("must be true or false".to_owned()),
             Self::Address => address::check(value),
             Self::Addresses => address::check_list(value),
+            Self::HostNames if !names::split(value).all(names::is_dns_name) => {
+                Err(format!("must be host names such as login or login.example.org; {DNS_NAME_RULE}"))
+            }
+            Self::Domain if !names::is_dns_name(value) => {
+                Err(format!("must be one domain such as hpc.example.org; {DNS_NAME_RULE}"))
+            }
+            Self::Domains if !value.split(';').flat_map(names::split).all(names::is_dns_name) => {
+                Err(format!("must be domains such as hpc.example.org; {DNS_NAME_RULE}"))
+            }
             Self::Time if time(value).is_none() => Err("must be a duration of at most one day, such as 30s".to_owned()),
             Self::Interval if value != MONITOR_OFF && time(value).is_none_or(|every| every < MONITOR_EVERY_MIN) => {
                 Err(format!("must be {MONITOR_OFF}, or a duration from 5s to one day, such as 1m"))
@@ -301,12 +318,17 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Checks a value from a backup or the history. It accepts malformed addresses, which earlier releases may have stored.
+/// Checks a value from a backup or the history. It accepts malformed addresses and names, which earlier releases may
+/// have stored.
 ///
 /// # Errors
 /// The same as [`check_value`].
 pub fn check_restored(name: &str, value: &str) -> Result<(), String> {
-    check_value(if holds_addresses(name) || holds_mac(name) { CUSTOM } else { name }, value)
+    check_value(if holds_addresses(name) || holds_mac(name) || holds_dns_names(name) { CUSTOM } else { name }, value)
+}
+
+fn holds_dns_names(name: &str) -> bool {
+    definition(name).is_some_and(|found| matches!(found.values, Values::HostNames | Values::Domain | Values::Domains))
 }
 
 fn holds_mac(name: &str) -> bool {

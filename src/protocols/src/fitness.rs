@@ -77,6 +77,8 @@ pub enum Fault {
     NodesUnreachable,
     /// The boot service cannot listen for DNS queries.
     DnsDown,
+    /// No resolver answers the queries that the boot service forwards.
+    DnsForwarding,
 }
 
 /// The name of each fault in gossip.
@@ -108,6 +110,7 @@ const FAULTS: &[(Fault, &str)] = &[
     (Fault::FormerBootFiles, "former-boot-files"),
     (Fault::NodesUnreachable, "nodes"),
     (Fault::DnsDown, "dns"),
+    (Fault::DnsForwarding, "dns-forwarding"),
 ];
 
 /// The faults of a member, each with a detail for people. The detail is public, and may be empty.

@@ -49,6 +49,8 @@ pub enum Record {
     },
     /// The documents that this member's disk had lost are complete again.
     Refilled,
+    /// This member has received all documents for the first time since it joined.
+    Synced,
     /// This member's disk is an old copy, as others found out (R9).
     OldDisk {
         /// The generation of rosters in which its vote does not count.

@@ -145,7 +145,9 @@ impl Preview {
 
     /// Reads the addresses of all nodes.
     pub fn load_hosts(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
-        self.hosts = hosts(boot_nodes(session)?.iter(), &session.call(call::Profiles)?);
+        let version = session.call(call::BootVersion)?;
+        version.completeness.require()?;
+        self.hosts = hosts(boot_nodes(session)?.iter(), &session.call(call::Profiles)?, &version.member);
         Ok(())
     }
 

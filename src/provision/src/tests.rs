@@ -203,6 +203,8 @@ impl Session for Bench {
                 schema: Default::default(),
                 member,
                 stale: false,
+                completeness: Default::default(),
+                session: String::new(),
                 version: String::new(),
             }),
             Request::Attributes { names, .. } => attributes_response(&self.nodes, &names),

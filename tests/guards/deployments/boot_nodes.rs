@@ -79,6 +79,14 @@ fn a_bmc_has_a_name_without_an_interface_of_its_own() {
     assert_eq!(["n2", "n3"].map(|name| listed(&mut bench, name).bmc), [None, None]);
 }
 
+#[test]
+fn a_bmc_also_has_the_names_in_its_hostname() {
+    let mut bench = deployable();
+    bench.prepare(&["set n1 bmc=10.2.0.1 net.bmc.hostname=n1-ipmi"]);
+    let bmc = listed(&mut bench, "n1").interfaces.into_iter().find(|it| it.address == Some([10, 2, 0, 1].into()));
+    assert_eq!(bmc.expect("it is listed").names, ["n1-ipmi", "n1-bmc"]);
+}
+
 /// Returns the resolvers that a node gets by DHCP, and those in its overlay.
 fn resolvers(bench: &mut Bench, name: &str) -> String {
     let found = listed(bench, name);

@@ -66,7 +66,9 @@ fn every_member_follows_the_inventory_and_answers_without_quorum() {
     all_answer(&all, "hpc.test NS", "NOERROR mgt1.hpc.test. mgt2.hpc.test. mgt3.hpc.test.");
 
     let hosts = ok(&members[1], "node export --format hosts");
-    for line in ["10.0.0.2 mgt2.hpc.test mgt2\n", "10.0.2.101 n1-bmc.hpc.test n1-bmc\n", " n2-ib0\n", " n2 login\n"] {
+    for line in
+        ["10.0.0.2 mgt2.hpc.test mgt2\n", "10.0.2.101 n1-bmc.hpc.test n1-bmc\n", " n2-ib0\n", " login.hpc.test login\n"]
+    {
         assert!(hosts.contains(line), "{hosts}");
     }
     for line in hosts.lines().filter(|line| !line.starts_with("::1")) {
@@ -88,6 +90,47 @@ fn every_member_follows_the_inventory_and_answers_without_quorum() {
     all_answer(&[1], "m1.hpc.test", "SERVFAIL");
     members[0].start();
     all_answer(&[1], "m1.hpc.test", "NOERROR 10.0.2.1");
+}
+
+#[test]
+fn a_server_denies_no_name_before_it_joins_or_after_it_has_left() {
+    test_support::require!("ip", "dig", "mount");
+    let Some(_resolv_conf) = enter_network("a_server_denies_no_name_before_it_joins_or_after_it_has_left") else {
+        return;
+    };
+    let [first, second] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
+    let _services = [&first, &second].map(serve);
+    ok(&first, "node define n1 net.ipv4_address=10.0.2.1 dns.domain=hpc.test");
+    all_answer(&[2], "mgt2.hpc.test", "NOERROR 10.0.0.2");
+    assert_eq!(dig(2, "n1.hpc.test"), "SERVFAIL");
+
+    second.join(&first);
+    wait_until("mgt2 answers for n1", PATIENCE, || {
+        let answer = dig(2, "n1.hpc.test");
+        assert_ne!(answer, "NXDOMAIN");
+        answer == "NOERROR 10.0.2.1"
+    });
+    all_answer(&[2], "n2.hpc.test", "NXDOMAIN");
+
+    ok(&second, "leave");
+    all_answer(&[2], "n1.hpc.test", "SERVFAIL");
+    assert_eq!(dig(2, "n2.hpc.test"), "SERVFAIL");
+}
+
+#[test]
+fn a_derived_name_is_a_duplicate_that_stays_with_its_first_holder() {
+    let member = TestMember::on_loopback("mgt1");
+    ok(&member, "node define n2 net.ipv4_address=10.0.2.2");
+    ok(&member, "node define n2-stor net.ipv4_address=10.0.2.9");
+    let later = member.run(&["attrib", "n2", "net.stor.ipv4_address=10.9.0.2"]);
+    assert!(later.stderr.contains("n2 and n2-stor have the same host name n2-stor"), "{later:?}");
+    let hosts = ok(&member, "node export --format hosts");
+    assert!(hosts.contains("10.0.2.9 n2-stor\n") && !hosts.contains("10.9.0.2"), "{hosts}");
+
+    ok(&member, "node rename n2-stor store");
+    assert!(ok(&member, "node export --format hosts").contains("10.9.0.2 n2-stor\n"));
+    let renamed = member.run(&["node", "rename", "store", "n2-stor"]);
+    assert!(renamed.stderr.contains("have the same host name n2-stor"), "{renamed:?}");
 }
 
 #[test]

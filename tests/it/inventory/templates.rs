@@ -18,7 +18,10 @@ fn member() -> TestMember {
         ["net.ipv4_address=10.7.0.{n1}/24", "net.hwaddr=02:00:00:00:00:0{n1}", "net.ipv4_gateway=10.7.0.254"];
     member.ok(&[&["node", "define", "n[1-4]"], &addresses[..]].concat());
     member.ok(&["attrib", "n1", "deployment.pendingprofile=rocky9", "dns.domain=lan", "bmc=10.9.0.1"]);
-    member.ok(&["attrib", "n2", "deployment.pendingprofile=x,evil\"", "net.hostname=a\nevil=1", "dns.domain=b evil"]);
+    member.ok(&["attrib", "n2", "deployment.pendingprofile=x,evil\"", "info.note=a\nevil=1"]);
+    // A name that an expression computes cannot be refused when it is set.
+    member.ok(&["attrib", "n2", "net.hostname={custom.name}", "dns.domain={custom.name}", "custom.name=b"]);
+    member.ok(&["attrib", "n2", "custom.name=a\nevil=1"]);
     member.ok(&["attrib", "n3", "net.hwaddr=02:00:00:00:00:03,evil"]);
     member.ok(&["attrib", "n4", "net.hwaddr=02:00:00:00:00:01"]);
     member.ok(&["node", "define", "ignore", "net.ipv4_address=10.7.0.5", "net.hwaddr=02:00:00:00:00:05"]);
@@ -45,7 +48,7 @@ fn no_attribute_value_injects_a_line_or_an_option() {
     assert!(dnsmasq.matches("dhcp-host=").count() == 4 && !dnsmasq.contains("ignore"), "{dnsmasq}");
 
     let fill = |template: &str| member.run_with(&["node", "export", "n2", "--template", "-"], template);
-    assert_eq!(fill("{{ nodes[0].net.hostname }} {{ nodes[0].rack | default('-') }}").good(), "a evil=1 -");
+    assert_eq!(fill("{{ nodes[0].info.note }} {{ nodes[0].rack | default('-') }}").good(), "a evil=1 -");
     assert!(fill("\n{{ nodes[0].location.rack }}").refused(65).contains("line 2"));
 }
 

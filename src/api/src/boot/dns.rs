@@ -2,14 +2,21 @@
 
 use std::net::Ipv4Addr;
 
+use collective_nodes::interfaces::names::is_dns_name;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How many zones a member may be authoritative for.
 const ZONES_MAX: usize = 256;
-/// The limits of RFC 1035 for a label, and for a name without its final dot.
-const LABEL_CHARS_MAX: usize = 63;
-const NAME_CHARS_MAX: usize = 253;
+
+/// The address of a member in one of its boot networks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BootAddress {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The netmask of the boot network.
+    pub netmask: Ipv4Addr,
+}
 
 /// The DNS service of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -41,7 +48,7 @@ pub fn parse_zones(texts: &[String]) -> Result<Vec<String>, String> {
     let mut zones = Vec::new();
     for text in texts {
         let zone = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-        if zone.len() > NAME_CHARS_MAX || !zone.split('.').all(is_label) || zone.parse::<Ipv4Addr>().is_ok() {
+        if !is_dns_name(text) {
             return Err(format!("{text:?} is not a DNS zone such as hpc.example.org or 0.10.in-addr.arpa"));
         }
         if !zones.contains(&zone) {
@@ -49,12 +56,6 @@ pub fn parse_zones(texts: &[String]) -> Result<Vec<String>, String> {
         }
     }
     Ok(zones)
-}
-
-fn is_label(text: &str) -> bool {
-    text.len() <= LABEL_CHARS_MAX
-        && text.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 #[cfg(test)]

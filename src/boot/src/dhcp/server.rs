@@ -117,6 +117,10 @@ impl Listener {
         if self.role == Role::Relays && request.origin().is_none() {
             return None;
         }
+        // Every node would pass for an unknown machine.
+        if !read(&service.table).is_loaded() {
+            return Some(Outcome::Ignored);
+        }
         let networks = self.networks(service, &request, sender);
         let is_known = read(&service.table).by_hwaddr(request.hwaddr()).is_some();
         let answer = if is_known {

@@ -3,44 +3,48 @@
 //! The query travels unchanged, from a new socket with a random port, and nothing is cached. So a client that chooses
 //! weak IDs endangers only its own answers.
 
-use std::fs;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use hickory_proto::op::{Header, Message, MessageType, Query, ResponseCode};
+use hickory_proto::op::{Header, Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 
-use super::{Client, PORT, Transport, empty_response, error_response, response_bytes_max};
+use super::resolv_conf::ResolvConf;
+use super::resolvers::Resolvers;
+use super::{Client, Forwarded, Transport, empty_response, error_response, is_denial, response_bytes_max};
 use crate::lock;
-
-const RESOLV_CONF: &str = "/etc/resolv.conf";
-/// How many resolvers are used, as in glibc.
-const UPSTREAMS_MAX: usize = 3;
-/// How long one resolver may take.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Forwarder {
-    /// The resolvers, those that have failed last at the end.
-    upstreams: Mutex<Vec<SocketAddr>>,
+    resolvers: Mutex<Resolvers>,
     /// The queries that await an answer.
     pending: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Forwarder {
-    /// Reads the resolvers again. This service listens on the addresses `own`.
-    pub(super) fn reload(&self, own: &[Ipv4Addr]) {
-        let text = fs::read(RESOLV_CONF).unwrap_or_default();
-        self.set_upstreams(upstreams_in(&String::from_utf8_lossy(&text), own));
+    pub(super) fn configure(&self, config: ResolvConf) {
+        lock(&self.resolvers).configure(config);
     }
 
-    pub(super) fn set_upstreams(&self, found: Vec<SocketAddr>) {
-        let mut upstreams = lock(&self.upstreams);
-        // The order that failures have established lasts until the list changes.
-        if found.len() != upstreams.len() || !found.iter().all(|upstream| upstreams.contains(upstream)) {
-            *upstreams = found;
+    /// Returns why queries cannot be forwarded.
+    pub(super) fn error(&self) -> Option<String> {
+        lock(&self.resolvers).error()
+    }
+
+    /// Tests the resolvers, unless one has answered recently.
+    pub(super) fn probe(&self) {
+        if !lock(&self.resolvers).needs_probe(Instant::now()) {
+            return;
+        }
+        // A resolver answers this name by itself (RFC 6761), so the result does not depend on the Internet.
+        let mut query = Message::new(0, MessageType::Query, OpCode::Query);
+        query.metadata.recursion_desired = true;
+        query.add_query(Query::query(Name::from_ascii("localhost.").expect("a valid name"), RecordType::A));
+        if self.ask_in_order(&query.to_vec().unwrap_or_default(), &query, Transport::Udp).is_none() {
+            lock(&self.resolvers).on_failed_probe();
         }
     }
 
@@ -49,73 +53,60 @@ impl Forwarder {
         lock(&self.pending).iter().any(|pending| pending == bytes)
     }
 
-    /// Returns the response of the first resolver that has one, or else SERVFAIL. `bytes` encode the query.
-    pub(super) fn resolve(&self, bytes: &[u8], query: &Message, client: Client) -> Vec<u8> {
+    /// Returns the answer of the first resolver that has one, or else SERVFAIL. `bytes` encode the query.
+    pub(super) fn resolve(&self, bytes: &[u8], Forwarded { query, may_deny }: &Forwarded, client: Client) -> Vec<u8> {
         lock(&self.pending).push(bytes.to_vec());
-        let upstreams = lock(&self.upstreams).clone();
-        let response = upstreams.into_iter().find_map(|upstream| self.ask(upstream, bytes, query, client.transport));
+        let answer = self.ask_in_order(bytes, query, client.transport);
         let mut pending = lock(&self.pending);
         if let Some(index) = pending.iter().position(|pending| pending == bytes) {
             pending.swap_remove(index);
         }
         drop(pending);
 
-        match response {
-            Some(response) if response.len() <= response_bytes_max(query, client) => response,
-            Some(_) => empty_response(query, client).truncate().to_vec().unwrap_or_default(),
-            None => error_response(query, client, ResponseCode::ServFail),
+        let failure = || error_response(query, client, ResponseCode::ServFail);
+        let Some((Header { metadata, counts }, response)) = answer else { return failure() };
+        if !may_deny && !metadata.truncation && is_denial(query, metadata.response_code, counts.answers.into()) {
+            return failure();
         }
+        if response.len() > response_bytes_max(query, client) {
+            return empty_response(query, client).truncate().to_vec().unwrap_or_default();
+        }
+        response
     }
 
-    /// Returns the response of one resolver; none if the next one should be asked.
-    fn ask(&self, upstream: SocketAddr, bytes: &[u8], query: &Message, transport: Transport) -> Option<Vec<u8>> {
-        let response = match transport {
-            Transport::Udp => exchange_udp(upstream, bytes, query),
-            Transport::Tcp => exchange_tcp(upstream, bytes),
-        };
-        let Ok(response) = response else {
-            // Otherwise every query would wait for a dead resolver.
-            lock(&self.upstreams).sort_by_key(|other| *other == upstream);
-            return None;
-        };
-        let has_failed = matches!(code_of(&response, query)?, ResponseCode::ServFail | ResponseCode::Refused);
-        (!has_failed).then_some(response)
+    /// Returns the first response that is no failure, with its header.
+    fn ask_in_order(&self, bytes: &[u8], query: &Message, transport: Transport) -> Option<(Header, Vec<u8>)> {
+        let ResolvConf { servers, timeout } = lock(&self.resolvers).next_order(Instant::now());
+        for server in servers {
+            let exchanged = match transport {
+                Transport::Udp => exchange_udp(server, bytes, query, timeout),
+                Transport::Tcp => exchange_tcp(server, bytes, timeout),
+            };
+
+            let mut resolvers = lock(&self.resolvers);
+            match &exchanged {
+                // A closed port delays no query, so the resolver keeps its place while it restarts.
+                Err(error) if error.kind() != io::ErrorKind::ConnectionRefused => {
+                    resolvers.on_silence(server, Instant::now());
+                }
+                _ => resolvers.on_response(server),
+            }
+
+            let Ok(response) = exchanged else { continue };
+            let Some(header) = header_of(&response, query) else { continue };
+            let code = header.metadata.response_code;
+            if !matches!(code, ResponseCode::ServFail | ResponseCode::NotImp | ResponseCode::Refused) {
+                resolvers.on_answer(Instant::now());
+                return Some((header, response));
+            }
+        }
+        None
     }
 }
 
-/// Returns the resolvers in the text of `resolv.conf`, except those at which this service itself would answer.
-pub(super) fn upstreams_in(text: &str, own: &[Ipv4Addr]) -> Vec<SocketAddr> {
-    let mut upstreams = Vec::new();
-    for line in text.lines() {
-        let mut words = line.split([' ', '\t', '#', ';']);
-        if words.next() != Some("nameserver") {
-            continue;
-        }
-        let Some(upstream) = words.find(|word| !word.is_empty()).and_then(parse_upstream) else { continue };
-        if !own.iter().any(|address| upstream.ip() == *address) {
-            upstreams.push(upstream);
-        }
-    }
-    upstreams.truncate(UPSTREAMS_MAX);
-    upstreams
-}
-
-/// Parses an address, which may name its interface, as in `fe80::1%eth0`.
-fn parse_upstream(text: &str) -> Option<SocketAddr> {
-    if let Some((address, interface)) = text.split_once('%') {
-        let index = interface.parse().ok().or_else(|| nix::net::if_::if_nametoindex(interface).ok())?;
-        return Some(SocketAddrV6::new(address.parse().ok()?, PORT, 0, index).into());
-    }
-    match text.parse::<IpAddr>().ok()?.to_canonical() {
-        // Linux delivers to this address on the loopback interface.
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Some((Ipv4Addr::LOCALHOST, PORT).into()),
-        address => Some((address, PORT).into()),
-    }
-}
-
-/// Returns the code of a response; none if it does not belong to the query. Its records are not parsed, so that
+/// Returns the header of a response; none if it does not belong to the query. Its records are not parsed, so that
 /// unknown types pass.
-fn code_of(response: &[u8], query: &Message) -> Option<ResponseCode> {
+fn header_of(response: &[u8], query: &Message) -> Option<Header> {
     let mut decoder = BinDecoder::new(response);
     let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
     let has_question = match counts.queries {
@@ -124,30 +115,30 @@ fn code_of(response: &[u8], query: &Message) -> Option<ResponseCode> {
         _ => Query::read(&mut decoder).ok().as_ref() == query.queries.first(),
     };
     let is_response = metadata.message_type == MessageType::Response && metadata.id == query.id;
-    (is_response && has_question).then_some(metadata.response_code)
+    (is_response && has_question).then_some(Header { metadata, counts })
 }
 
-fn exchange_udp(upstream: SocketAddr, bytes: &[u8], query: &Message) -> io::Result<Vec<u8>> {
+fn exchange_udp(upstream: SocketAddr, bytes: &[u8], query: &Message, timeout: Duration) -> io::Result<Vec<u8>> {
     let any: IpAddr = if upstream.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(upstream)?;
     socket.send(bytes)?;
 
-    let deadline = Instant::now() + ANSWER_WITHIN;
+    let deadline = Instant::now() + timeout;
     // A response that fills the buffer is too large for any client.
     let mut buffer = [0; 2_048];
     loop {
         socket.set_read_timeout(Some(time_until(deadline)?))?;
         let length = socket.recv(&mut buffer)?;
-        if code_of(&buffer[..length], query).is_some() {
+        if header_of(&buffer[..length], query).is_some() {
             return Ok(buffer[..length].to_vec());
         }
     }
 }
 
-fn exchange_tcp(upstream: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let deadline = Instant::now() + ANSWER_WITHIN;
-    let stream = TcpStream::connect_timeout(&upstream, ANSWER_WITHIN)?;
+fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
+    let deadline = Instant::now() + timeout;
+    let stream = TcpStream::connect_timeout(&upstream, timeout)?;
     stream.set_write_timeout(Some(time_until(deadline)?))?;
     write_message(&stream, bytes)?;
     read_message(&stream, u16::MAX.into(), deadline)

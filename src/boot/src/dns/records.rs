@@ -10,7 +10,9 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, NS, PTR, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
-use crate::hosts::{Host, LOCALHOST};
+use super::Client;
+use crate::hosts::{Host, LOCALHOST, is_remote};
+use crate::networks::Network;
 
 /// How long a resolver may cache a record, or its absence.
 const TTL_SECONDS: u32 = 30;
@@ -20,13 +22,27 @@ const TTL_SECONDS: u32 = 30;
 pub(crate) struct Records {
     names: HashMap<String, Entry>,
     zones: HashMap<String, Zone>,
+    /// Whether the inventory has any node.
+    pub(super) has_nodes: bool,
 }
 
 /// The records of one name. A name without any exists only because a zone has names below it (RFC 8020).
 #[derive(Debug, Default)]
 struct Entry {
-    addresses: Vec<Ipv4Addr>,
+    /// The addresses, those of a member with their boot networks.
+    addresses: Vec<(Ipv4Addr, Option<Network>)>,
     pointer: Option<String>,
+}
+
+impl Entry {
+    /// Returns the addresses that a client gets. Of those of a member, that is the one in the client's network, or else
+    /// the one in the network through which it has reached this member.
+    fn addresses_for(&self, client: Client) -> impl Iterator<Item = Ipv4Addr> {
+        let networks = || self.addresses.iter().filter_map(|(_, network)| *network);
+        let near = [client.address, client.server].into_iter().find_map(|end| networks().find(|it| it.contains(end)));
+        let addresses = self.addresses.iter().map(|(address, _)| *address);
+        addresses.filter(move |address| near.is_none_or(|network| network.contains(*address)))
+    }
 }
 
 /// A zone for which this member is authoritative.
@@ -39,7 +55,7 @@ struct Zone {
 impl Records {
     /// Returns the records of the member `me`, which is authoritative for `zones`.
     pub(crate) fn new(hosts: &[Host], zones: &[String], me: &MemberName, profiles: &Profiles) -> Self {
-        let mut records = Self::default();
+        let mut records = Self { has_nodes: hosts.iter().any(|host| host.node.is_some()), ..Self::default() };
         for zone in zones {
             records.zones.extend(Zone::new(zone, hosts, me, profiles).map(|found| (zone.clone(), found)));
         }
@@ -47,27 +63,28 @@ impl Records {
             records.entry(zone.clone());
         }
 
-        records.add(Ipv4Addr::LOCALHOST, [LOCALHOST]);
+        records.add(Ipv4Addr::LOCALHOST, None, &[LOCALHOST.to_owned()]);
         for host in hosts {
             if let IpAddr::V4(address) = host.address {
-                records.add(address, host.all_names().map(String::as_str));
+                records.add(address, host.network, &host.all_names);
             }
         }
         records
     }
 
     /// Adds one line of `/etc/hosts`. The first name of the first line with an address becomes its PTR record.
-    fn add<'a>(&mut self, address: Ipv4Addr, names: impl IntoIterator<Item = &'a str>) {
+    fn add(&mut self, address: Ipv4Addr, network: Option<Network>, names: &[String]) {
         let [a, b, c, d] = address.octets();
-        let mut names = names.into_iter().peekable();
         let reverse = self.entry(format!("{d}.{c}.{b}.{a}.in-addr.arpa"));
         if reverse.pointer.is_none() {
-            reverse.pointer = names.peek().map(ToString::to_string);
+            reverse.pointer = names.first().cloned();
         }
         for name in names {
-            let entry = self.entry(name.to_ascii_lowercase());
-            if !entry.addresses.contains(&address) {
-                entry.addresses.push(address);
+            let addresses = &mut self.entry(name.to_ascii_lowercase()).addresses;
+            match addresses.iter_mut().find(|(other, _)| *other == address) {
+                // A node that describes a member has its address, but not its network.
+                Some((_, known)) => *known = known.or(network),
+                None => addresses.push((address, network)),
             }
         }
     }
@@ -89,21 +106,26 @@ impl Records {
     }
 
     /// Fills in the response to a question. Returns false if the name is not ours.
-    pub(super) fn answer(&self, question: &Query, response: &mut Message) -> bool {
+    pub(super) fn answer(&self, question: &Query, client: Client, response: &mut Message) -> bool {
         let key = key_of(&question.name);
-        let (entry, zone) = (self.names.get(&key), self.zone_of(&key));
-        let data = match (question.query_type, entry) {
-            (_, None) if zone.is_none() => return false,
-            (_, None) => {
-                response.metadata.response_code = ResponseCode::NXDomain;
-                Vec::new()
+        let zone = self.zone_of(&key);
+        // An empty answer to ANY would say that the name has no records at all, and BIND caches that for every type.
+        let is_asked = |kind| question.query_type == kind || question.query_type == RecordType::ANY;
+        let mut data = Vec::new();
+        match self.names.get(&key) {
+            None if zone.is_none() => return false,
+            None => response.metadata.response_code = ResponseCode::NXDomain,
+            Some(entry) => {
+                if is_asked(RecordType::A) {
+                    data.extend(entry.addresses_for(client).map(|address| RData::A(A(address))));
+                }
+                if is_asked(RecordType::PTR) {
+                    data.extend(entry.pointer.as_deref().and_then(name_of).map(|name| RData::PTR(PTR(name))));
+                }
+                let at_apex = self.zones.get(&key).into_iter().flat_map(Zone::data_at_apex);
+                data.extend(at_apex.filter(|data| is_asked(data.record_type())));
             }
-            (RecordType::A, Some(entry)) => entry.addresses.iter().map(|address| RData::A(A(*address))).collect(),
-            (RecordType::PTR, Some(entry)) => {
-                Vec::from_iter(entry.pointer.as_deref().and_then(name_of).map(|name| RData::PTR(PTR(name))))
-            }
-            (kind, Some(_)) => self.zones.get(&key).map(|zone| zone.data_at_apex(kind)).unwrap_or_default(),
-        };
+        }
 
         // The name is repeated in the client's letter case, which some resolvers randomize and verify.
         let record = |data| Record::from_rdata(question.name.clone(), TTL_SECONDS, data);
@@ -122,9 +144,13 @@ impl Records {
 impl Zone {
     /// Returns none if the name of the zone or that of this member is too long for DNS.
     fn new(zone: &str, hosts: &[Host], me: &MemberName, profiles: &Profiles) -> Option<Self> {
-        // This member may not have published its zones yet.
+        // This member may not have published its zones yet. Those of other sites may be unreachable, and answer
+        // differently.
         let others = profiles.name_servers.iter().filter(|(member, server)| {
-            *member != me && !server.addresses.is_empty() && server.zones.iter().any(|other| other == zone)
+            *member != me
+                && !is_remote(member, me, profiles)
+                && !server.addresses.is_empty()
+                && server.zones.iter().any(|other| other == zone)
         });
         let mut servers: Vec<_> = others.filter_map(|(member, _)| name_of_member(member, hosts)).collect();
         servers.push(name_of_member(me, hosts)?);
@@ -137,18 +163,15 @@ impl Zone {
         Some(Self { soa: Record::from_rdata(apex, TTL_SECONDS, RData::SOA(soa)), servers })
     }
 
-    fn data_at_apex(&self, kind: RecordType) -> Vec<RData> {
-        match kind {
-            RecordType::SOA => vec![self.soa.data.clone()],
-            RecordType::NS => self.servers.iter().map(|name| RData::NS(NS(name.clone()))).collect(),
-            _ => Vec::new(),
-        }
+    fn data_at_apex(&self) -> impl Iterator<Item = RData> {
+        let servers = self.servers.iter().map(|name| RData::NS(NS(name.clone())));
+        [self.soa.data.clone()].into_iter().chain(servers)
     }
 }
 
 fn name_of_member(member: &MemberName, hosts: &[Host]) -> Option<Name> {
     let mut of_members = hosts.iter().filter(|host| host.node.is_none());
-    let host = of_members.find(|host| host.all_names().any(|name| name == member.as_str()));
+    let host = of_members.find(|host| host.all_names.iter().any(|name| name == member.as_str()));
     name_of(host.map_or(member.as_str(), Host::canonical_name))
 }
 

@@ -11,13 +11,14 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use collective_api::{BootNode, NameServer};
-use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::op::ResponseCode;
 use socket2::SockRef;
 
 use super::forward::{Forwarder, read_message, write_message};
 use super::records::Records;
+use super::resolv_conf::ResolvConf;
 use super::slots::Slots;
-use super::{Client, Decision, PORT, Transport, decide, error_response};
+use super::{Client, Decision, Forwarded, PORT, Transport, decide, error_response};
 use crate::hosts::hosts;
 use crate::metrics::Outcome;
 use crate::networks::network_of;
@@ -34,15 +35,19 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// The pause after a connection could not be accepted, mostly for lack of file descriptors.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The shortest pause between two probes of the resolvers.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// One complete version of the inventory.
 type Inventory = (Vec<Arc<BootNode>>, Catalog);
+/// The sender of a query, and the address of this member that it has asked.
+type Ends = (SocketAddrV4, Ipv4Addr);
 
 pub(crate) struct Server {
     zones: Vec<String>,
-    /// None until the service has read the whole inventory.
+    /// None while the service has no complete inventory.
     records: RwLock<Option<Records>>,
-    updates: Sender<Inventory>,
+    updates: Sender<Option<Inventory>>,
     /// The addresses that have sockets. They work again when an address returns to the machine.
     bound: Mutex<Vec<Ipv4Addr>>,
     error: Mutex<Option<String>>,
@@ -94,23 +99,50 @@ impl Server {
     }
 
     /// Turns the latest inventory into records, for as long as the service runs.
-    fn build_records(&self, updates: &Receiver<Inventory>) {
+    fn build_records(&self, updates: &Receiver<Option<Inventory>>) {
         while let Ok(first) = updates.recv() {
             let began = Instant::now();
-            let (nodes, Catalog { member, profiles }) = updates.try_iter().last().unwrap_or(first);
-            let hosts = hosts(nodes.iter().map(Arc::as_ref), &profiles);
-            let records = Records::new(&hosts, &self.zones, &member, &profiles);
+            let records = updates.try_iter().last().unwrap_or(first).map(|inventory| self.records_of(&inventory));
             // Freeing the previous records takes long, so it must not happen under the lock.
-            let previous = write(&self.records).replace(records);
+            let previous = std::mem::replace(&mut *write(&self.records), records);
             drop(previous);
             // In a mass boot, the inventory changes all the time. This limits the cost to half a CPU.
             sleep(began.elapsed());
         }
     }
 
-    /// Replaces the inventory. Queries are answered from the previous one until its records are ready.
-    pub(crate) fn update(&self, nodes: Vec<Arc<BootNode>>, catalog: Catalog) {
-        let _ = self.updates.send((nodes, catalog));
+    fn records_of(&self, (nodes, Catalog { member, profiles }): &Inventory) -> Records {
+        let hosts = hosts(nodes.iter().map(Arc::as_ref), profiles, member);
+        let mut records = Records::new(&hosts, &self.zones, member, profiles);
+        // The nodes may have no addresses, and so no hosts.
+        records.has_nodes = !nodes.is_empty();
+        records
+    }
+
+    /// Replaces or withdraws the inventory. Queries are answered from the previous one until its records are ready.
+    pub(crate) fn update(&self, inventory: Option<Inventory>) {
+        let _ = self.updates.send(inventory);
+    }
+
+    /// Tests the resolvers whenever nothing shows that they work, for as long as the service runs.
+    pub(crate) fn watch_resolvers(&self) {
+        let mut previous = None;
+        loop {
+            self.forwarder.probe();
+            let error = self.forwarder.error();
+            match &error {
+                _ if error == previous => {}
+                Some(cause) => eprintln!("cannot forward DNS queries: {cause}"),
+                None => eprintln!("forwarding DNS queries again"),
+            }
+            previous = error;
+            sleep(PROBE_EVERY);
+        }
+    }
+
+    /// Returns why it cannot forward queries.
+    pub(crate) fn forwarding_error(&self) -> Option<String> {
+        self.forwarder.error()
     }
 
     /// Returns what the other members must know. An address whose port is taken is left out, so that no node gets it.
@@ -141,7 +173,8 @@ impl Server {
                 Err(cause) => error = Some(about(&format!("port {PORT} of {address}"), &cause).to_string()),
             }
         }
-        self.forwarder.reload(&lock(&self.bound).clone());
+        let own = lock(&self.bound).clone();
+        self.forwarder.configure(ResolvConf::read(&own));
 
         let previous = std::mem::replace(&mut *lock(&self.error), error.clone());
         if let Some(cause) = &error
@@ -162,7 +195,7 @@ impl Server {
             let mut buffer = [0; QUERY_BYTES_MAX];
             loop {
                 if let Ok((length, SocketAddr::V4(sender))) = socket.recv_from(&mut buffer) {
-                    server.on_packet(service, &buffer[..length], sender, &channel);
+                    server.on_packet(service, &buffer[..length], (sender, address), &channel);
                 }
             }
         })?;
@@ -170,43 +203,40 @@ impl Server {
         service.spawn("dns-tcp", move |service| {
             loop {
                 match listener.accept() {
-                    Ok((stream, SocketAddr::V4(sender))) => server.on_connection(service, stream, sender),
+                    Ok((stream, SocketAddr::V4(sender))) => server.on_connection(service, stream, (sender, address)),
                     _ => sleep(ACCEPT_AGAIN_AFTER),
                 }
             }
         })
     }
 
-    fn on_connection(self: &Arc<Self>, service: &Arc<Service>, stream: TcpStream, sender: SocketAddrV4) {
-        let Some(slot) = self.connections.take(*sender.ip()) else {
+    fn on_connection(self: &Arc<Self>, service: &Arc<Service>, stream: TcpStream, ends: Ends) {
+        let Some(slot) = self.connections.take(*ends.0.ip()) else {
             return service.counters.count("dns", Outcome::Rejected);
         };
         let server = Arc::clone(self);
         // Without a thread, the connection is closed, and the client asks another member.
         let _ = service.spawn("dns-tcp", move |service| {
-            let _ = server.serve_connection(service, &stream, sender);
+            let _ = server.serve_connection(service, &stream, ends);
             drop(slot);
         });
     }
 
     /// Answers queries until the connection ends or fails.
-    fn serve_connection(
-        self: &Arc<Self>,
-        service: &Arc<Service>,
-        stream: &TcpStream,
-        sender: SocketAddrV4,
-    ) -> io::Result<()> {
+    fn serve_connection(self: &Arc<Self>, service: &Arc<Service>, stream: &TcpStream, ends: Ends) -> io::Result<()> {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(IDLE_MAX))?;
         let channel = Channel::Tcp(Arc::new(Mutex::new(stream.try_clone()?)));
         loop {
             let bytes = read_message(stream, QUERY_BYTES_MAX, Instant::now() + IDLE_MAX)?;
-            self.on_packet(service, &bytes, sender, &channel);
+            self.on_packet(service, &bytes, ends, &channel);
         }
     }
 
-    fn on_packet(self: &Arc<Self>, service: &Arc<Service>, bytes: &[u8], sender: SocketAddrV4, channel: &Channel) {
+    fn on_packet(self: &Arc<Self>, service: &Arc<Service>, bytes: &[u8], (sender, server): Ends, channel: &Channel) {
         let client = Client {
+            address: *sender.ip(),
+            server,
             transport: if matches!(channel, Channel::Udp(_)) { Transport::Udp } else { Transport::Tcp },
             is_in_boot_network: network_of(&service.options.networks, *sender.ip()).is_some(),
         };
@@ -219,7 +249,7 @@ impl Server {
             Decision::Forward(query) if self.forward(service, bytes, &query, client, sender, channel) => {
                 Outcome::Forwarded
             }
-            Decision::Forward(query) => {
+            Decision::Forward(Forwarded { query, .. }) => {
                 channel.send(&error_response(&query, client, ResponseCode::ServFail), sender);
                 Outcome::Rejected
             }
@@ -233,7 +263,7 @@ impl Server {
         self: &Arc<Self>,
         service: &Arc<Service>,
         bytes: &[u8],
-        query: &Message,
+        query: &Forwarded,
         client: Client,
         sender: SocketAddrV4,
         channel: &Channel,

@@ -3,26 +3,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
+use std::time::Duration;
 
-use collective_api::{BootInterface, BootNode};
-use collective_types::name::MemberName;
+use collective_api::{BootInterface, BootNode, Profiles};
 use hickory_proto::op::Query;
-use hickory_proto::rr::Name;
+use hickory_proto::rr::{Name, RData, Record};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use super::forward::{Forwarder, upstreams_in};
+use super::forward::Forwarder;
+use super::resolv_conf::ResolvConf;
 use super::*;
-use crate::hosts::tests::{member, node};
+use crate::hosts::tests::{add_member, member, mgt1, node};
 use crate::hosts::{hosts, hosts_file};
 
-const NODE: Client = Client { transport: Transport::Udp, is_in_boot_network: true };
+const NODE: Client = Client {
+    transport: Transport::Udp,
+    address: Ipv4Addr::new(10, 0, 0, 9),
+    server: Ipv4Addr::new(10, 0, 0, 1),
+    is_in_boot_network: true,
+};
 const STRANGER: Client = Client { is_in_boot_network: false, ..NODE };
 const ZONES: [&str; 3] = ["hpc.test", "deep.er.hpc.test", "10.in-addr.arpa"];
 
 fn records_of(nodes: &[BootNode], zones: &[&str]) -> Records {
-    let (profiles, me) = (member(zones), MemberName::new("mgt1").expect("a name"));
-    Records::new(&hosts(nodes.iter(), &profiles), &profiles.name_servers[&me].zones, &me, &profiles)
+    records_with(nodes, &member(zones))
+}
+
+fn records_with(nodes: &[BootNode], profiles: &Profiles) -> Records {
+    let me = mgt1();
+    Records::new(&hosts(nodes.iter(), profiles, &me), &profiles.name_servers[&me].zones, &me, profiles)
 }
 
 fn query(name: &str, kind: RecordType) -> Message {
@@ -76,6 +86,14 @@ fn only_the_listed_zones_are_authoritative() {
         ("11.0.0.10.in-addr.arpa", RecordType::PTR, "NoError aa n1.hpc.test."),
         ("0.10.in-addr.arpa", RecordType::A, "NoError aa in 10.in-addr.arpa."),
         ("1.10.in-addr.arpa", RecordType::A, "NXDomain aa in 10.in-addr.arpa."),
+        ("n1.hpc.test", RecordType::ANY, "NoError aa 10.0.0.11"),
+        ("11.0.0.10.in-addr.arpa", RecordType::ANY, "NoError aa n1.hpc.test."),
+        (
+            "hpc.test",
+            RecordType::ANY,
+            "NoError aa mgt1.hpc.test. hostmaster.hpc.test. 1 3600 600 86400 30 mgt1.hpc.test.",
+        ),
+        ("b.hpc.test", RecordType::ANY, "NoError aa in hpc.test."),
         ("n2.campus.test", RecordType::A, "NoError 10.0.0.12"),
         ("n2.campus.test", RecordType::MX, "NoError"),
         ("www.campus.test", RecordType::A, "forwarded"),
@@ -96,6 +114,44 @@ fn every_query_fails_until_the_inventory_is_known() {
         let response = respond(None, &query(name, RecordType::A), NODE).expect("it is not forwarded");
         assert_eq!(response.response_code, ResponseCode::ServFail);
     }
+}
+
+#[test]
+fn an_inventory_without_nodes_denies_nothing() {
+    let records = records_of(&[], &ZONES);
+    for (name, kind, expected) in [
+        ("n1.hpc.test", RecordType::A, "ServFail"),
+        ("n1.hpc.test", RecordType::AAAA, "ServFail"),
+        ("11.0.0.10.in-addr.arpa", RecordType::PTR, "ServFail"),
+        ("er.hpc.test", RecordType::A, "ServFail"),
+        ("mgt1.hpc.test", RecordType::A, "NoError aa 10.0.0.1"),
+        ("mgt1.hpc.test", RecordType::AAAA, "NoError aa in hpc.test."),
+        ("www.campus.test", RecordType::A, "forwarded"),
+    ] {
+        assert_eq!(describe(&records, name, kind, NODE), expected, "{name} {kind}");
+    }
+    let bytes = query("n1.campus.test", RecordType::A).to_vec().expect("it can be encoded");
+    assert!(matches!(decide(&bytes, NODE, Some(&records)), Decision::Forward(Forwarded { may_deny: false, .. })));
+}
+
+#[test]
+fn a_client_gets_the_address_of_a_member_that_it_can_reach() {
+    let mut profiles = Profiles::default();
+    add_member(&mut profiles, "mgt1", &["10.5.0.1/24", "10.0.0.1/24"], None);
+    add_member(&mut profiles, "mgt2", &["10.6.0.2/24", "10.7.0.2/24"], None);
+    add_member(&mut profiles, "north1", &["10.0.0.3/24"], Some("north"));
+    let records = records_with(&[node("mgt1", 1, 0)], &profiles);
+    for (name, address, server, expected) in [
+        ("mgt1", [10, 0, 0, 9], [10, 5, 0, 1], "NoError 10.0.0.1"),
+        ("mgt1", [10, 5, 0, 9], [10, 5, 0, 1], "NoError 10.5.0.1"),
+        ("mgt1", [192, 0, 2, 9], [10, 5, 0, 1], "NoError 10.5.0.1"),
+        ("mgt2", [10, 0, 0, 9], [10, 0, 0, 1], "NoError 10.6.0.2 10.7.0.2"),
+    ] {
+        let client = Client { address: address.into(), server: server.into(), ..NODE };
+        assert_eq!(describe(&records, name, RecordType::A, client), expected, "{client:?}");
+    }
+    assert_eq!(describe(&records, "1.0.5.10.in-addr.arpa", RecordType::PTR, NODE), "NoError mgt1.hpc.test.");
+    assert_eq!(describe(&records, "hpc.test", RecordType::NS, NODE), "NoError aa mgt1.hpc.test. mgt2.hpc.test.");
 }
 
 #[test]
@@ -187,7 +243,14 @@ fn random_nodes(random: &mut ChaCha8Rng) -> Vec<BootNode> {
             });
         }
         let (bmc, domain) = (interfaces.pop(), DOMAINS[below(DOMAINS.len())].to_owned());
-        nodes.push(BootNode { served: below(2) == 0, interfaces, bmc, domain, ..node(&format!("n{number}"), 0, 0) });
+        nodes.push(BootNode {
+            served: below(2) == 0,
+            remote: below(3) == 0,
+            interfaces,
+            bmc,
+            domain,
+            ..node(&format!("n{number}"), 0, 0)
+        });
     }
     nodes
 }
@@ -215,11 +278,12 @@ fn every_answer_agrees_with_the_hosts_file() {
     for seed in 0..300 {
         let mut nodes = random_nodes(&mut ChaCha8Rng::seed_from_u64(seed));
         let zones = &ZONES[..seed as usize % 4];
-        let file = hosts_file(&hosts(nodes.iter(), &member(zones)));
+        let file = hosts_file(&hosts(nodes.iter(), &member(zones), &mgt1()), &[]);
         let expected = answers_in(&file);
         // The order in which a member has learned of the nodes must not matter.
         nodes.reverse();
-        let records = records_of(&nodes, zones);
+        let mut records = records_of(&nodes, zones);
+        records.has_nodes = true;
 
         let mut names: BTreeSet<_> = expected.keys().map(|(name, _)| name.clone()).collect();
         for suffix in ["", ".hpc.test", ".campus.test"] {
@@ -229,30 +293,21 @@ fn every_answer_agrees_with_the_hosts_file() {
         for name in names {
             let exists = expected.keys().any(|(other, _)| *other == name);
             let is_in_zone = zones.iter().any(|zone| name.ends_with(&format!(".{zone}")));
-            for kind in [RecordType::A, RecordType::PTR, RecordType::AAAA] {
+            for kind in [RecordType::A, RecordType::PTR, RecordType::AAAA, RecordType::ANY] {
                 let context = format!("seed {seed}: {name} {kind} with\n{file}");
                 let response = respond(Some(&records), &query(&name.to_uppercase(), kind), NODE);
                 assert_eq!(response.is_some(), exists || is_in_zone, "{context}");
                 let Some(response) = response else { continue };
                 let mut found: Vec<_> = response.answers.iter().map(|record| record.data.to_string()).collect();
                 found.sort();
-                let wanted = expected.get(&(name.clone(), kind)).cloned().unwrap_or_default();
+                let is_asked = |key: &(String, RecordType)| key.0 == name && [key.1, RecordType::ANY].contains(&kind);
+                let wanted = expected.iter().filter(|(key, _)| is_asked(key)).flat_map(|(_, data)| data.clone());
                 assert_eq!(found, Vec::from_iter(wanted), "{context}");
                 assert_eq!(response.response_code == ResponseCode::NXDomain, !exists, "{context}");
                 assert_eq!(response.authoritative, is_in_zone, "{context}");
             }
         }
     }
-}
-
-#[test]
-fn the_upstreams_are_the_first_three_resolvers_other_than_this_service() {
-    let text = "# nameserver 192.0.2.9\nsearch hpc.test\nnameserver 10.0.0.1\nnameserver ::ffff:10.0.0.1\n\
-        nameserver 0.0.0.0\nnameserver dns.test\nnameserver\t 2001:db8::53 # campus\r\nnameserver fe80::1%lo\n\
-        nameserver 127.0.0.53;stub\nnameserver 192.0.2.4\n";
-    let found = upstreams_in(text, &[[10, 0, 0, 1].into(), Ipv4Addr::LOCALHOST]);
-    let found: Vec<_> = found.iter().map(ToString::to_string).collect();
-    assert_eq!(found, ["[2001:db8::53]:53", "[fe80::1%1]:53", "127.0.0.53:53"]);
 }
 
 /// Starts a resolver on loopback that sends these packets in response to one query.
@@ -283,12 +338,26 @@ fn a_forwarded_query_gets_the_first_proper_response() {
     let other_name = query("mail.campus.test", RecordType::A).into_response();
 
     let forwarder = Forwarder::default();
-    let code = || Message::from_vec(&forwarder.resolve(&bytes, &asked, NODE)).expect("a response").response_code;
-    assert_eq!(code(), ResponseCode::ServFail, "there is no resolver");
-    forwarder.set_upstreams(vec![
+    let code = |servers, may_deny| {
+        forwarder.configure(ResolvConf { servers, timeout: Duration::from_secs(30) });
+        let response = forwarder.resolve(&bytes, &Forwarded { query: asked.clone(), may_deny }, NODE);
+        Message::from_vec(&response).expect("a response").response_code
+    };
+    assert_eq!(code(Vec::new(), true), ResponseCode::ServFail, "there is no resolver");
+    let servers = vec![
         upstream(&[&with_code(ResponseCode::Refused)]),
         upstream(&[&other_id, &other_name, &with_code(ResponseCode::NXDomain)]),
-    ]);
-    assert_eq!(code(), ResponseCode::NXDomain);
+    ];
+    assert_eq!(code(servers, true), ResponseCode::NXDomain);
     assert!(!forwarder.is_pending(&bytes));
+
+    let mut address = with_code(ResponseCode::NoError);
+    address.add_answer(Record::from_rdata(asked.queries[0].name.clone(), 30, RData::A(Ipv4Addr::LOCALHOST.into())));
+    for (response, expected) in [
+        (with_code(ResponseCode::NXDomain), ResponseCode::ServFail),
+        (with_code(ResponseCode::NoError), ResponseCode::ServFail),
+        (address, ResponseCode::NoError),
+    ] {
+        assert_eq!(code(vec![upstream(&[&response])], false), expected, "without nodes: {response}");
+    }
 }

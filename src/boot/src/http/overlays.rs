@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use collective_api::revision::{BOOT_REVISION, OMITTED_NODES, Revision};
-use collective_api::{
-    ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfile, Profiles, Refusal, call, overlay_names,
-};
+use collective_api::{ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names};
 use collective_types::name::NodeName;
 
 use super::nodes::NodeRequest;
@@ -15,7 +13,7 @@ use crate::hosts::{Host, HostsVersion, hosts};
 use crate::overlay::{self, Inventory, NAMED_MAX, Overlay, TRUSTED_NODES};
 use crate::table::hwaddr_text;
 use crate::templates::TemplateInput;
-use crate::{Service, follow, lock, read};
+use crate::{Catalog, Service, follow, lock, read};
 
 /// Why a node gets no script.
 pub(super) enum NoOverlay {
@@ -46,17 +44,18 @@ pub(super) fn script(
         // The catalog may be some milliseconds behind.
         follow::update(service)?;
     }
-    let catalog = read(&service.catalog).as_ref().map(|catalog| catalog.profiles.clone()).unwrap_or_default();
+    let catalog = read(&service.catalog).clone().ok_or_else(no_inventory)?;
     let revision = attributes.get(BOOT_REVISION).and_then(|text| Revision::parse(text)).unwrap_or_default();
     for name in names {
         let named = match revision.overlays.get(name) {
             Some(version) => catalog
+                .profiles
                 .versions
                 .iter()
                 .find(|it| it.profile.name == name && it.version == *version)
                 .map(|it| &it.profile),
             // A member of release 0.6 has recorded this boot, and overlays cannot be staged while there is one.
-            None => catalog.profiles.iter().find(|it| it.name == name && it.is_overlay()),
+            None => catalog.profiles.profiles.iter().find(|it| it.name == name && it.is_overlay()),
         };
         let missing = || NoOverlay::Invalid(format!("{OVERLAYS} names {name}, which is no overlay"));
         layers.push(stored_overlay(service, named.ok_or_else(missing)?)?);
@@ -64,7 +63,7 @@ pub(super) fn script(
     let overlay = Overlay::combine(layers);
     let trusted = trusted_nodes(service, attributes.get(TRUSTED_NODES))?;
     let inventory = if overlay.uses_inventory() { Some(inventory(service)?) } else { None };
-    let hosts = current_hosts(service, &catalog);
+    let hosts = current_hosts(service, &catalog).ok_or_else(no_inventory)?;
     let boot_hwaddr = request.client.hwaddr.map(|hwaddr| hwaddr_text(hwaddr, ":"));
     let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr };
     let mut omitted = Vec::new();
@@ -84,14 +83,21 @@ pub(super) fn script(
     Ok(overlay::script::for_boot(&files, target.input.settings.ssh_authority.as_deref()))
 }
 
-/// Returns the hosts of the inventory. In a mass boot, all nodes get the same ones.
-fn current_hosts(service: &Service, profiles: &Profiles) -> Arc<[Host]> {
+/// Returns the hosts of the inventory; none if the service has none. In a mass boot, all nodes get the same ones.
+fn current_hosts(service: &Service, catalog: &Catalog) -> Option<Arc<[Host]>> {
     let mut cached = lock(&service.hosts);
     let table = read(&service.table);
-    let version = HostsVersion::of(&table, profiles);
+    if !table.is_loaded() {
+        return None;
+    }
+    let version = HostsVersion::of(&table, catalog);
     cached.take_if(|(known, _)| *known != version);
-    let compute = || (version, hosts(table.nodes().map(Arc::as_ref), profiles).into());
-    Arc::clone(&cached.get_or_insert_with(compute).1)
+    let compute = || (version, hosts(table.nodes().map(Arc::as_ref), &catalog.profiles, &catalog.member).into());
+    Some(Arc::clone(&cached.get_or_insert_with(compute).1))
+}
+
+fn no_inventory() -> NoOverlay {
+    NoOverlay::Unavailable("this member does not have the inventory".to_owned())
 }
 
 fn stored_overlay(service: &Service, profile: &OsProfile) -> Result<Overlay, NoOverlay> {

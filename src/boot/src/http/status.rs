@@ -54,6 +54,7 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     status.networks = service.options.networks.iter().map(ToString::to_string).collect();
     env!("CARGO_PKG_VERSION").clone_into(&mut status.version);
     status.dns_error = service.dns.as_ref().and_then(|server| server.error());
+    status.forwarding_error = service.dns.as_ref().and_then(|server| server.forwarding_error());
     status.full_pools = service.leases.full().iter().map(ToString::to_string).collect();
     if request.parameter("architectures").is_some() {
         for node in read(&service.table).nodes() {

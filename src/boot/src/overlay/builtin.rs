@@ -17,6 +17,8 @@ pub const TRUSTED_NODES: &str = "ssh.trustnodes";
 /// The file that lists their names. A node that has it accepts them by their host certificates.
 const TRUSTED_HOSTS: &str = "/etc/ssh/shosts.equiv";
 pub(super) const UNITS: &str = "/etc/systemd/system";
+/// By default, glibc waits 5 s for a resolver that is off. The further attempts leave a slow lookup as much time.
+pub(super) const RESOLVER_OPTIONS: [&str; 2] = ["timeout:1", "attempts:5"];
 const MUNGE_KEY: &str = "/etc/munge/munge.key";
 const SECRETS_TARGET: &str = "\
 [Unit]
@@ -31,16 +33,22 @@ pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
     let (node, settings) = (&target.input.node, &target.input.settings);
     let dns = dns_of(&settings.attributes, &mut Vec::new());
     let time_servers: Vec<_> = list(&settings.attributes, "ntp.servers").filter(|word| is_host(word)).collect();
+    let links = links_of(node.as_str(), &settings.attributes, &mut Vec::new());
+    let of_host = links.iter().filter(|link| !link.interface.is_bmc());
+    let addresses: Vec<_> = of_host.filter_map(|link| link.interface.ipv4.address).collect();
     let mut texts = BTreeMap::from([
         ("/etc/hostname".to_owned(), format!("{node}\n")),
-        ("/etc/hosts".to_owned(), hosts_file(target.hosts)),
+        ("/etc/hosts".to_owned(), hosts_file(target.hosts, &addresses)),
         (format!("{UNITS}/collective-secrets.target"), SECRETS_TARGET.to_owned()),
         (format!("{UNITS}/collective-secrets.service"), secrets_service()),
     ]);
     if !dns.servers.is_empty() {
         let search = if dns.domains.is_empty() { String::new() } else { format!("search {}\n", dns.domains.join(" ")) };
         let servers: String = dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
-        texts.insert("/etc/resolv.conf".to_owned(), search + &servers);
+        texts.insert(
+            "/etc/resolv.conf".to_owned(),
+            format!("{search}{servers}options {}\n", RESOLVER_OPTIONS.join(" ")),
+        );
     }
     if !time_servers.is_empty() {
         let timesyncd = format!("[Time]\nNTP={}\n", time_servers.join(" "));
@@ -60,7 +68,6 @@ pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
         texts.insert(TRUSTED_HOSTS.to_owned(), trusted_hosts(target));
     }
     texts.extend(disks::files(&settings.attributes));
-    let links = links_of(node.as_str(), &settings.attributes, &mut Vec::new());
     texts.extend(Plan::new(&links, target.boot_hwaddr.as_deref()).files(&dns));
     texts.into_iter().map(|(path, text)| (path, Entry::file(text))).collect()
 }

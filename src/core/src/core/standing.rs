@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use collective_api::{EventKind, Standing};
+use collective_protocols::record::Record;
 use collective_types::safeguards::RESYNC_FIRST;
 
 use crate::context::About;
@@ -55,6 +56,7 @@ impl Core {
                 self.cx.changed.all = true;
                 // The next lease requests tell the others that this member can manage nodes.
                 self.leases.holder.renew_now();
+                self.finish_first_sync();
             } else {
                 self.data.compare_with_new_voters(&mut self.cx);
             }
@@ -89,6 +91,13 @@ impl Core {
         if !outs.is_empty() {
             self.peers.on_swim(&mut self.cx, outs);
             self.membership.leap(&mut self.cx, FORGOTTEN_MAX);
+        }
+    }
+
+    /// Records that a new member has the data of its collective. If a crash loses the record, the next resync counts.
+    fn finish_first_sync(&mut self) {
+        if std::mem::take(&mut self.cx.life.awaits_first_sync) {
+            self.cx.save(vec![Record::Synced], Vec::new());
         }
     }
 

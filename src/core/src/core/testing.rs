@@ -41,6 +41,7 @@ pub fn initial_state(roster: Roster, documents: Documents, run: u8) -> InitialSt
         removed: None,
         is_refilling: false,
         salvage: Default::default(),
+        awaits_first_sync: false,
         old_disk: Default::default(),
         site_changes: None,
         logical_time: None,

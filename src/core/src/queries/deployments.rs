@@ -18,12 +18,16 @@ impl CoreView<'_> {
             schema: Default::default(),
             member: self.cx.name_of(self.cx.me),
             stale: !self.leases.has_any_seat() || self.cx.stores_nothing(),
+            completeness: self.completeness(),
+            session: HEXLOWER.encode(&self.cx.session.0),
             version: format!("{}-{}", HEXLOWER.encode(&self.data.documents.root()), self.cx.roster.version),
         }
     }
 
     /// Returns what a node boots. Only the ticket of a running installation opens an installer's templates.
     pub(crate) fn boot_settings(&self, node: &NodeName, ticket: Option<&TokenText>) -> Result<BootSettings, Refusal> {
+        // The node may have arrived without its groups.
+        self.completeness().require()?;
         let data = self.boot_data();
         let candidates = self.candidates_with_me(node)?;
         let served = match ticket {

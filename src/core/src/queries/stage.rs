@@ -1,6 +1,6 @@
 //! Derives a member's stage in its [life cycle](crate::life_cycle), and decides whether it may join a collective.
 
-use collective_api::{ErrorCode, Needs, Note, Notes, Refusal, Standing};
+use collective_api::{Completeness, ErrorCode, Needs, Note, Notes, Refusal, Standing};
 use collective_db::Entity;
 use collective_db::internal_keys::INVITE_PREFIX;
 use collective_protocols::restore_proof::RestoreProbe;
@@ -55,6 +55,17 @@ impl CoreView<'_> {
                 Standing::Rejoining => Stage::Syncing,
                 Standing::Seated => Stage::Active,
             }
+        }
+    }
+
+    /// Returns whether this member's copy of the database is complete. That follows from its stored state, and needs no
+    /// quorum.
+    pub fn completeness(&self) -> Completeness {
+        match self.stage() {
+            Stage::Superseded | Stage::Removed => Completeness::Retired,
+            Stage::Waiting | Stage::Joining => Completeness::Incomplete,
+            _ if self.cx.life.awaits_first_sync || self.is_refilling() => Completeness::Incomplete,
+            _ => Completeness::Complete,
         }
     }
 

@@ -79,6 +79,7 @@ fn faults_of(status: &Status) -> Faults {
     faults.extend(status.store_error.clone().map(|cause| (Fault::BootFilesNotStored, cause)));
     faults.extend(status.former_files.clone().map(|files| (Fault::FormerBootFiles, files)));
     faults.extend(status.dns_error.clone().map(|cause| (Fault::DnsDown, cause)));
+    faults.extend(status.forwarding_error.clone().map(|cause| (Fault::DnsForwarding, cause)));
     if !status.full_pools.is_empty() {
         faults.insert(Fault::BootPoolFull, String::new());
     }

@@ -89,10 +89,14 @@ impl EventLoop {
             addresses.is_some() || (self.config.boot.is_some() && view.is_quorate(self.machine.now().boot));
         // A simulated machine has no boot service.
         let is_watched = self.machine.has_threads() && !self.config.setup_ignore.contains(&SetupItem::Boot);
-        match view.name() {
+        let mut faults = match view.name() {
             Some(me) if is_expected && is_watched => self.fault_watch.boot.update(me, addresses.unwrap_or_default()),
             _ => Faults::new(),
+        };
+        if self.config.setup_ignore.contains(&SetupItem::Forwarding) {
+            faults.remove(&Fault::DnsForwarding);
         }
+        faults
     }
 }
 

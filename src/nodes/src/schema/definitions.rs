@@ -135,8 +135,8 @@ attributes! {
     Image: any("disk.NAME.mount", "Mount point of that partition"),
     Image: any("disk.NAME.options", "Mount options of that partition, such as nosuid,nodev"),
     Image: any("disk.NAME.size", "Size of that partition, such as 16G; default: the rest of the disk"),
-    Boot: any("dns.domain", "DNS search domain"),
-    Image: any("dns.search", "Further DNS search domains"),
+    Boot: Definition { name: "dns.domain", about: "DNS search domain", values: Values::Domain },
+    Image: Definition { name: "dns.search", about: "Further DNS search domains", values: Values::Domains },
     Boot: Definition { name: "dns.servers", about: "DNS servers", values: Values::Addresses },
     Information: any("enclosure.bay", "Bay in the enclosure"),
     Information: any("enclosure.extends", "Next enclosure manager towards the uplink"),
@@ -179,7 +179,7 @@ attributes! {
     None: any("net.connection_name", "Name of the connection or team"),
     Image: any("net.extra_settings", "Additional connection settings, as KEY=VALUE separated by semicolons; \
         only ipv4.routes and ipv6.routes are applied"),
-    Boot: any("net.hostname", "Host names of the node on this network"),
+    Boot: Definition { name: "net.hostname", about: "Host names of the node on this network", values: Values::HostNames },
     Boot: any("net.hwaddr", "MAC address, or InfiniBand port GUID"),
     Image: one_of(
         "net.infiniband_mode",

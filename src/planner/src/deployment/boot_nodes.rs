@@ -9,17 +9,17 @@ use std::net::Ipv4Addr;
 
 use collective_api::operation::Artifact;
 use collective_api::{BootBucket, BootNode, BootNodes, DEPLOYMENT_ID_CHARS, Refusal, SECURE_BOOT, call};
-use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT};
+use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, NAME};
 use collective_db::{NodeCache, Values};
-use collective_nodes::attributes::PRESENT;
 use collective_nodes::attributes::derived::Resolver;
+use collective_nodes::attributes::{GROUPS, PRESENT};
 use collective_nodes::interfaces::names::DOMAIN;
 use collective_nodes::schema;
 use collective_protocols::election::Expressions;
-use collective_types::name::{MemberName, NodeName};
+use collective_types::name::{MemberName, NodeName, SiteName};
 
 use crate::caches::lock;
-use crate::deployment::interfaces::{bmc_beside, boot_interfaces, is_of_interfaces};
+use crate::deployment::interfaces::{bmc_beside, boot_interfaces, is_of_interfaces, last_named};
 use crate::deployment::name_servers::{DNS_SERVERS, NameServers};
 use crate::deployment::networks::MemberNetworks;
 use crate::deployment::{candidates_of, short_hash};
@@ -75,7 +75,7 @@ fn is_input(attribute: &str) -> bool {
     is_evaluated(attribute)
         || affects_placement(attribute)
         || attribute.starts_with("deployment.")
-        || [PRESENT, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, BOOT_STARTED].contains(&attribute)
+        || [PRESENT, NAME, GROUPS, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, BOOT_STARTED].contains(&attribute)
 }
 
 /// Returns whether a [`BootNode`] has the value of an attribute.
@@ -124,6 +124,8 @@ impl Query for call::BootNodes {
 struct BootNodeReader<'a> {
     snapshot: &'a ReadSnapshot,
     member: &'a MemberName,
+    /// The site of that member.
+    site: Option<&'a SiteName>,
     /// The names of the diskless profiles.
     diskless: BTreeSet<String>,
     name_servers: NameServers,
@@ -134,9 +136,11 @@ struct BootNodeReader<'a> {
 impl<'a> BootNodeReader<'a> {
     fn new(snapshot: &'a ReadSnapshot, member: &'a MemberName) -> Self {
         let profiles = snapshot.boot_data().profiles().into_iter();
+        let roster = &snapshot.election.roster;
         Self {
             snapshot,
             member,
+            site: roster.by_name(member).and_then(|it| roster.sites().of_member(it.id)).map(|site| &site.name),
             diskless: profiles.filter(|it| it.artifact() == Artifact::Diskless).map(|it| it.name).collect(),
             name_servers: NameServers::of(&snapshot.values, &snapshot.election.roster),
             resolver: Resolver::new(&snapshot.values),
@@ -169,7 +173,9 @@ impl<'a> BootNodeReader<'a> {
         BootNode {
             node: node.clone(),
             served: candidates.contains(self.member),
-            bmc: bmc_beside(&interfaces, values, node, value(schema::CONTROLLER)),
+            remote: self.snapshot.election.roster.sites().of_name(node).map(|site| &site.name) != self.site,
+            named_ms: last_named(values, node),
+            bmc: bmc_beside(&interfaces, values, node, &attributes),
             interfaces,
             domain: value(DOMAIN).to_owned(),
             dns: addresses(DNS_SERVERS),

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::BootInterface;
+use collective_db::internal_keys::NAME;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{PRESENT, Scan, Shown, Source};
-use collective_nodes::interfaces::names::DOMAIN;
+use collective_nodes::attributes::{GROUPS, Origin, PRESENT, Scan, Shown, Source};
+use collective_nodes::interfaces::names::{self, DOMAIN};
 use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
 use collective_nodes::schema::CONTROLLER;
 use collective_nodes::schema::address::{self, Address, Endpoint};
@@ -27,7 +28,7 @@ pub(crate) fn model_from(node: &NodeName, attributes: &BTreeMap<&str, Shown<'_>>
         let typed = address::without_url(attributes.get(CONTROLLER).map_or("", |shown| shown.text()));
         bmc.ipv4.address = address::read(typed).filter(IpAddr::is_ipv4);
         bmc.ipv4.prefix = interfaces::prefix_length(typed);
-        bmc.names = vec![name_with_suffix(node.as_str(), interfaces::BMC)];
+        bmc.names = names::of_bmc(node.as_str(), &bmc.hostnames);
     }
     found
 }
@@ -64,7 +65,9 @@ pub(crate) fn boot_interfaces(
 ) -> Vec<BootInterface> {
     let model = model_from(node, attributes);
     served(node, &model, attributes, |interface| {
-        let named_ms = last_write(values, node, [PRESENT, DOMAIN, &interface.attribute("hostname")]);
+        // An interface that lists no names has one since it got its address.
+        let source = if interface.hostnames.is_empty() { "ipv4_address" } else { "hostname" };
+        let named_ms = named_since(values, node, attributes, &interface.attribute(source));
         (last_written(values, node, &model, interface), named_ms)
     })
 }
@@ -116,9 +119,9 @@ pub(crate) fn bmc_beside(
     interfaces: &[BootInterface],
     values: &Values,
     node: &NodeName,
-    bmc: &str,
+    attributes: &BTreeMap<&str, Shown<'_>>,
 ) -> Option<BootInterface> {
-    let Address::Ip(IpAddr::V4(address)) = Endpoint::parse(bmc)?.host else {
+    let Address::Ip(IpAddr::V4(address)) = Endpoint::parse(attributes.get(CONTROLLER)?.text())?.host else {
         return None;
     };
     let name = name_with_suffix(node.as_str(), interfaces::BMC);
@@ -130,7 +133,7 @@ pub(crate) fn bmc_beside(
         address: Some(address),
         since_ms: last_write(values, node, [PRESENT, CONTROLLER]),
         names: vec![name],
-        named_ms: last_write(values, node, [PRESENT, DOMAIN]),
+        named_ms: named_since(values, node, attributes, CONTROLLER),
         ..BootInterface::default()
     })
 }
@@ -148,6 +151,22 @@ fn last_written(values: &Values, node: &NodeName, all: &[Interface], interface: 
     let mut attributes = vec![PRESENT.to_owned(), interface.attribute("ipv4_address")];
     attributes.extend(ports.chain([interface]).map(|port| port.attribute("hwaddr")));
     last_write(values, node, attributes.iter().map(String::as_str))
+}
+
+/// Returns when a node was defined or last renamed.
+pub(crate) fn last_named(values: &Values, node: &NodeName) -> u64 {
+    last_write(values, node, [PRESENT, NAME])
+}
+
+/// Returns since when a node has had the host names that follow from an attribute.
+fn named_since(values: &Values, node: &NodeName, attributes: &BTreeMap<&str, Shown<'_>>, source: &str) -> u64 {
+    let mut since = last_write(values, node, [PRESENT, NAME, DOMAIN, source]);
+    // An inherited value arrives when the group gets it, or when the node enters the group.
+    if let Some(Origin::Group(group)) = attributes.get(source).map(|shown| &shown.from) {
+        let written = values.author(&Entity::Group(group.clone()), source).map_or(0, |(_, time)| time.0);
+        since = since.max(written).max(last_write(values, node, [GROUPS]));
+    }
+    since
 }
 
 /// Returns when one of these attributes was last set on the node itself.

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use collective_api::{ErrorCode, NameServer, Refusal, call, parse_zones};
+use collective_api::{BootAddress, ErrorCode, NameServer, Refusal, call, parse_zones};
 use collective_db::internal_keys::BOOT_SERVER_PREFIX;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::addresses::Managers;
@@ -72,6 +72,23 @@ impl MemberNetworks {
             });
         }
         all
+    }
+
+    /// Returns those of its addresses that are in its boot networks.
+    pub(crate) fn boot_addresses(&self) -> Vec<BootAddress> {
+        // HTTP may listen on only one of the addresses on which DNS does.
+        let of_dns = self.name_server.iter().flat_map(|server| &server.addresses).map(|address| IpAddr::V4(*address));
+        let mut found = Vec::new();
+        for ip in self.addresses.iter().copied().chain(of_dns) {
+            let network = self.boot_networks.iter().find(|network| network.contains(ip));
+            let (IpAddr::V4(address), Some(all)) = (ip, network.and_then(|it| it.ipv4_addresses())) else { continue };
+            let netmask = Ipv4Addr::from_bits(!(all.start().to_bits() ^ all.end().to_bits()));
+            let address = BootAddress { address, netmask };
+            if !found.contains(&address) {
+                found.push(address);
+            }
+        }
+        found
     }
 
     /// Returns whether its boot service may hand out an address. One that has published no networks may serve any.

@@ -153,8 +153,15 @@ impl Query for call::Profiles {
             if let Some(text) = snapshot.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
                 found.servers.insert(member.name.clone(), text.split(' ').filter_map(|it| it.parse().ok()).collect());
             }
+            if let Some(site) = snapshot.election.roster.sites().of_member(member.id) {
+                found.sites.insert(member.name.clone(), site.name.clone());
+            }
         }
         for member in MemberNetworks::all(&snapshot.values, &snapshot.election.roster, &BTreeMap::new()) {
+            let addresses = member.boot_addresses();
+            if !addresses.is_empty() {
+                found.boot_addresses.insert(member.name.clone(), addresses);
+            }
             found.name_servers.extend(member.name_server.map(|server| (member.name, server)));
         }
         Ok(found)

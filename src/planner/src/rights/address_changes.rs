@@ -99,8 +99,9 @@ pub(super) fn review(
     let is_small = wanted.len() <= LOOKUPS_MAX;
     let compared =
         if is_small { Compared::Addresses(wanted.iter().copied().cloned().collect()) } else { Compared::Everything };
-    // Defining nodes without any address needs no index.
-    if acquired.iter().all(|found| found.usage.role == Role::NodeName && limited.is_none()) {
+    // Nodes without any address have no host name yet, which is not worth reading all nodes for.
+    let has_only_names = limited.is_none() && acquired.iter().all(|found| found.usage.role == Role::NodeName);
+    if acquired.is_empty() || (has_only_names && !is_small) {
         return Ok(Review { warnings, compared, ..Review::default() });
     }
     let is_wanted = |address: &Address| wanted.contains(address);

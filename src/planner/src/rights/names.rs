@@ -7,7 +7,7 @@ use collective_api::{Refusal, Right};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{GROUPS, NODERANGE, Nodes, Origin, Owner, PRESENT, Source, effective};
 use collective_nodes::interfaces::names::{self, DOMAIN};
-use collective_nodes::interfaces::{BMC, interfaces, name_with_suffix};
+use collective_nodes::interfaces::{BMC, name_with_suffix};
 use collective_nodes::noderange;
 use collective_nodes::schema::CONTROLLER;
 use collective_types::name::NodeName;
@@ -16,6 +16,7 @@ use collective_types::time::WallTime;
 
 use crate::attributes::names::is_range;
 use crate::deployment::BootData;
+use crate::deployment::interfaces::model_from;
 use crate::rights::effect::Effect;
 use crate::rights::private_files::profiles_of;
 use crate::rights::{Held, all_grants, covered, tokens};
@@ -197,7 +198,7 @@ fn gained_host_names<'a>(effect: &'a Effect<'_>) -> BTreeMap<String, &'a NodeNam
 /// Returns in lowercase all names under which `/etc/hosts`, DNS or a host certificate may list a node.
 fn host_names<'a>(resolver: &Resolver<'a, impl Source>, node: &'a NodeName) -> BTreeSet<String> {
     let values = resolver.values(node, |name| name.starts_with("net.") || name == DOMAIN || name == CONTROLLER);
-    let found = interfaces(node.as_str(), values.iter().map(|(name, value)| (*name, value.text())), &mut Vec::new());
+    let found = model_from(node, &values);
     let domain = values.get(DOMAIN).map_or("", |domain| domain.text());
     let mut all = names::host_names(node.as_str(), &found, domain);
     if values.contains_key(CONTROLLER) {

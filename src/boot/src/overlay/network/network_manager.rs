@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{Device, Dns, Kind, Nic};
+use crate::overlay::builtin::RESOLVER_OPTIONS;
 
 /// NetworkManager wants all 20 bytes of an IPoIB address, but compares only the GUID at its end.
 const BEFORE_GUID: &str = "00:00:00:00:fe:80:00:00:00:00:00:00";
@@ -85,6 +86,9 @@ fn ip_section(device: &Device<'_>, is_ipv4: bool, dns: &Dns) -> Vec<String> {
     // NetworkManager replaces /etc/resolv.conf with what its connections say.
     let servers = dns.servers.iter().filter(|server| server.is_ipv4() == is_ipv4);
     lines.push(format!("dns={}", servers.map(|server| format!("{server};")).collect::<String>()));
+    if dns.servers.iter().any(|server| server.is_ipv4() == is_ipv4) {
+        lines.push(format!("dns-options={};", RESOLVER_OPTIONS.join(";")));
+    }
     if !dns.domains.is_empty() {
         lines.push(format!("dns-search={};", dns.domains.join(";")));
     }

@@ -65,7 +65,10 @@ fn the_host_configures_its_own_interfaces_and_not_that_of_its_bmc() {
     assert!(node.files["infiniband.rules"].contains(r#"KERNEL=="ib0", NAME="ib0""#));
     let node = render("hwaddr=02:00:00:00:00:01 ipv4_method=dhcp");
     node.has("nic0.network", "DHCP=ipv4 Domains=a.example~b.example");
-    node.has("nic0.nmconnection", "method=auto dns=10.0.0.53; dns-search=a.example;b.example;");
+    node.has(
+        "nic0.nmconnection",
+        "method=auto dns=10.0.0.53; dns-options=timeout:1;attempts:5; dns-search=a.example;b.example;",
+    );
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod actions;
 mod audit_records;
+mod completeness;
 mod data_keys;
 mod evidence;
 mod failback;

@@ -84,6 +84,11 @@ const fn report_of(fault: Fault) -> Report {
             symptom: "cannot serve DNS",
             remedy: "free port 53 on its addresses in the boot networks, or turn DNS off: collective os dns off",
         },
+        Fault::DnsForwarding => Report {
+            check: Check::DnsForwarding,
+            symptom: "cannot forward DNS queries",
+            remedy: "list a working resolver in /etc/resolv.conf, or add `forwarding` to `setup_ignore` if there is none",
+        },
         Fault::DamagedBootFiles => Report {
             check: Check::BootFileDamaged,
             symptom: "has lost or damaged boot files",
