@@ -8,6 +8,7 @@
 //!
 //! An inventory without any node may be that of a server which has yet to join, so each denial is then SERVFAIL.
 
+pub(crate) mod fast_path;
 mod forward;
 pub(crate) mod records;
 mod resolv_conf;
@@ -16,6 +17,7 @@ pub(crate) mod server;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod udp;
 
 use std::net::Ipv4Addr;
 
@@ -27,6 +29,7 @@ use self::records::Records;
 use crate::metrics::Outcome;
 
 const PORT: u16 = 53;
+const QUERY_BYTES_MAX: usize = 4_096;
 /// The size of our largest UDP response, which no usual path fragments.
 const UDP_BYTES_MAX: u16 = 1_232;
 

@@ -9,7 +9,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use crate::dhcp::{self, Link};
 use crate::dns::records::Records;
-use crate::dns::{Client, Decision, Transport, decide};
+use crate::dns::{Client, Decision, Transport, decide, fast_path};
 use crate::hosts::hosts;
 use crate::http::{nodes, reports, wire};
 use crate::overlay::network::{Dns, Plan};
@@ -40,7 +40,12 @@ pub fn dns(bytes: &[u8]) {
     });
     let address = Ipv4Addr::LOCALHOST;
     let stranger = Client { transport: Transport::Udp, address, server: address, is_in_boot_network: false };
-    match decide(bytes, stranger, Some(&RECORDS)) {
+    let decision = decide(bytes, stranger, Some(&RECORDS));
+    let mut fast = Vec::new();
+    if fast_path::answer(bytes, stranger, &RECORDS, &mut fast) {
+        assert!(matches!(&decision, Decision::Respond(response, _) if *response == fast), "both paths agree");
+    }
+    match decision {
         Decision::Respond(response, _) => {
             assert!(response.len() <= 1_232, "a response is not fragmented");
             assert_eq!(response[..2], bytes[..2], "a response has the ID of its query");

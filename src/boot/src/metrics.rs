@@ -32,6 +32,10 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn count(&self, protocol: &'static str, outcome: Outcome) {
+        self.count_many(protocol, outcome, 1);
+    }
+
+    pub(crate) fn count_many(&self, protocol: &'static str, outcome: Outcome, requests: usize) {
         let outcome = match outcome {
             Outcome::Answered => "answered",
             Outcome::Forwarded => "forwarded",
@@ -39,7 +43,7 @@ impl Counters {
             Outcome::Rejected => "rejected",
             Outcome::Malformed => "malformed",
         };
-        self.requests.get_or_create(&[("protocol", protocol), ("outcome", outcome)]).inc();
+        self.requests.get_or_create(&[("protocol", protocol), ("outcome", outcome)]).inc_by(requests as u64);
     }
 }
 

@@ -1,6 +1,5 @@
 //! The DNS records of one version of the inventory.
 
-use std::collections::HashMap;
 use std::iter::successors;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -9,35 +8,40 @@ use collective_types::name::MemberName;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, NS, PTR, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+use smol_str::SmolStr;
 
 use super::Client;
 use crate::hosts::{Host, LOCALHOST, is_remote};
 use crate::networks::Network;
 
 /// How long a resolver may cache a record, or its absence.
-const TTL_SECONDS: u32 = 30;
+pub(super) const TTL_SECONDS: u32 = 30;
 
 /// All names that this member answers by itself. The keys are in lower case, and have no final dot.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
-    names: HashMap<String, Entry>,
-    zones: HashMap<String, Zone>,
+    /// A usual key and its address lie within the table, which saves a query two cache misses.
+    names: FxHashMap<SmolStr, Entry>,
+    zones: FxHashMap<String, Zone>,
     /// Whether the inventory has any node.
     pub(super) has_nodes: bool,
 }
 
 /// The records of one name. A name without any exists only because a zone has names below it (RFC 8020).
 #[derive(Debug, Default)]
-struct Entry {
+pub(super) struct Entry {
     /// The addresses, those of a member with their boot networks.
-    addresses: Vec<(Ipv4Addr, Option<Network>)>,
-    pointer: Option<String>,
+    addresses: SmallVec<(Ipv4Addr, Option<Network>), 1>,
+    pointer: Option<Box<str>>,
+    pub(super) is_in_zone: bool,
 }
 
 impl Entry {
     /// Returns the addresses that a client gets. Of those of a member, that is the one in the client's network, or else
     /// the one in the network through which it has reached this member.
-    fn addresses_for(&self, client: Client) -> impl Iterator<Item = Ipv4Addr> {
+    pub(super) fn addresses_for(&self, client: Client) -> impl Iterator<Item = Ipv4Addr> {
         let networks = || self.addresses.iter().filter_map(|(_, network)| *network);
         let near = [client.address, client.server].into_iter().find_map(|end| networks().find(|it| it.contains(end)));
         let addresses = self.addresses.iter().map(|(address, _)| *address);
@@ -60,7 +64,7 @@ impl Records {
             records.zones.extend(Zone::new(zone, hosts, me, profiles).map(|found| (zone.clone(), found)));
         }
         for zone in zones {
-            records.entry(zone.clone());
+            records.entry(zone);
         }
 
         records.add(Ipv4Addr::LOCALHOST, None, &[LOCALHOST.to_owned()]);
@@ -75,12 +79,12 @@ impl Records {
     /// Adds one line of `/etc/hosts`. The first name of the first line with an address becomes its PTR record.
     fn add(&mut self, address: Ipv4Addr, network: Option<Network>, names: &[String]) {
         let [a, b, c, d] = address.octets();
-        let reverse = self.entry(format!("{d}.{c}.{b}.{a}.in-addr.arpa"));
+        let reverse = self.entry(&format!("{d}.{c}.{b}.{a}.in-addr.arpa"));
         if reverse.pointer.is_none() {
-            reverse.pointer = names.first().cloned();
+            reverse.pointer = names.first().map(|name| name.as_str().into());
         }
         for name in names {
-            let addresses = &mut self.entry(name.to_ascii_lowercase()).addresses;
+            let addresses = &mut self.entry(&name.to_ascii_lowercase()).addresses;
             match addresses.iter_mut().find(|(other, _)| *other == address) {
                 // A node that describes a member has its address, but not its network.
                 Some((_, known)) => *known = known.or(network),
@@ -90,14 +94,19 @@ impl Records {
     }
 
     /// Returns the entry of a name, and creates those between it and its zone.
-    fn entry(&mut self, key: String) -> &mut Entry {
-        for parent in with_parents(&key).skip(1) {
+    fn entry(&mut self, key: &str) -> &mut Entry {
+        for parent in with_parents(key).skip(1) {
             if self.names.contains_key(parent) || self.zone_of(parent).is_none() {
                 break;
             }
-            self.names.insert(parent.to_owned(), Entry::default());
+            self.names.insert(parent.into(), Entry { is_in_zone: true, ..Entry::default() });
         }
-        self.names.entry(key).or_default()
+        let is_in_zone = self.zone_of(key).is_some();
+        self.names.entry(key.into()).or_insert_with(|| Entry { is_in_zone, ..Entry::default() })
+    }
+
+    pub(super) fn find(&self, key: &str) -> Option<&Entry> {
+        self.names.get(key)
     }
 
     /// Returns the innermost zone that contains a name.
@@ -112,7 +121,7 @@ impl Records {
         // An empty answer to ANY would say that the name has no records at all, and BIND caches that for every type.
         let is_asked = |kind| question.query_type == kind || question.query_type == RecordType::ANY;
         let mut data = Vec::new();
-        match self.names.get(&key) {
+        match self.find(&key) {
             None if zone.is_none() => return false,
             None => response.metadata.response_code = ResponseCode::NXDomain,
             Some(entry) => {

@@ -18,13 +18,13 @@ use super::forward::{Forwarder, read_message, write_message};
 use super::records::Records;
 use super::resolv_conf::ResolvConf;
 use super::slots::Slots;
-use super::{Client, Decision, Forwarded, PORT, Transport, decide, error_response};
+use super::udp::{Outbox, receive_batch};
+use super::{Client, Decision, Forwarded, PORT, QUERY_BYTES_MAX, Transport, decide, error_response, fast_path};
 use crate::hosts::hosts;
 use crate::metrics::Outcome;
 use crate::networks::network_of;
 use crate::{Catalog, Service, about, lock, read, write};
 
-const QUERY_BYTES_MAX: usize = 4_096;
 const CONNECTIONS_MAX: usize = 256;
 const CONNECTIONS_PER_CLIENT_MAX: usize = 32;
 const FORWARDED_MAX: usize = 1_024;
@@ -190,15 +190,7 @@ impl Server {
         let listener = TcpListener::bind((address, PORT))?;
 
         let server = Arc::clone(self);
-        service.spawn("dns-udp", move |service| {
-            let channel = Channel::Udp(Arc::clone(&socket));
-            let mut buffer = [0; QUERY_BYTES_MAX];
-            loop {
-                if let Ok((length, SocketAddr::V4(sender))) = socket.recv_from(&mut buffer) {
-                    server.on_packet(service, &buffer[..length], (sender, address), &channel);
-                }
-            }
-        })?;
+        service.spawn("dns-udp", move |service| server.serve_datagrams(service, &socket, address))?;
         let server = Arc::clone(self);
         service.spawn("dns-tcp", move |service| {
             loop {
@@ -208,6 +200,25 @@ impl Server {
                 }
             }
         })
+    }
+
+    /// Answers the queries that arrive at one address, for as long as the service runs.
+    fn serve_datagrams(self: &Arc<Self>, service: &Arc<Service>, socket: &Arc<UdpSocket>, address: Ipv4Addr) {
+        let channel = Channel::Udp(Arc::clone(socket));
+        let mut buffer = [0; QUERY_BYTES_MAX];
+        let mut outbox = Outbox::default();
+        loop {
+            receive_batch(socket, &mut buffer, |bytes, sender| {
+                let client = client_at(service, (sender, address), Transport::Udp);
+                let is_answered = read(&self.records).as_ref().is_some_and(|records| {
+                    outbox.add(sender, |response| fast_path::answer(bytes, client, records, response))
+                });
+                if !is_answered {
+                    self.on_packet(service, bytes, (sender, address), &channel);
+                }
+            });
+            service.counters.count_many("dns", Outcome::Answered, outbox.send(socket));
+        }
     }
 
     fn on_connection(self: &Arc<Self>, service: &Arc<Service>, stream: TcpStream, ends: Ends) {
@@ -234,12 +245,8 @@ impl Server {
     }
 
     fn on_packet(self: &Arc<Self>, service: &Arc<Service>, bytes: &[u8], (sender, server): Ends, channel: &Channel) {
-        let client = Client {
-            address: *sender.ip(),
-            server,
-            transport: if matches!(channel, Channel::Udp(_)) { Transport::Udp } else { Transport::Tcp },
-            is_in_boot_network: network_of(&service.options.networks, *sender.ip()).is_some(),
-        };
+        let transport = if matches!(channel, Channel::Udp(_)) { Transport::Udp } else { Transport::Tcp };
+        let client = client_at(service, (sender, server), transport);
         let decision = decide(bytes, client, read(&self.records).as_ref());
         let outcome = match decision {
             Decision::Respond(response, outcome) => {
@@ -282,6 +289,11 @@ impl Server {
         };
         service.spawn("dns-forward", relay).is_ok()
     }
+}
+
+fn client_at(service: &Service, (sender, server): Ends, transport: Transport) -> Client {
+    let address = *sender.ip();
+    Client { transport, address, server, is_in_boot_network: network_of(&service.options.networks, address).is_some() }
 }
 
 /// Returns the addresses of this machine in the boot networks.

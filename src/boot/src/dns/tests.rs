@@ -224,6 +224,46 @@ fn a_damaged_query_gets_an_error_or_nothing() {
     }
 }
 
+#[test]
+fn the_fast_path_writes_the_same_bytes_as_the_general_one() {
+    let mut profiles = Profiles::default();
+    add_member(&mut profiles, "mgt1", &["10.5.0.1/24", "10.0.0.1/24"], None);
+    let many = (0..40).flat_map(|last| node("many", 100 + last, 0).interfaces).collect();
+    let nodes = [node("n1 a.b.hpc.test", 11, 0), BootNode { interfaces: many, ..node("many", 0, 0) }];
+    let records = records_with(&nodes, &profiles);
+    let is_fast = |bytes: &[u8], client| {
+        let mut fast = Vec::new();
+        let is_fast = fast_path::answer(bytes, client, &records, &mut fast);
+        let general = decide(bytes, client, Some(&records));
+        assert!(
+            !is_fast || matches!(&general, Decision::Respond(it, _) if *it == fast),
+            "{bytes:?} {fast:?} {general:?}"
+        );
+        is_fast
+    };
+
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    for (name, expected) in [
+        ("n1", true),
+        ("N1.Hpc.Test", true),
+        ("mgt1.hpc.test", true),
+        ("a\\.b.hpc.test", false),
+        ("b.hpc.test", false),
+        ("many", false),
+    ] {
+        let plain = query(name, RecordType::A);
+        for (message, client) in [(with_edns(plain.clone(), 1_232, 0), STRANGER), (plain, NODE)] {
+            let bytes = message.to_vec().expect("it can be encoded");
+            assert_eq!(is_fast(&bytes, client), expected, "{name}");
+            for _ in 0..1_000 {
+                let mut changed = bytes.clone();
+                changed[random.next_u32() as usize % bytes.len()] = random.next_u32() as u8;
+                is_fast(&changed, client);
+            }
+        }
+    }
+}
+
 const NAMES: [&str; 9] = ["n1", "N1", "n2", "n3", "login", "mgt1", "localhost", "n2.hpc.test", "x.y.campus.test"];
 const DOMAINS: [&str; 4] = ["", "hpc.test", "HPC.test.", "campus.test"];
 
