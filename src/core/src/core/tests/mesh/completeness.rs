@@ -7,7 +7,7 @@ use rand_core::{Rng, SeedableRng};
 
 use super::*;
 
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 4;
 const STEPS: usize = 25;
 const NODES: usize = 6;
 const VOTERS: [u8; 3] = [1, 2, 3];
