@@ -187,9 +187,15 @@ class Trial:
         write_etc(second, f"nameserver {first.address}\n")
         self.answers([first, second], "www.example.org", "SERVFAIL")
         forwarded = 'boot_requests_total{protocol="dns",outcome="forwarded"}'
-        before = first.metric(forwarded)
-        expect("a loop", dig(self.node, first.address, "www.example.org"), "SERVFAIL")
-        expect("the queries in a loop", first.metric(forwarded) - before, 1)
+
+        def forwarded_in_loop() -> float:
+            before = first.metric(forwarded)
+            expect("a loop", dig(self.node, first.address, "www.example.org"), "SERVFAIL")
+            return first.metric(forwarded) - before
+
+        # The probes of the resolvers count, too.
+        until("a loop forwards a query once", lambda: forwarded_in_loop() == 1, 60)
+        until("the loop is reported", lambda: "mgt1 cannot forward" in second.collective("status", check=False))
 
         write_etc(first, f"options timeout:2\nnameserver {DEAD_UPSTREAM}\nnameserver {UPSTREAM}\n")
         self.answers([first, second], "www.example.org", "NOERROR 192.0.2.80")

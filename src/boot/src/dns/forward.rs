@@ -13,7 +13,7 @@ use hickory_proto::rr::{Name, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 
 use super::resolv_conf::ResolvConf;
-use super::resolvers::Resolvers;
+use super::resolvers::{Probe, Resolvers};
 use super::{Client, Forwarded, Transport, empty_response, error_response, is_denial, response_bytes_max};
 use crate::lock;
 
@@ -36,13 +36,14 @@ impl Forwarder {
 
     /// Tests the resolvers, unless one has answered recently.
     pub(super) fn probe(&self) {
-        if !lock(&self.resolvers).needs_probe(Instant::now()) {
-            return;
-        }
-        // A resolver answers this name by itself (RFC 6761), so the result does not depend on the Internet.
+        let (name, kind) = match lock(&self.resolvers).due_probe(Instant::now()) {
+            Some(Probe::Localhost) => ("localhost.", RecordType::A),
+            Some(Probe::Root) => (".", RecordType::NS),
+            None => return,
+        };
         let mut query = Message::new(0, MessageType::Query, OpCode::Query);
         query.metadata.recursion_desired = true;
-        query.add_query(Query::query(Name::from_ascii("localhost.").expect("a valid name"), RecordType::A));
+        query.add_query(Query::query(Name::from_ascii(name).expect("a valid name"), kind));
         if self.ask_in_order(&query.to_vec().unwrap_or_default(), &query, Transport::Udp).is_none() {
             lock(&self.resolvers).on_failed_probe();
         }
@@ -64,7 +65,10 @@ impl Forwarder {
         drop(pending);
 
         let failure = || error_response(query, client, ResponseCode::ServFail);
-        let Some((Header { metadata, counts }, response)) = answer else { return failure() };
+        let Some((Header { metadata, counts }, response)) = answer else {
+            lock(&self.resolvers).on_failed_query();
+            return failure();
+        };
         if !may_deny && !metadata.truncation && is_denial(query, metadata.response_code, counts.answers.into()) {
             return failure();
         }
@@ -78,6 +82,7 @@ impl Forwarder {
     fn ask_in_order(&self, bytes: &[u8], query: &Message, transport: Transport) -> Option<(Header, Vec<u8>)> {
         let ResolvConf { servers, timeout } = lock(&self.resolvers).next_order(Instant::now());
         for server in servers {
+            let asked_at = Instant::now();
             let exchanged = match transport {
                 Transport::Udp => exchange_udp(server, bytes, query, timeout),
                 Transport::Tcp => exchange_tcp(server, bytes, timeout),
@@ -87,9 +92,9 @@ impl Forwarder {
             match &exchanged {
                 // A closed port delays no query, so the resolver keeps its place while it restarts.
                 Err(error) if error.kind() != io::ErrorKind::ConnectionRefused => {
-                    resolvers.on_silence(server, Instant::now());
+                    resolvers.on_silence(server, asked_at, Instant::now());
                 }
-                _ => resolvers.on_response(server),
+                _ => resolvers.on_response(server, Instant::now()),
             }
 
             let Ok(response) = exchanged else { continue };

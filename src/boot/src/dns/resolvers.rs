@@ -16,12 +16,25 @@ const PROBE_AFTER: Duration = Duration::from_secs(10);
 /// How many probes in a row must fail for a report, which one lost packet must not cause.
 const FAILED_PROBES_MIN: u32 = 2;
 
+/// What a probe asks the resolvers for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Probe {
+    /// A resolver answers this name by itself (RFC 6761), so the result does not depend on the Internet.
+    Localhost,
+    /// The root zone shows whether a resolver that runs, such as a local stub, can resolve anything.
+    Root,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Resolvers {
     config: ResolvConf,
     /// The resolvers that were silent when they were last asked, and until when they are skipped.
     silent: BTreeMap<SocketAddr, Instant>,
+    /// When each resolver has last responded.
+    responded_at: BTreeMap<SocketAddr, Instant>,
+    /// When a query has last got an answer, and whether that of a client has failed since.
     answered_at: Option<Instant>,
+    has_failed_query: bool,
     failed_probes: u32,
 }
 
@@ -45,25 +58,37 @@ impl Resolvers {
     }
 
     /// Records that a resolver has let a query wait in vain.
-    pub(super) fn on_silence(&mut self, server: SocketAddr, now: Instant) {
-        self.silent.insert(server, now + SKIP_FOR);
+    pub(super) fn on_silence(&mut self, server: SocketAddr, asked_at: Instant, now: Instant) {
+        // If it has responded to other queries meanwhile, the fault is that of one name or one packet.
+        if self.responded_at.get(&server).is_none_or(|at| *at < asked_at) {
+            self.silent.insert(server, now + SKIP_FOR);
+        }
     }
 
     /// Records that a resolver or its host has responded, possibly with an error.
-    pub(super) fn on_response(&mut self, server: SocketAddr) {
+    pub(super) fn on_response(&mut self, server: SocketAddr, now: Instant) {
         self.silent.remove(&server);
+        self.responded_at.insert(server, now);
     }
 
     /// Records that a query has got an answer.
-    pub(super) fn on_answer(&mut self, now: Instant) {
+    pub(super) const fn on_answer(&mut self, now: Instant) {
         self.answered_at = Some(now);
+        self.has_failed_query = false;
         self.failed_probes = 0;
     }
 
-    /// Returns whether nothing recent shows that forwarding works. The failure of a client's query shows nothing,
-    /// because its name may be at fault.
-    pub(super) fn needs_probe(&self, now: Instant) -> bool {
-        self.answered_at.is_none_or(|at| now >= at + PROBE_AFTER)
+    /// Records that a client has got no answer. That alone proves nothing, because its name may be at fault.
+    pub(super) const fn on_failed_query(&mut self) {
+        self.has_failed_query = true;
+    }
+
+    /// Returns none if a recent answer shows that forwarding works.
+    pub(super) fn due_probe(&self, now: Instant) -> Option<Probe> {
+        if self.answered_at.is_some_and(|at| now < at + PROBE_AFTER) {
+            return None;
+        }
+        Some(if self.has_failed_query { Probe::Root } else { Probe::Localhost })
     }
 
     pub(super) const fn on_failed_probe(&mut self) {
@@ -102,14 +127,15 @@ mod tests {
         let mut resolvers = Resolvers::default();
         resolvers.configure(with_servers(&[1, 2, 3]));
         let start = Instant::now();
-        resolvers.on_silence(server(1), start);
+        resolvers.on_silence(server(1), start, start);
         resolvers.configure(with_servers(&[1, 2, 3]));
         assert_eq!(resolvers.next_order(start), with_servers(&[2, 3, 1]));
 
         let later = start + SKIP_FOR;
         assert_eq!(resolvers.next_order(later), with_servers(&[1, 2, 3]));
         assert_eq!(resolvers.next_order(later), with_servers(&[2, 3, 1]));
-        resolvers.on_response(server(1));
+        resolvers.on_response(server(1), later);
+        resolvers.on_silence(server(1), start, later);
         assert_eq!(resolvers.next_order(later), with_servers(&[1, 2, 3]));
 
         resolvers.configure(with_servers(&[3, 2, 1]));
@@ -121,7 +147,9 @@ mod tests {
         let mut resolvers = Resolvers::default();
         resolvers.configure(with_servers(&[1, 2]));
         let now = Instant::now();
-        assert!(resolvers.needs_probe(now));
+        assert_eq!(resolvers.due_probe(now), Some(Probe::Localhost));
+        resolvers.on_failed_query();
+        assert_eq!(resolvers.due_probe(now), Some(Probe::Root));
         resolvers.on_failed_probe();
         assert_eq!(resolvers.error(), None);
         resolvers.on_failed_probe();
@@ -129,6 +157,6 @@ mod tests {
 
         resolvers.on_answer(now);
         assert_eq!(resolvers.error(), None);
-        assert!(!resolvers.needs_probe(now) && resolvers.needs_probe(now + PROBE_AFTER));
+        assert_eq!([now, now + PROBE_AFTER].map(|at| resolvers.due_probe(at)), [None, Some(Probe::Localhost)]);
     }
 }
