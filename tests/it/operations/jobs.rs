@@ -387,12 +387,14 @@ fn a_declined_or_mistyped_rollout_stores_no_job() {
 }
 
 #[test]
-fn rollout_options_after_an_action_are_its_arguments() {
+fn rollout_options_after_an_action_are_its_arguments_and_steps_need_a_separator() {
     let members = [TestMember::on_loopback("mgt1")];
     action(&members, "say", "echo \"[$1]\"", ", \"{0}\"");
     managed(&members[0], "n1", &[]);
-    for option in ["--detach", "--check", "--after=x"] {
-        assert_eq!(members[0].ok(&["run", "n1", "say", option]), format!("n1: [{option}]\n"));
+    assert_eq!(members[0].ok(&words("run n1 say --detach")), "n1: [--detach]\n");
+    for option in ["--check", "--after=x"] {
+        members[0].refuses(&["run", "n1", "say", option], 64);
+        assert_eq!(members[0].ok(&["run", "n1", "say", "--", option]), format!("n1: [{option}]\n"));
     }
     assert!(members[0].ok(&words("run --detach n1 say x")).contains("started"));
 }
