@@ -172,6 +172,8 @@ fn values(values: Values) -> String {
         Values::Domains => "domains".to_owned(),
         Values::Time => "a time".to_owned(),
         Values::Interval => "a time from `5s`, `off`".to_owned(),
+        Values::Mtu => "68 to 65535".to_owned(),
+        Values::Vlan => "1 to 4094, or a key such as `0x8001`".to_owned(),
     }
 }
 

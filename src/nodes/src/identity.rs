@@ -16,7 +16,8 @@ pub const SERIAL: &str = "id.serial";
 pub const UUID: &str = "id.uuid";
 /// The attribute that allows adoption without a command.
 pub const POLICY: &str = "discovery.policy";
-/// The internal attribute that marks a node which has adopted a discovered machine.
+/// The internal attribute that marks a node which has adopted a discovered machine. Only members of release 0.11
+/// read it, whose imports would otherwise prune the identity of that node.
 pub const ADOPTED: &str = "!adopted";
 /// Patterns that select all attributes for which [`is_identifying`] holds.
 pub const PATTERNS: [&str; 5] = [SERIAL, UUID, "net.*hwaddr", "net.*switch", "net.*switchport"];

@@ -185,8 +185,6 @@ struct Entry<'a> {
 
 impl Entry<'_> {
     fn read(&self, problems: &mut Vec<String>) -> Interface {
-        let vlan = |text: &str| text.parse().ok().filter(|id| (1..4_095).contains(id));
-        let mtu = |text: &str| text.parse().ok().filter(|bytes| *bytes >= MTU_MIN);
         let bond_mode = self.text("team_mode");
         let is_infiniband = self.is_infiniband();
         let mut interface = Interface {
@@ -196,7 +194,7 @@ impl Entry<'_> {
             ipv6: self.ip_settings("ipv6", problems),
             mtu: self.parse("mtu", "an MTU from 68 to 65535", mtu, problems),
             // For InfiniBand, the attribute is a partition key.
-            vlan: if is_infiniband { None } else { self.parse("vlan_id", "a VLAN ID", vlan, problems) },
+            vlan: if is_infiniband { None } else { self.parse("vlan_id", "a VLAN ID", vlan_id, problems) },
             bond_mode: (is_word(bond_mode) && bond_mode != "none").then(|| bond_mode.to_owned()),
             devices: self.parse("interface_names", "a list of device names", words, problems).unwrap_or_default(),
             hostnames: self.parse("hostname", "a list of host names", hostnames, problems).unwrap_or_default(),
@@ -274,6 +272,16 @@ fn words(text: &str) -> Option<Vec<String>> {
 
 fn hostnames(text: &str) -> Option<Vec<String>> {
     Some(words(text)?.iter().map(|name| name.trim_end_matches('.').to_owned()).collect())
+}
+
+/// Parses an MTU.
+pub(crate) fn mtu(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|bytes| *bytes >= MTU_MIN)
+}
+
+/// Parses the ID of a VLAN.
+pub(crate) fn vlan_id(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|id| (1..4_095).contains(id))
 }
 
 fn unicast_hwaddrs(text: &str) -> Option<Vec<String>> {

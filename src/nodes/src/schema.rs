@@ -9,6 +9,7 @@ pub mod bmc_password;
 mod confluent;
 mod definitions;
 mod effect;
+mod kind;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -19,8 +20,9 @@ use collective_types::name::AttributeName;
 pub use self::confluent::is_unknown_to_confluent;
 pub use self::definitions::DEFINITIONS;
 pub use self::effect::{Effect, effect};
+pub use self::kind::{Kind, kind};
 use super::expression::Expression;
-use super::interfaces::{names, routes};
+use super::interfaces::{self, links, names, routes};
 use super::secrets;
 
 /// The attribute with the preferred manager of a node.
@@ -115,6 +117,10 @@ pub enum Values {
     Time,
     /// The polling interval of a monitor, or `off`.
     Interval,
+    /// The MTU of an interface.
+    Mtu,
+    /// A VLAN ID, or the key of an InfiniBand partition.
+    Vlan,
 }
 
 impl Values {
@@ -157,9 +163,20 @@ impl Values {
             Self::Interval if value != MONITOR_OFF && time(value).is_none_or(|every| every < MONITOR_EVERY_MIN) => {
                 Err(format!("must be {MONITOR_OFF}, or a duration from 5s to one day, such as 1m"))
             }
+            Self::Mtu if interfaces::mtu(value).is_none() => Err("must be an MTU from 68 to 65535".to_owned()),
+            Self::Vlan if interfaces::vlan_id(value).is_none() && !is_partition_key(value) => {
+                Err("must be a VLAN ID from 1 to 4094, or an InfiniBand partition key such as 0x8001".to_owned())
+            }
             _ => Ok(()),
         }
     }
+}
+
+/// Returns whether a text is a partition key that cannot be a mistyped VLAN ID: `0x12`, or `8012` with the bit for full
+/// membership.
+fn is_partition_key(text: &str) -> bool {
+    let is_marked = text.starts_with("0x") || text.starts_with("0X") || (text.len() == 4 && text.starts_with('8'));
+    is_marked && links::partition_key(text).is_some()
 }
 
 /// Reads a length of time up to a day.
@@ -313,18 +330,29 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
     }
     match definition(name) {
         Some(definition) if definition.name == "net.routes" => routes::parse(value).map(drop),
+        // The name shows that this is InfiniBand, so any hexadecimal number is a partition key.
+        Some(Definition { values: Values::Vlan, .. })
+            if name.starts_with("net.ib") && links::partition_key(value).is_some() =>
+        {
+            Ok(())
+        }
         Some(definition) => definition.values.check(value),
         None => Ok(()),
     }
 }
 
-/// Checks a value from a backup or the history. It accepts malformed addresses and names, which earlier releases may
-/// have stored.
+/// Checks a value from a backup or the history. It accepts malformed addresses, names and numbers, which earlier
+/// releases may have stored.
 ///
 /// # Errors
 /// The same as [`check_value`].
 pub fn check_restored(name: &str, value: &str) -> Result<(), String> {
-    check_value(if holds_addresses(name) || holds_mac(name) || holds_dns_names(name) { CUSTOM } else { name }, value)
+    let is_lenient = holds_addresses(name) || holds_mac(name) || holds_dns_names(name) || holds_number(name);
+    check_value(if is_lenient { CUSTOM } else { name }, value)
+}
+
+fn holds_number(name: &str) -> bool {
+    definition(name).is_some_and(|found| matches!(found.values, Values::Mtu | Values::Vlan))
 }
 
 fn holds_dns_names(name: &str) -> bool {
@@ -580,6 +608,22 @@ mod tests {
         assert!(check_value("ntp.servers", "10.0.0.1,10.0.0.2").is_ok());
         assert!(check_value("custom.x", "a\0b").is_err());
         assert!(check_value("custom.x", &"x".repeat(VALUE_BYTES_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn an_invalid_mtu_or_vlan_id_is_refused_unless_it_is_restored() {
+        for (name, valid, invalid) in [
+            ("net.mtu", &["68", "65535", "{custom.mtu}"][..], &["67", "65536", "jumbo"][..]),
+            ("net.a.vlan_id", &["1", "4094", "0x12", "8001"], &["0", "4095", "5000", "abc", "0x8000"]),
+            ("net.ib0.vlan_id", &["7fff", "5000"], &["0", "storage"]),
+        ] {
+            for value in valid {
+                assert_eq!(check_value(name, value), Ok(()), "{name}={value}");
+            }
+            for value in invalid {
+                assert!(check_value(name, value).is_err() && check_restored(name, value).is_ok(), "{name}={value}");
+            }
+        }
     }
 
     #[test]

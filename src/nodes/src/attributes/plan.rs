@@ -673,7 +673,7 @@ mod tests {
     #[test]
     fn clearing_takes_a_name_or_a_pattern() {
         let mut memory = memory();
-        let set = parsed(&["net.a.mtu=1", "net.b.mtu=2", "custom.x=3"]);
+        let set = parsed(&["net.a.mtu=1500", "net.b.mtu=9000", "custom.x=3"]);
         let changes = plan(&memory, &[node("n1")], &set).expect("a plan");
         memory.apply(&changes);
         let clear = |text| plan(&memory, &[node("n1")], &[parse_clear(text).expect(text)]);

@@ -71,7 +71,8 @@ fn read_infiniband(entry: &Entry<'_>, interface: &mut Interface, problems: &mut 
     Some(Infiniband { partition: key.filter(|key| *key != DEFAULT_PARTITION), is_connected })
 }
 
-fn partition_key(text: &str) -> Option<u16> {
+/// Parses the key of an InfiniBand partition.
+pub(crate) fn partition_key(text: &str) -> Option<u16> {
     let key = u16::from_str_radix(text.to_ascii_lowercase().trim_start_matches("0x"), 16).ok()? | FULL_MEMBER;
     (key != FULL_MEMBER).then_some(key)
 }

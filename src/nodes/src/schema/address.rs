@@ -207,7 +207,7 @@ fn looks_like_one(word: &str) -> bool {
 }
 
 /// Returns the MAC addresses in a value, which may be a list.
-pub(crate) fn hardware_addresses(value: &str) -> Vec<String> {
+pub fn hardware_addresses(value: &str) -> Vec<String> {
     let each = || value.split([',', ';', ' ', '|']).filter_map(hardware_address).collect();
     hardware_address(value).map_or_else(each, |one| vec![one])
 }

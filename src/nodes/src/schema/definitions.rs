@@ -1,6 +1,6 @@
 //! The table of all defined attributes.
 
-use super::{Definition, Effect, SERVICE_TIMEOUT, SINGLE_MANAGER, Values, bmc_password};
+use super::{Definition, Effect, Kind, SERVICE_TIMEOUT, SINGLE_MANAGER, Values, bmc_password};
 
 const fn any(name: &'static str, about: &'static str) -> Definition {
     Definition { name, about, values: Values::Any }
@@ -20,13 +20,18 @@ const fn address(name: &'static str, about: &'static str) -> Definition {
 
 const IP_METHODS: &[&str] = &["dhcp", "static", "firmwaredhcp", "firmwarenone", "none"];
 
-/// Declares the attributes, each after its [`Effect`], so that none can be added without one.
+/// Declares the attributes, each after its [`Effect`], so that none can be added without one. Its [`Kind`] follows,
+/// unless it is configuration or a secret.
 macro_rules! attributes {
-    ($($effect:ident: $definition:expr,)*) => {
+    (@kind) => { Kind::Configuration };
+    (@kind $kind:ident) => { Kind::$kind };
+    ($($effect:ident $(+ $kind:ident)?: $definition:expr,)*) => {
         /// Every defined attribute, by family.
         pub const DEFINITIONS: &[Definition] = &[$($definition),*];
         /// The effect of each of [`DEFINITIONS`].
         pub(super) const EFFECTS: &[Effect] = &[$(Effect::$effect),*];
+        /// The kind of each of [`DEFINITIONS`].
+        pub(super) const KINDS: &[Kind] = &[$(attributes!(@kind $($kind)?)),*];
     };
 }
 
@@ -76,7 +81,7 @@ attributes! {
         &["once", "continuous"],
         "Deployment: with continuous, a diskless node also gets its secrets after an unattended reboot",
     ),
-    Information: address("deployment.client_ip", "Deployment: IP address from which the node deploys"),
+    Information + Record: address("deployment.client_ip", "Deployment: IP address from which the node deploys"),
     None: one_of(
         "deployment.encryptboot",
         &["tpm2", "tpm2:*", "none"],
@@ -84,25 +89,26 @@ attributes! {
     ),
     Management: any("deployment.ignoreunits", "Deployment: failed units that do not stop a rollout, \
         separated by commas, or all"),
-    Management: some_of(
+    Management + Lock: some_of(
         "deployment.lock",
         &["autolock", "locked", "unlocked"],
         "Deployment: blocks new deployments, immediately (locked) or after the current one (autolock)",
     ),
     Image: any("deployment.overlays", "Deployment: named overlays for the image, separated by commas; \
         a later one takes precedence"),
-    Management: any("deployment.pendingprofile", "Deployment: profile for the next network boot (PXE)"),
-    Management: any("deployment.profile", "Deployment: last deployed profile"),
-    None: any("deployment.sealedapikey", "Deployment: the node's API key, sealed to its TPM"),
-    Information: any("deployment.stagedprofile", "Deployment: profile that is installed and awaits its final boot"),
+    Management + Assignable: any("deployment.pendingprofile", "Deployment: profile for the next network boot (PXE)"),
+    Management + Assignable: any("deployment.profile", "Deployment: last deployed profile"),
+    None + Record: any("deployment.sealedapikey", "Deployment: the node's API key, sealed to its TPM"),
+    Information + Record: any("deployment.stagedprofile", "Deployment: profile that is installed and awaits its \
+        final boot"),
     Boot: Definition {
         name: "deployment.secureboot",
         about: "Deployment: whether the node boots through a signed shim and GRUB",
         values: Values::Boolean,
     },
-    Information: any("deployment.state", "Deployment: last state reported by the profile"),
-    Information: any("deployment.state_detail", "Deployment: details of the last reported state"),
-    Information: any("deployment.state_last_updated", "Deployment: time of the last state report"),
+    Information + Record: any("deployment.state", "Deployment: last state reported by the profile"),
+    Information + Record: any("deployment.state_detail", "Deployment: details of the last reported state"),
+    Information + Record: any("deployment.state_last_updated", "Deployment: time of the last state report"),
     Boot: any("deployment.storage", "Deployment: target disk, by name or by a path such as /dev/disk/by-id/ID; \
         two of them, separated by a comma, make a mirror"),
     Management: Definition {
@@ -149,22 +155,23 @@ attributes! {
         values: Values::Groups,
     },
     Management: any("hardwaremanagement.deviceid", "ID of the device on its hardware manager"),
-    Management: address("hardwaremanagement.manager", "BMC address, with an optional prefix length or port, \
-        or BMC URL"),
+    Management + Identity: address("hardwaremanagement.manager", "BMC address, with an optional prefix length \
+        or port, or BMC URL"),
     None: any("hardwaremanagement.manager_tls_name", "Name in the BMC's TLS certificate, if it differs from the \
         address"),
-    Management: any("hardwaremanagement.method", "BMC protocol; default: ipmi"),
-    Information: any(bmc_password::CHANGED, "When bmcpassword last changed the BMC's password"),
-    Management: any(bmc_password::PENDING, "True while a password change by bmcpassword is incomplete"),
+    Management + Identity: any("hardwaremanagement.method", "BMC protocol; default: ipmi"),
+    Information + Record: any(bmc_password::CHANGED, "When bmcpassword last changed the BMC's password"),
+    Management + Record: any(bmc_password::PENDING, "True while a password change by bmcpassword is incomplete"),
     Management: any("hardwaremanagement.port", "TCP or UDP port of the BMC if a number; otherwise its physical network \
         port, such as dedicated"),
     Information: any("hardwaremanagement.type", "Device type, for hardware managers that distinguish types"),
     None: any("hardwaremanagement.vlan", "VLAN ID of the BMC"),
     Management: one_of("id.architecture", &["x86_64", "aarch64"], "CPU architecture, which an image must have"),
-    Management: any("id.index", "Unique number of the node; `auto` on the group `everything` numbers all nodes"),
-    Information: any("id.model", "Model number"),
-    Management: any("id.serial", "Serial number"),
-    Management: any("id.uuid", "System UUID from the firmware (SMBIOS)"),
+    Management + Assignable: any("id.index", "Unique number of the node; `auto` on the group `everything` numbers \
+        all nodes"),
+    Information + Identity: any("id.model", "Model number"),
+    Management + Identity: any("id.serial", "Serial number"),
+    Management + Identity: any("id.uuid", "System UUID from the firmware (SMBIOS)"),
     Information: any("info.note", "Free-form note"),
     Information: any("location.height", "Height in rack units"),
     Information: any("location.rack", "Rack"),
@@ -180,7 +187,7 @@ attributes! {
     Image: any("net.extra_settings", "Additional connection settings, as KEY=VALUE separated by semicolons; \
         only ipv4.routes and ipv6.routes are applied"),
     Boot: Definition { name: "net.hostname", about: "Host names of the node on this network", values: Values::HostNames },
-    Boot: any("net.hwaddr", "MAC address, or InfiniBand port GUID"),
+    Boot + Identity: any("net.hwaddr", "MAC address, or InfiniBand port GUID"),
     Image: one_of(
         "net.infiniband_mode",
         &["datagram", "connected"],
@@ -193,7 +200,7 @@ attributes! {
     Image: address("net.ipv6_address", "IPv6 address, with an optional prefix length"),
     Image: address("net.ipv6_gateway", "IPv6 gateway"),
     Image: one_of("net.ipv6_method", IP_METHODS, "IPv6 address assignment method"),
-    Boot: any("net.mtu", "MTU, in bytes"),
+    Boot: Definition { name: "net.mtu", about: "MTU, in bytes", values: Values::Mtu },
     Image: any("net.routes", "Static routes, as NETWORK via GATEWAY [metric N] separated by commas"),
     Management: any("net.switch", "Switch to which the interface is connected"),
     Management: any("net.switchport", "Port on that switch"),
@@ -204,7 +211,11 @@ attributes! {
     ),
     Image: one_of("net.type", &["ethernet", "infiniband"], "Link type; default: by the hardware address, or else by \
         the name"),
-    Image: any("net.vlan_id", "VLAN ID, or InfiniBand partition key in hexadecimal"),
+    Image: Definition {
+        name: "net.vlan_id",
+        about: "VLAN ID, or InfiniBand partition key in hexadecimal",
+        values: Values::Vlan,
+    },
     Boot: Definition { name: "ntp.servers", about: "NTP servers", values: Values::Addresses },
     Information: any("power.outlet", "PDU outlet that powers the node"),
     Information: any("power.pdu", "Power distribution unit (PDU) that powers the node"),
@@ -213,10 +224,10 @@ attributes! {
         &["tofu", "manual", "ca", "ca-only", "automatic"],
         "Policy for unknown public keys: trust on first use, manual approval, or a trusted CA",
     ),
-    Management: any("pubkeys.ssh", "The node's public SSH host key, or its fingerprint"),
-    Management: any("pubkeys.ssh_hardwaremanager", "The fingerprint of the BMC's SSH host key"),
-    None: any("pubkeys.tls", "Fingerprint of the node's TLS certificate"),
-    Management: any("pubkeys.tls_hardwaremanager", "Fingerprint of the BMC's TLS certificate"),
+    Management + Fingerprint: any("pubkeys.ssh", "The node's public SSH host key, or its fingerprint"),
+    Management + Fingerprint: any("pubkeys.ssh_hardwaremanager", "The fingerprint of the BMC's SSH host key"),
+    None + Fingerprint: any("pubkeys.tls", "Fingerprint of the node's TLS certificate"),
+    Management + Fingerprint: any("pubkeys.tls_hardwaremanager", "Fingerprint of the BMC's TLS certificate"),
     None: any("pubkeys.tls_lifetime", "Lifetime of certificates issued to the node, in days"),
     None: any("secret.adminpassword", "Password of the local administrator"),
     Management: any(bmc_password::NEXT, "The BMC password that an unfinished change may have set"),
