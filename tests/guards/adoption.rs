@@ -24,7 +24,7 @@ fn sighting(text: &str) -> Sighting {
 }
 
 /// Returns the request that adopts machines, each written as `NODE KIND KEY=VALUE...`.
-fn adopt_with(replace: bool, machines: &[&str]) -> String {
+pub(super) fn adopt_with(replace: bool, machines: &[&str]) -> String {
     let adoption = |text: &&str| {
         let (node, machine) = text.split_once(' ').expect("a node and a machine");
         json!({"node": node, "sighting": sighting(machine), "seen_by": ["mgt1"]})

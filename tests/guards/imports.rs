@@ -1,17 +1,26 @@
 //! How an import treats the values that are already stored.
 
 mod checks;
+mod identities;
+mod logins;
+mod members;
 mod observed;
 mod pruning;
 
 use collective_api::{Done, Import, ImportReport, Reading, call, internal};
 use collective_inventory::{Inventory, Replace};
 use collective_nodes::schema::CANDIDATES;
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
 
 use super::*;
 
 fn read(table: &str) -> Inventory {
     collective_inventory::parse(FileFormat::Csv, table).expect("an inventory")
+}
+
+fn pick<'a>(random: &mut ChaCha8Rng, choices: &[&'a str]) -> &'a str {
+    choices[random.next_u32() as usize % choices.len()]
 }
 
 /// Returns the options of an import, given as the keys of its request.
@@ -130,7 +139,7 @@ fn candidates_of_a_dump_that_select_no_member_are_skipped_and_the_stored_ones_st
 }
 
 #[test]
-fn candidates_that_select_a_member_are_imported_and_so_are_all_from_other_sources() {
+fn candidates_that_select_a_member_are_imported_and_so_are_all_of_a_backup() {
     let mut bench = Bench::new();
     let notes = import_dump(&mut bench, "servers", "cf1,mgt1", |_| {});
     assert_eq!(candidates(&bench), [Some("mgt1"), None, Some("cf1,mgt1")]);
@@ -141,8 +150,4 @@ fn candidates_that_select_a_member_are_imported_and_so_are_all_from_other_source
 
     import_dump(&mut bench, "cf1", "cf2", |inventory| inventory.replace = Replace::All);
     assert_eq!(candidates(&bench), [Some("cf1"), None, Some("cf2")]);
-
-    let inventory = Box::new(read("name,collective.managercandidates\nn2,cf3"));
-    bench.send(ADMIN, Request::from(internal::ImportParsed { inventory, dry_run: false })).expect("valid");
-    assert_eq!(bench.value("n2", CANDIDATES), Some("cf3"));
 }

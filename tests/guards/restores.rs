@@ -33,7 +33,7 @@ impl Bench {
         self.core.view().documents().get(&Entity::Settings, key)
     }
 
-    fn secret(&mut self, name: &str, attribute: &str) -> String {
+    pub(super) fn secret(&mut self, name: &str, attribute: &str) -> String {
         let found = self.ask(ADMIN, &format!("reveal {name} {attribute}"));
         found["nodes"][0]["attributes"][attribute]["value"].as_str().unwrap_or_default().to_owned()
     }

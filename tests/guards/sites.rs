@@ -6,7 +6,7 @@ use super::revisions::{ADD, ROLL_BACK, STAGE, image, running};
 use super::*;
 
 /// Makes the member the only one of a site with n1 and n2, which cannot reach the other voter.
-fn partition(bench: &mut Bench) {
+pub(super) fn partition(bench: &mut Bench) {
     bench.restart_with_m2(Role::Voter);
     let north = site("north", &[1], &["n1", "n2", "n9"]);
     let changes = [Change::AddSite { site: north.clone() }, Change::CompleteSite { name: north.name }];

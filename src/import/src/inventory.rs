@@ -11,8 +11,6 @@ use crate::{Coverage, Pruning, Replace, Scope, UserRole};
 
 /// The beginning of [`Inventory::skipped_note`].
 pub const SKIPPED_PREFIX: &str = "skipped columns and keys: ";
-/// The value of [`Inventory::read_as`] for a Confluent dump.
-pub const READ_AS_CONFLUENT: &str = "a Confluent dump";
 /// The size of values from which a part of an inventory gets no further nodes.
 const PART_BYTES: usize = 512 << 10;
 
@@ -25,6 +23,8 @@ pub struct Inventory {
     pub nodes: BTreeMap<NodeName, Vec<GroupName>>,
     /// Values of attributes.
     pub assignments: BTreeMap<Owner, Vec<(AttributeName, String)>>,
+    /// The places in a native file of the values that name members.
+    pub places: BTreeMap<Owner, Vec<(AttributeName, String)>>,
     /// The detected format, such as "an Ansible inventory".
     pub read_as: &'static str,
     /// Where in the document its records are, unless they are all of it.

@@ -51,8 +51,9 @@ impl Inventory {
         members.iter().map(MemberName::as_str).filter(is_in).collect()
     }
 
-    /// Removes managers that are not members of this collective, and candidates that cannot be read. Returns each
-    /// removed value with its attribute, and the names of the nodes and groups that had it.
+    /// Removes managers that are not members of this collective. Unless the import is strict, it also removes candidates
+    /// that cannot be read. Returns each removed value with its attribute, and the names of the nodes and groups that
+    /// had it.
     pub fn remove_unknown_managers(
         &mut self,
         members: &BTreeSet<MemberName>,
@@ -64,7 +65,7 @@ impl Inventory {
                 let is_known = match attribute.as_str() {
                     _ if value.is_empty() => true,
                     MANAGER => MemberName::new(value).is_ok_and(|name| members.contains(&name)),
-                    CANDIDATES => {
+                    CANDIDATES if !self.strict => {
                         *fits.entry(value.clone()).or_insert_with(|| noderange::select_members(value, members).is_ok())
                     }
                     _ => true,

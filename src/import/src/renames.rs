@@ -42,6 +42,9 @@ impl Inventory {
             if let Some(values) = self.assignments.remove(&Owner::Node(listed.clone())) {
                 self.assignments.insert(Owner::Node(stored.clone()), values);
             }
+            if let Some(places) = self.places.remove(&Owner::Node(listed.clone())) {
+                self.places.insert(Owner::Node(stored.clone()), places);
+            }
             if let Some(groups) = self.nodes.remove(&listed) {
                 self.nodes.insert(stored, groups);
             }

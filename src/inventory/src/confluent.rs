@@ -9,7 +9,6 @@ pub(super) mod encoding;
 
 use std::borrow::Cow;
 
-use collective_import::READ_AS_CONFLUENT;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::{noderange, schema};
@@ -53,7 +52,7 @@ const COMPARED_MAX: usize = 100;
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for(READ_AS_CONFLUENT, false);
+    builder.taken_for("a Confluent dump", false);
     let ours = tree.get(OUR_SECTION);
     (builder.has_own_all, builder.is_export) = (true, ours.is_some());
     let mut unread = UnreadSecrets::new();
@@ -83,7 +82,9 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         take_groups(&ours, builder, &mut unread)?;
         each(&ours, "nodes", |name, tree, place| {
             if let Some(node) = builder.node(name, place)? {
-                take_attributes(&Owner::Node(node), tree, place, builder, &mut unread);
+                let owner = Owner::Node(node);
+                take_attributes(&owner, tree, place, builder, &mut unread);
+                remove_added_values(&owner, tree, &mut builder.plan);
             }
             Ok(())
         })?;
@@ -101,6 +102,14 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         })?;
     }
     Ok(())
+}
+
+/// Removes the values that an export has added for Confluent. They are `null` in the section for Collective.
+fn remove_added_values(owner: &Owner, ours: &Tree<'_>, plan: &mut Inventory) {
+    let Some(values) = plan.assignments.get_mut(owner) else { return };
+    for (added, _) in ours.entries().iter().filter(|(_, value)| matches!(*value.open(), Value::Nothing)) {
+        values.retain(|(name, _)| name.as_str() != added);
+    }
 }
 
 /// Reads the groups of a dump, or of its section for Collective.
@@ -200,6 +209,8 @@ fn take_attributes(
             },
             (None, Some(value)) if builder.is_secret(name, Some(name), &value) => value,
             (None, Some(value)) => Expression::literal(value),
+            // An export has added this value for Confluent, and `remove_added_values` removes it.
+            (None, None) if builder.is_export && matches!(*tree.open(), Value::Nothing) => continue,
             (None, None) => {
                 builder.leave_out_named(place, name, "it has neither a value nor an expression");
                 continue;

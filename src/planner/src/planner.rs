@@ -149,7 +149,9 @@ impl Planner {
             return step;
         }
 
-        if self.roster.sites().is_empty() {
+        // A check writes nothing, so the local copy suffices for the nodes of a site.
+        let is_check = request.parsed_import().is_some_and(|import| import.dry_run && import.inventory.is_check);
+        if self.roster.sites().is_empty() || is_check {
             return self.plan_write(request, None);
         }
         // Even the errors of a request depend on the data of the nodes that it names.

@@ -1,17 +1,10 @@
 //! An import leaves what Collective has observed on nodes as it is.
 
-use rand_chacha::ChaCha8Rng;
-use rand_core::{Rng, SeedableRng};
-
 use super::*;
 use crate::deployments::deployable;
 
 const PROFILE: &str = "deployment.profile";
 const LOCK: &str = "deployment.lock";
-
-fn pick<'a>(random: &mut ChaCha8Rng, choices: &[&'a str]) -> &'a str {
-    choices[random.next_u32() as usize % choices.len()]
-}
 
 /// Changes a setting, as an administrator does before the export. The daemon may refuse it.
 fn configure(bench: &mut Bench, random: &mut ChaCha8Rng) {
@@ -113,7 +106,7 @@ fn only_a_deployed_node_keeps_its_profile_and_host_key() {
 }
 
 #[test]
-fn only_an_automatic_lock_is_observed() {
+fn only_an_automatic_lock_is_observed_and_no_lock_is_pruned() {
     let mut bench = deployable();
     bench.prepare(&["set n1 deployment.lock=autolock"]);
     let file = bench.export(None);
@@ -122,7 +115,8 @@ fn only_an_automatic_lock_is_observed() {
 
     bench.prepare(&["set n2 deployment.lock=locked"]);
     assert_eq!(bench.value("n1", LOCK), Some("locked"));
-    assert_eq!(bench.differences(&file), ["node n2: deployment.lock cleared"]);
+    assert_ne!(bench.export(None), file);
+    assert_eq!(bench.differences(&file), [""; 0]);
 }
 
 #[test]

@@ -69,14 +69,14 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
     assert!(notes(office, "node show fra1").contains("STALE") && !notes(office, "node show hq1").contains("STALE"));
     assert_eq!(notes(office, "node list hq1"), "");
     // The site may have defined fra2, and changed fra1.
-    for line in
-        [&import, &format!("{import} --check"), &format!("restore {backup} fra1 -y"), "attrib fra2", "power fra2"]
-    {
+    for line in [&import, &format!("restore {backup} fra1 -y"), "attrib fra2", "power fra2"] {
         let ran = office.run(&words(line));
         assert!(ran.code == 106 && ran.stderr.contains("site north, which is unreachable"), "{line}: {ran:?}");
     }
     assert!(office.refuses(&words("attrib everything custom.b=1"), 106).contains("--skip-unreachable"));
-    for line in ["attrib everything custom.b=1", &import] {
+    let check = office.run(&words(&format!("-q {import} --check")));
+    assert!(check.code == 1 && check.stderr.contains("site north cannot be reached"), "{check:?}");
+    for line in ["attrib everything custom.b=1", &format!("-q {import}")] {
         assert!(notes(office, &format!("{line} --skip-unreachable")).contains("left out because of a partition: fra1"));
     }
     assert_eq!(office.attribute("hq1", "custom.a").as_deref(), Some("2"));

@@ -61,7 +61,9 @@ fn static_groups(values: &Values, node: &NodeName) -> Vec<GroupName> {
 fn configurable<'a>(values: &'a Values, owner: &Owner) -> BTreeMap<&'a str, String> {
     let mut own = BTreeMap::new();
     for (name, value) in owner.all_own(values) {
-        if !(schema::is_internal(name) || schema::is_sealed(name) || is_bmc_record(name) || name == GROUPS) {
+        // An empty fingerprint hides that of a group, and pruning would clear it.
+        let is_record = is_bmc_record(name) && !value.is_empty();
+        if !(schema::is_internal(name) || schema::is_sealed(name) || is_record || name == GROUPS) {
             own.insert(name, value.to_owned());
         }
     }

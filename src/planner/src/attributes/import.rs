@@ -3,18 +3,21 @@
 mod access;
 mod computed;
 pub(crate) mod differences;
+mod logins;
+mod members;
 mod removals;
 pub(crate) mod renames;
 mod scope;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ImportReport, Note, Refusal, Right};
+use collective_api::text::shell_word;
+use collective_api::{ErrorCode, ImportReport, Note, Notes, Refusal, Right};
 use collective_db::{Entity, Put};
-use collective_import::{Inventory, Replace};
+use collective_import::{HidingValues, Inventory, PruneContext, Replace};
 use collective_nodes::attributes::{EVERYTHING, Owner, PRESENT, Source, effective};
-use collective_nodes::schema::{self, CANDIDATES, INDEX, MANAGER};
-use collective_nodes::secrets;
+use collective_nodes::schema::{self, INDEX, MANAGER};
+use collective_nodes::{noderange, secrets};
 use collective_types::count::{count, tally};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
@@ -22,9 +25,10 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::attributes::boot_columns::notes_on_boot_columns;
 use crate::attributes::credentials::Replay;
 use crate::attributes::import_candidates::ForeignCandidates;
-use crate::attributes::observed::{is_bmc_record, is_observed, numbers_nodes};
+use crate::attributes::observed::{is_observed, numbers_nodes};
 use crate::deployment::{PROFILE, value_of};
-use crate::lookups::some_of;
+use crate::lookups::{fold, some_of};
+use crate::placement::eligibility::RosterPlacement;
 use crate::placement::manager_records::put_record;
 use crate::planner::Planner;
 use crate::plans::{PlannedWrite, ValueSource, describe};
@@ -125,9 +129,9 @@ struct Skipped {
 
 impl Skipped {
     /// Returns the notes, and adds those about invalid values to `dropped`.
-    fn notes(self, dropped: &mut Vec<String>) -> Vec<String> {
+    fn notes(self, dropped: &mut Vec<String>) -> Notes {
         let dynamic = |group| format!("no node is added to the group {group}: it is defined by a noderange");
-        let mut notes: Vec<_> = self.dynamic_groups.into_iter().map(dynamic).collect();
+        let mut notes: Notes = self.dynamic_groups.into_iter().map(dynamic).collect();
         if !self.kept_groups.is_empty() {
             let groups: Vec<_> = self.kept_groups.iter().map(GroupName::as_str).collect();
             notes.push(format!("existing groups are left unchanged: {}", groups.join(", ")));
@@ -143,10 +147,12 @@ impl Skipped {
             let owners = owners[..owners.len().min(OWNERS_LISTED_MAX)].join(", ");
             let note = format!("{attribute}={value}: skipped for {owners}{more}: {why}");
             // The manager may be a server of another collective, which is no mistake in the file.
-            if attribute.as_str() != MANAGER {
+            if attribute.as_str() == MANAGER {
+                notes.push(Note::warning(note));
+            } else {
                 dropped.push(note.clone());
+                notes.push(note);
             }
-            notes.push(note);
         }
         notes
     }
@@ -170,6 +176,8 @@ impl Planner {
         let covered = self.find_covered(&inventory, &earlier)?;
         let renames = self.take_renames(&mut inventory, &covered.missing)?;
         let mut report = ImportReport { renames, ..ImportReport::default() };
+        inventory.name_candidates(&self.member_names());
+        self.check_members(&mut inventory)?;
         self.decide_removal(&mut inventory, &covered, &mut report, dry_run)?;
         let scope = self.record_scope(&inventory, &earlier, &report.removed_nodes);
         inventory.scope.extend(earlier);
@@ -195,6 +203,7 @@ impl Planner {
         } else {
             self.check_and_review(&mut plan, false, false)?;
         }
+        self.check_logins_stay(&plan.puts, &report)?;
         Ok((plan, report))
     }
 
@@ -203,6 +212,7 @@ impl Planner {
         if !inventory.is_undo() {
             inventory.note_doubles(&self.values, &inventory.renames(&self.values));
         }
+        inventory.name_candidates(&self.member_names());
         self.plan_inventory(&mut inventory, None, dry_run)
     }
 
@@ -228,22 +238,21 @@ impl Planner {
         pruned: Option<&BTreeSet<Owner>>,
         dry_run: bool,
     ) -> Result<PlannedWrite, Refusal> {
-        let members: BTreeSet<MemberName> = self.roster.members().map(|member| member.name.clone()).collect();
-        inventory.name_candidates(&members);
+        let members = self.member_names();
         self.leave_unreachable(inventory);
         let all = self.count_imported(inventory);
         let mut plan = self.begin_import(inventory, &all, dry_run);
 
         let foreign_candidates = ForeignCandidates::take_from(inventory, &members);
-        let is_covered = |owner: &Owner| pruned.is_none_or(|pruned| pruned.contains(owner));
-        inventory.clear_what_left(&self.values, &is_covered, &|owner, name| self.survives_pruning(owner, name));
+        plan.notes.extend(self.prune_values(inventory, pruned));
         let mut skipped =
             Skipped { dynamic_groups: inventory.leave_dynamic_groups(&self.values), ..Skipped::default() };
         if inventory.is_file() {
             inventory.leave_unchanged(&self.values);
             plan.notes.extend(self.leave_observed(inventory));
         }
-        self.plan_parts(inventory, &members, &mut plan, &mut skipped)?;
+        skipped.managers = inventory.remove_unknown_managers(&members);
+        self.plan_parts(inventory, &mut plan, &mut skipped)?;
 
         let (source, replay) = match (inventory.is_file(), inventory.is_undo()) {
             (true, _) => (ValueSource::File, Replay::Import),
@@ -268,6 +277,10 @@ impl Planner {
         Ok(plan)
     }
 
+    fn member_names(&self) -> BTreeSet<MemberName> {
+        self.roster.members().map(|member| member.name.clone()).collect()
+    }
+
     /// Returns whether the user has a right for all nodes.
     fn has_right(&self, right: &Right) -> bool {
         self.person().is_none_or(|person| has_right(&self.values, person, right))
@@ -281,7 +294,7 @@ impl Planner {
         let skipped: BTreeSet<_> = inventory.named_nodes().filter(|node| self.is_unreachable(node)).cloned().collect();
         if !skipped.is_empty() {
             inventory.leave_nodes(&skipped);
-            let names = some_of(&Vec::from_iter(skipped));
+            let names = list_all(&Vec::from_iter(skipped));
             inventory.warnings.push(Note::caution(format!("left out because of a partition: {names}")));
         }
     }
@@ -342,16 +355,26 @@ impl Planner {
         plan
     }
 
-    /// Returns whether a value stays although the file lacks it.
-    fn survives_pruning(&self, owner: &Owner, attribute: &str) -> bool {
+    /// Makes an inventory clear the values that it covers and lacks. For a check, it returns the warnings about those
+    /// that stay and hide inherited ones.
+    fn prune_values(&self, inventory: &mut Inventory, pruned: Option<&BTreeSet<Owner>>) -> Vec<Note> {
+        if !inventory.regroup {
+            return Vec::new();
+        }
+        let context = PruneContext {
+            is_covered: &|owner| pruned.is_none_or(|pruned| pruned.contains(owner)),
+            is_assigned: &|owner, attribute| self.is_assigned(owner, attribute),
+            placement: &RosterPlacement::new(&self.roster, &self.values),
+        };
+        let hiding = inventory.clear_what_left(&self.values, &context);
+        if inventory.is_check { warn_about_hiding(hiding) } else { Vec::new() }
+    }
+
+    /// Returns whether Collective itself has assigned a value.
+    fn is_assigned(&self, owner: &Owner, attribute: &str) -> bool {
         match owner {
-            _ if is_bmc_record(attribute) => true,
             Owner::Node(node) => is_observed(&self.values, node, attribute),
-            // Collective sets these itself. Without the candidates, no node would have a manager.
-            Owner::Group(group) if group.as_str() == EVERYTHING => {
-                attribute == CANDIDATES || (attribute == INDEX && numbers_nodes(&self.values))
-            }
-            Owner::Group(_) => false,
+            Owner::Group(group) => group.as_str() == EVERYTHING && attribute == INDEX && numbers_nodes(&self.values),
         }
     }
 
@@ -383,17 +406,11 @@ impl Planner {
     fn plan_parts(
         &self,
         inventory: &mut Inventory,
-        members: &BTreeSet<MemberName>,
         plan: &mut PlannedWrite,
         skipped: &mut Skipped,
     ) -> Result<(), Refusal> {
         let groups = inventory.groups.clone();
-        while let Some(mut part) = inventory.take_part(PART_NODES) {
-            if !inventory.strict {
-                for (value, owners) in part.remove_unknown_managers(members) {
-                    skipped.managers.entry(value).or_default().extend(owners);
-                }
-            }
+        while let Some(part) = inventory.take_part(PART_NODES) {
             let puts = self.plan_part(part, &groups, plan, skipped)?;
 
             // The values are moved out of the inventory, so only the list itself needs more memory.
@@ -468,6 +485,26 @@ impl Planner {
         let names = nodes.chain(groups).map(GroupName::as_str);
         names.map(collective_import::shared_name_note).collect()
     }
+}
+
+/// Returns the noderange of these nodes, however long it is.
+fn list_all(nodes: &[NodeName]) -> String {
+    noderange::with_dashes(&fold(nodes))
+}
+
+/// Returns the refusal of a strict import, with a line for each mistake.
+fn refuse_invalid_entries(lines: &[String], remedy: &str) -> Refusal {
+    let message = format!("the file has invalid entries:\n  {}", lines.join("\n  "));
+    Refusal::new(ErrorCode::BadData, message, format!("nothing was changed; {remedy}"))
+}
+
+fn warn_about_hiding(hiding: HidingValues) -> Vec<Note> {
+    let warn = |(attribute, nodes): (AttributeName, Vec<NodeName>)| {
+        let own = format!("the own {attribute} of {}", count(nodes.len(), "node"));
+        Note::caution(format!("--prune keeps {own}, which hides the inherited one; to clear it"))
+            .with_command(format!("collective attrib {} -c {attribute}", shell_word(&list_all(&nodes))))
+    };
+    hiding.into_iter().map(warn).collect()
 }
 
 fn changes_values(plan: &PlannedWrite) -> bool {

@@ -1,12 +1,12 @@
-//! Skips the manager candidates of a Confluent dump that select no member, and reports who may manage those nodes.
+//! Skips the manager candidates in the file of another tool that select no member, and reports who may manage those nodes.
 //!
-//! Such a dump usually names Confluent's own servers, which would leave every node without a manager.
+//! A Confluent dump usually names Confluent's own servers, which would leave every node without a manager.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{LostSite, Note, Notes};
 use collective_db::Put;
-use collective_import::{Inventory, READ_AS_CONFLUENT, Replace};
+use collective_import::Inventory;
 use collective_nodes::attributes::{Changed, EVERYTHING, GROUPS, NODERANGE, Owner, PRESENT, Source, effective};
 use collective_nodes::noderange;
 use collective_nodes::schema::CANDIDATES;
@@ -24,8 +24,8 @@ pub(super) struct ForeignCandidates {
 impl ForeignCandidates {
     /// Removes these candidates from an inventory whose groups among the candidates are already expanded.
     pub(super) fn take_from(inventory: &mut Inventory, members: &BTreeSet<MemberName>) -> Self {
-        // A restore or undo must bring back exactly what was stored.
-        if inventory.read_as != READ_AS_CONFLUENT || inventory.replace != Replace::Nothing {
+        // A restore or undo must bring back exactly what was stored. In a native file, these are mistakes.
+        if !inventory.is_file() || inventory.is_complete() {
             return Self::default();
         }
 
@@ -66,7 +66,7 @@ impl ForeignCandidates {
 
         let mut notes = Notes::new();
         for (value, nodes) in &self.nodes_by_value {
-            let mut note = Note::notice(format!("{CANDIDATES}={value} is skipped, because it selects no member"));
+            let mut note = Note::warning(format!("{CANDIDATES}={value} is skipped, because it selects no member"));
             for (candidates, nodes) in group_by_candidates(&after, nodes) {
                 let who = match candidates {
                     EVERYTHING => "any member",
@@ -82,7 +82,7 @@ impl ForeignCandidates {
 }
 
 /// An empty value says that a node should not be managed, and one that cannot be parsed has a note of its own.
-fn selects_no_member(value: &str, members: &BTreeSet<MemberName>) -> bool {
+pub(super) fn selects_no_member(value: &str, members: &BTreeSet<MemberName>) -> bool {
     // A node that waits for its site is meant to have no manager.
     !value.is_empty()
         && LostSite::awaited_by(value).is_none()

@@ -46,7 +46,7 @@ pub(super) fn is_observed(values: &Values, node: &NodeName, attribute: &str) -> 
 }
 
 /// Returns whether an attribute is a fingerprint of a BMC, or the state of its password. A file may set these, but
-/// their absence from a file means nothing.
+/// an export omits them.
 pub(super) fn is_bmc_record(attribute: &str) -> bool {
     OF_BMC.contains(&attribute)
 }

@@ -266,6 +266,14 @@ impl Planner {
         }
     }
 
+    /// Returns the warning of a comparison for which the owners of some nodes could not be asked.
+    pub(crate) fn warn_about_local_copy(&self) -> Option<Note> {
+        let missing =
+            if self.sites.alone_at.is_some() { "the collective".to_owned() } else { self.unreachable_names()? };
+        let consequence = "the file was compared with the local copy, which may be outdated";
+        Some(Note::caution(format!("{missing} cannot be reached, so {consequence}")))
+    }
+
     /// Returns whether stored values decide which nodes a request changes.
     fn selects_by_values(&self, request: &Request) -> bool {
         match request.named() {

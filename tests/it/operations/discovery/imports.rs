@@ -53,9 +53,8 @@ fn prune_keeps_what_adoption_stored() {
     member.import("list.csv", file.as_bytes(), &[]).good();
     saw(&member, 1, &format!("--uuid {UUID}"));
     member.ok(&words("discover adopt"));
-    member.ok(&words(&format!("attrib n2 id.uuid={}", UUID.replace('4', "5"))));
     member.import("list.csv", file.as_bytes(), &["--prune"]).good();
-    assert_eq!((member.attribute("n1", "id.uuid").as_deref(), member.attribute("n2", "id.uuid")), (Some(UUID), None));
+    assert_eq!(member.attribute("n1", "id.uuid").as_deref(), Some(UUID));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::Refusal;
 use collective_db::{Put, Values};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{Changed, Source};
@@ -11,6 +11,7 @@ use collective_nodes::schema;
 use collective_types::name::NodeName;
 
 use super::differences::is_affected;
+use super::refuse_invalid_entries;
 use crate::lookups::{owner_of, some_of};
 
 /// Returns a line for each attribute that gets invalid values through these puts.
@@ -20,9 +21,8 @@ use crate::lookups::{owner_of, some_of};
 pub(super) fn check_computed(before: &Values, puts: &[Put], is_strict: bool) -> Result<Vec<String>, Refusal> {
     let lines = invalid_values(before, puts);
     if is_strict && !lines.is_empty() {
-        let message = format!("the file has invalid entries:\n  {}", lines.join("\n  "));
-        let hint = "nothing was changed; correct the expression, or give these nodes values of their own";
-        return Err(Refusal::new(ErrorCode::BadData, message, hint));
+        let remedy = "correct the expression, or give these nodes values of their own";
+        return Err(refuse_invalid_entries(&lines, remedy));
     }
     Ok(lines)
 }

@@ -20,10 +20,12 @@ use crate::rights::review::review;
 /// The number of examples for each attribute whose inherited or computed values change.
 const EXAMPLES_MAX: usize = 3;
 
-/// Returns the puts that users see. The values of a removed node or group go without saying.
+/// Returns the puts that users see. The values of a removed node or group go without saying, except for its secrets,
+/// which no file brings back.
 fn shown_puts(puts: &[Put]) -> impl Iterator<Item = &Put> {
     let removed: BTreeSet<_> = puts.iter().filter(|put| is_removal(put)).map(|put| &put.entity).collect();
-    puts.iter().filter(move |put| &*put.attribute == PRESENT || !removed.contains(&put.entity))
+    let is_always_shown = |put: &Put| &*put.attribute == PRESENT || schema::is_sealed(&put.attribute);
+    puts.iter().filter(move |put| is_always_shown(put) || !removed.contains(&put.entity))
 }
 
 fn is_removal(put: &Put) -> bool {
@@ -45,6 +47,7 @@ impl Planner {
     pub(super) fn finish_check(&self, plan: &mut PlannedWrite, report: &mut ImportReport) -> Result<(), Refusal> {
         self.add_differences(&plan.puts, report)?;
         check_capacity(&self.values, &plan.puts)?;
+        plan.notes.extend(self.warn_about_local_copy());
 
         if !plan.puts.is_empty() {
             plan.notes.extend(review(&self.values, &plan.puts, self.review_context())?.warnings);

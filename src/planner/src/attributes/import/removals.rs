@@ -10,6 +10,7 @@ use collective_nodes::{noderange, schema};
 use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 
+use super::list_all;
 use crate::lookups::{fold, some_of};
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
@@ -156,7 +157,11 @@ impl Planner {
         }
 
         if inventory.skip_unreachable {
-            gone.retain(|node| !self.is_unreachable(node));
+            let skipped: Vec<_> = gone.extract_if(.., |node| self.is_unreachable(node)).collect();
+            if !skipped.is_empty() {
+                let names = list_all(&skipped);
+                inventory.warnings.push(Note::caution(format!("not removed because of a partition: {names}")));
+            }
         }
         report.reserved_nodes = self.take_reserved(&mut gone, &pruning, &mut inventory.warnings);
         if inventory.coverage == Coverage::Everything && covered.range.is_none() && !inventory.new_only {
@@ -167,7 +172,7 @@ impl Planner {
 
         if !report.removed_nodes.is_empty() {
             let nodes = count(report.removed_nodes.len(), "node");
-            let names = noderange::with_dashes(&fold(&report.removed_nodes));
+            let names = list_all(&report.removed_nodes);
             inventory.warnings.push(format!("to be removed because they are missing from the file: {nodes}: {names}"));
         }
         if dry_run { Ok(()) } else { require_confirmation(&pruning, report) }

@@ -1,0 +1,198 @@
+//! Refuses an import that removes the only login of a BMC which stays in the inventory, as when a node or group has a new
+//! name in the file. No file brings such a secret back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{ErrorCode, ImportReport, Refusal};
+use collective_db::{Put, Values};
+use collective_nodes::addresses::{AddressReader, Placement};
+use collective_nodes::attributes::{Changed, Origin, Owner, Source, effective, groups_of};
+use collective_nodes::schema::bmc_password::{CHANGED, CURRENT, NEXT};
+use collective_types::name::{GroupName, NodeName};
+use zeroize::Zeroizing;
+
+use crate::lookups::{owner_of, place};
+use crate::placement::eligibility::RosterPlacement;
+use crate::planner::Planner;
+use crate::undo::as_typed;
+
+/// The secrets with which a member logs in to a BMC.
+const LOGIN: [&str; 4] = [CURRENT, NEXT, "secret.hardwaremanagementuser", "secret.ipmikg"];
+/// Maximum number of nodes and groups that the refusal lists.
+const LISTED_MAX: usize = 10;
+
+/// A secret of a node's login that goes with a removed node or group.
+struct Loss<'a> {
+    node: &'a NodeName,
+    attribute: &'static str,
+    /// The encrypted value.
+    value: &'a str,
+    /// The node itself, or the group from which it inherits the secret.
+    holder: Owner,
+}
+
+/// The stored values before and after an import.
+struct Outcome<'a> {
+    planner: &'a Planner,
+    before: &'a Values,
+    after: &'a Changed<'a, Values>,
+    /// Whether the file has secrets that a check has left out.
+    has_unread_secrets: bool,
+}
+
+impl Planner {
+    /// Checks the puts of an import, including its removals.
+    ///
+    /// # Errors
+    /// A refusal that names the renames which keep the secrets.
+    pub(super) fn check_logins_stay(&self, puts: &[Put], report: &ImportReport) -> Result<(), Refusal> {
+        let losses = find_losses(&self.values, report);
+        if losses.is_empty() {
+            return Ok(());
+        }
+        let changes =
+            puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
+        let after = Changed::new(&self.values, changes);
+        let has_unread_secrets = report.secrets_not_compared > 0;
+        let outcome = Outcome { planner: self, before: &self.values, after: &after, has_unread_secrets };
+
+        let placement = RosterPlacement::new(&self.roster, &self.values);
+        let old_bmcs = AddressReader::new(&self.values, &placement);
+        let new_bmcs = AddressReader::new(&after, &placement);
+        let mut by_address = BTreeMap::<_, Vec<_>>::new();
+        for bmc in after.nodes().filter_map(|node| new_bmcs.bmc_of(node)) {
+            by_address.entry(bmc.address.clone()).or_default().push(bmc);
+        }
+
+        let old_bmc_of = |node| if self.values.node_exists(node) { old_bmcs.bmc_of(node) } else { None };
+        let mut refused = BTreeMap::new();
+        for loss in &losses {
+            let Some(bmc) = old_bmc_of(loss.node) else { continue };
+
+            // The heirs are the nodes that have this BMC afterwards. Other networks may use the same address.
+            let mut heirs = Vec::new();
+            if after.node_exists(loss.node) {
+                heirs.extend(new_bmcs.bmc_of(loss.node));
+            }
+            for other in by_address.get(&bmc.address).into_iter().flatten() {
+                let is_elsewhere = placement.owner(other.node) != placement.owner(loss.node)
+                    || old_bmc_of(other.node).is_some_and(|old| bmc.collides_with(&old) && !bmc.conflicts_with(&old));
+                if bmc.collides_with(other) && !is_elsewhere {
+                    heirs.push(other.clone());
+                }
+            }
+
+            let mut has_login = false;
+            for heir in &heirs {
+                let had_bmc = old_bmc_of(heir.node).is_some_and(|old| old.has_same_target(heir));
+                has_login |= outcome.has_login(heir.node, had_bmc, loss);
+            }
+            if let Some(heir) = heirs.first()
+                && !has_login
+            {
+                refused.entry(&loss.holder).or_insert_with(|| (loss, outcome.describe(loss, heir.node)));
+            }
+        }
+        refuse(&Vec::from_iter(refused.into_values()))
+    }
+}
+
+impl Outcome<'_> {
+    /// Returns whether the heir of a BMC has the secret that is removed, or one that replaces it on purpose.
+    fn has_login(&self, heir: &NodeName, had_bmc: bool, loss: &Loss<'_>) -> bool {
+        // A password that `bmcpassword` has set can only be replaced by a later one.
+        let is_password = matches!(loss.attribute, CURRENT | NEXT) && matches!(loss.holder, Owner::Node(_));
+        let is_outdated =
+            is_password && self.after.node_attribute(heir, CHANGED) < self.before.node_attribute(loss.node, CHANGED);
+        if self.has_unread_secrets && !is_outdated {
+            return true;
+        }
+
+        let Some((value, holder)) = secret_of(self.after, heir, loss.attribute) else { return false };
+        let is_from_file = holder.own(self.before, loss.attribute) != Some(value);
+        let is_own = had_bmc && matches!(holder, Owner::Node(_));
+        if (is_from_file || is_own) && !is_outdated {
+            return true;
+        }
+
+        let keys = self.planner.sealer().keyring();
+        let open = |sealed| keys.read(loss.attribute, sealed).map(Zeroizing::new);
+        open(value).is_some_and(|new| Some(new) == open(loss.value))
+    }
+
+    /// Says which secret would be lost, and how to keep it.
+    fn describe(&self, Loss { node, attribute, holder, .. }: &Loss<'_>, heir: &NodeName) -> String {
+        let copy = || format!("first set it on {heir} or on one of its groups");
+        let remedy = match holder {
+            Owner::Node(_) if self.before.node_exists(heir) => copy(),
+            Owner::Node(_) => format!("run first: collective node rename {node} {heir}"),
+            Owner::Group(group) => match self.successor(group, node, heir) {
+                Some(new) => format!("run first: collective group rename {group} {new}"),
+                None => copy(),
+            },
+        };
+        format!("{heir} needs the {attribute} of {holder}; {remedy}")
+    }
+
+    /// Returns the new group that takes the place of a removed one among the groups of a node.
+    fn successor(&self, group: &GroupName, node: &NodeName, heir: &NodeName) -> Option<GroupName> {
+        let mut removed = groups_of(self.before, node);
+        removed.retain(|group| !Owner::Group(group.clone()).exists(self.after));
+        let mut new = groups_of(self.after, heir);
+        new.retain(|group| !Owner::Group(group.clone()).exists(self.before));
+
+        let position = removed.iter().position(|other| other == group)?;
+        new.get(position).or(new.first()).cloned()
+    }
+}
+
+/// Returns the secrets of logins that the removed nodes and groups hold, for each node that uses them.
+fn find_losses<'a>(stored: &'a Values, report: &ImportReport) -> Vec<Loss<'a>> {
+    let nodes = report.removed_nodes.iter().cloned().map(Owner::Node);
+    let removed = nodes.chain(report.removed_groups.iter().cloned().map(Owner::Group));
+    let holders: BTreeSet<_> =
+        removed.filter(|owner| LOGIN.iter().any(|attribute| owner.own(stored, attribute).is_some())).collect();
+    if holders.is_empty() {
+        return Vec::new();
+    }
+
+    let mut losses = Vec::new();
+    for node in stored.nodes() {
+        for attribute in LOGIN {
+            let found = secret_of(stored, node, attribute).filter(|(_, holder)| holders.contains(holder));
+            losses.extend(found.map(|(value, holder)| Loss { node, attribute, value, holder }));
+        }
+    }
+    losses
+}
+
+/// Returns the encrypted value that applies to a node, and who holds it; none if it is empty.
+fn secret_of<'a>(source: &'a impl Source, node: &'a NodeName, attribute: &str) -> Option<(&'a str, Owner)> {
+    let found = effective(source, node, attribute)?;
+    let value = found.filled()?;
+    match found.from {
+        Origin::Own => Some((value, Owner::Node(node.clone()))),
+        Origin::Group(group) => Some((value, Owner::Group(group))),
+    }
+}
+
+/// Refuses the import if there are any losses. Each comes with its description.
+fn refuse(losses: &[(&Loss<'_>, String)]) -> Result<(), Refusal> {
+    let Some((first, _)) = losses.first() else { return Ok(()) };
+    let mut message = "the import would remove the only login of BMCs that stay in the inventory:".to_owned();
+    for (_, line) in losses.iter().take(LISTED_MAX) {
+        message += &format!("\n  {line}");
+    }
+    if losses.len() > LISTED_MAX {
+        let more = losses.len() - LISTED_MAX;
+        message +=
+            &format!("\n  and {more} more; `node rename` also takes a noderange, with a name such as 'cn{{n1}}'");
+    }
+
+    let holder = as_typed(&place(&first.holder));
+    let hint = format!(
+        "nothing was changed; if a secret is obsolete, clear it: collective attrib {holder} -c {}",
+        first.attribute
+    );
+    Err(Refusal::new(ErrorCode::BadData, message, hint))
+}
