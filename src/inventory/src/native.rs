@@ -23,8 +23,8 @@ use collective_nodes::attributes::derived::may_be_derived;
 use collective_nodes::attributes::{self, EVERYTHING, GROUPS, NODERANGE, NODES, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::noderange;
-use collective_nodes::schema::{self, CANDIDATES};
-use collective_types::name::{AttributeName, GroupName, NodeName};
+use collective_nodes::schema::{self, CANDIDATES, MANAGER};
+use collective_types::name::{AttributeName, GroupName, NodeName, natural_cmp};
 
 pub use self::write::to_yaml;
 use super::builder::{InventoryBuilder, cut};
@@ -36,6 +36,8 @@ const MARK: &str = "collective";
 const VERSION: &str = "1";
 /// The key that lists the attributes whose values only look like secrets.
 const NOT_SECRET: &str = "not-secret";
+/// The beginning of the top-level keys that only hold anchors.
+const EXTENSION: &str = "x-";
 
 /// Returns whether a text has the line that marks the format. A ClusterShell group of that name has nodes instead.
 pub(super) fn is_marked(text: &str) -> bool {
@@ -69,7 +71,7 @@ fn is_version(text: &str) -> bool {
 
 /// Like [`read`], for the text of a file.
 pub(super) fn read_text(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    read(&Tree::yaml(text, &builder.memory)?, builder)
+    read(&Tree::strict_yaml(text, &builder.memory)?, builder)
 }
 
 /// Reads a document.
@@ -90,6 +92,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         let place = Place::TOP.line_of(key, value);
         match &**key {
             MARK | NOT_SECRET | NODES => {}
+            _ if key.starts_with(EXTENSION) => {}
             GROUPS => reader.read_groups(value, &place)?,
             NODERANGE => reader.builder.plan.coverage = coverage(value, &place)?,
             "rights" | "sites" | "secrets" => {
@@ -144,7 +147,8 @@ struct Reader<'b> {
 }
 
 impl Reader<'_> {
-    /// Returns the entries of a map, without those that repeat a key. A key without a value is an empty map.
+    /// Returns the entries of a map, without those that are invalid or repeat a key. A key without a value is an empty
+    /// map.
     fn entries<'a>(&mut self, tree: &Tree<'a>, place: &Place<'_>) -> Entries<'a> {
         if !matches!(*tree.open(), Value::Map(_) | Value::Nothing) {
             self.builder.leave_out(place, "expected NAME: VALUE on the lines below, or in braces");
@@ -153,6 +157,10 @@ impl Reader<'_> {
         let mut seen = BTreeSet::new();
         let mut entries = tree.entries();
         entries.retain(|(key, value)| {
+            if let Value::Invalid(why) = &*value.open() {
+                self.builder.leave_out(place.line_of(key, value), why);
+                return false;
+            }
             let is_first = seen.insert(key.clone());
             if !is_first {
                 self.builder.leave_out(place.line_of(key, value), format!("the key {:?} appears twice", cut(key)));
@@ -178,6 +186,7 @@ impl Reader<'_> {
                     NODERANGE if !is_dynamic => "the group everything always contains all nodes",
                     name if is_dynamic && name != NODERANGE => "a group with a noderange cannot have attributes",
                     _ => {
+                        self.record_place(&owner, &attribute, &place);
                         self.builder.put(&owner, attribute, &value);
                         continue;
                     }
@@ -191,16 +200,25 @@ impl Reader<'_> {
     fn read_nodes(&mut self, tree: &Tree<'_>, above: &Place<'_>) -> Result<(), InventoryError> {
         let entries = self.entries(tree, above);
 
-        // The entry of a single node overrides the ranges, wherever it stands.
-        let (ranges, singles): (Vec<_>, Vec<_>) = entries.iter().partition(|(key, _)| is_range(key));
-        for (key, body) in ranges.into_iter().chain(singles) {
+        let mut expanded = Vec::with_capacity(entries.len());
+        for (key, body) in &entries {
             let place = above.line_of(key, body);
             let nodes = if is_range(key) {
                 self.builder.nodes(key, true, &place.to_string())?
             } else {
                 Vec::from_iter(self.builder.node(key, place)?)
             };
+            expanded.push((key, body, nodes));
+        }
 
+        // The keys of a map have no order. So the ranges are read from narrow to wide, and then the single nodes, which
+        // override them.
+        expanded.sort_by(|(key, _, nodes), (other_key, _, other_nodes)| {
+            let by_width = (!is_range(key), nodes.len()).cmp(&(!is_range(other_key), other_nodes.len()));
+            by_width.then_with(|| natural_cmp(key, other_key)).then_with(|| key.cmp(other_key))
+        });
+        for (key, body, nodes) in expanded {
+            let place = above.line_of(key, body);
             let entries = self.entries(body, &place);
             for setting in self.settings(&entries, &place) {
                 self.builder.check_room(nodes.len(), nodes.len() * setting.value.len(), setting.place)?;
@@ -225,10 +243,21 @@ impl Reader<'_> {
             {
                 self.builder.put(&owner, attribute.clone(), &earlier);
                 conflict.get_or_insert(node);
+            } else {
+                self.record_place(&owner, attribute, place);
             }
         }
         if let Some(node) = conflict {
-            self.builder.leave_out(place, format!("an earlier range gives {node} another {attribute}"));
+            self.builder.leave_out(place, format!("another range gives {node} a different {attribute}"));
+        }
+    }
+
+    /// Records the place of a value that names members. Only the daemon knows whether they exist.
+    fn record_place(&mut self, owner: &Owner, attribute: &AttributeName, place: &Place<'_>) {
+        if matches!(attribute.as_str(), MANAGER | CANDIDATES) && self.builder.memory.grants(footprint::OWNER_BYTES) {
+            let places = self.builder.plan.places.entry(owner.clone()).or_default();
+            places.retain(|(other, _)| other != attribute);
+            places.push((attribute.clone(), place.to_string()));
         }
     }
 
@@ -283,6 +312,8 @@ impl Reader<'_> {
                 Err(why) => self.builder.leave_out(place, why),
             }
         }
+        // The builder sorts the values of a node, which takes linear time if they arrive in order.
+        settings.sort_by(|one, other| one.attribute.cmp(&other.attribute));
         settings
     }
 
@@ -315,16 +346,22 @@ fn is_range(key: &str) -> bool {
 }
 
 /// Returns a value as it is written. The items of a list are joined by commas.
-fn text_of<'a>(tree: &Tree<'a>) -> Result<Cow<'a, str>, &'static str> {
+fn text_of<'a>(tree: &Tree<'a>) -> Result<Cow<'a, str>, Cow<'a, str>> {
     match &*tree.open() {
         Value::Text(text) | Value::Plain(text) => Ok(text.clone()),
         Value::List(items) => {
-            let items: Option<Vec<_>> = items.iter().map(Tree::text).collect();
-            items.map(|items| items.join(",").into()).ok_or("each item of a list must be a text")
+            let item_text = |item: &Tree<'a>| match &*item.open() {
+                Value::Invalid(why) => Err(why.clone()),
+                _ => item.text().ok_or_else(|| "each item of a list must be a text".into()),
+            };
+            Ok(items.iter().map(item_text).collect::<Result<Vec<_>, _>>()?.join(",").into())
         }
-        Value::Nothing => Err("the value is missing; write \"\" for an empty one, and put the word null in quotes"),
-        Value::Sealed => Err("secrets stay outside the file"),
-        Value::Map(_) | Value::Closed(_) => Err("expected a text, not a map; put an expression in quotes"),
+        Value::Nothing => {
+            Err("the value is missing; write \"\" for an empty one, and put the word null in quotes".into())
+        }
+        Value::Sealed => Err("secrets stay outside the file".into()),
+        Value::Invalid(why) => Err(why.clone()),
+        Value::Map(_) | Value::Closed(_) => Err("expected a text, not a map; put an expression in quotes".into()),
     }
 }
 

@@ -4,7 +4,7 @@
 //! the parser's events, which preserve each scalar as written: `007`, `1.10` and `52:54:00:12:34:56` stay strings.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
@@ -14,6 +14,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::builder::cut;
 use super::memory::Memory;
 use super::{InventoryError, footprint, refuse, too_many};
 
@@ -53,6 +54,8 @@ pub(super) enum Value<'a> {
     Map(Rc<Entries<'a>>),
     /// An encrypted value.
     Sealed,
+    /// A value that [`Tree::strict_yaml`] does not accept, with the reason.
+    Invalid(Cow<'a, str>),
     /// JSON that has not been parsed yet.
     Closed(&'a RawValue),
 }
@@ -159,6 +162,12 @@ impl<'a> Tree<'a> {
         Builder { memory: memory.clone(), ..Builder::default() }.read(text)
     }
 
+    /// Like [`Self::yaml`], but unknown tags and merges of anything but maps are [`Value::Invalid`] instead of being
+    /// ignored.
+    pub(super) fn strict_yaml(text: &'a str, memory: &Memory) -> Result<Self, InventoryError> {
+        Builder { memory: memory.clone(), is_strict: true, ..Builder::default() }.read(text)
+    }
+
     /// Creates a value in the same place.
     pub(super) fn with(&self, value: Value<'a>) -> Self {
         Self { mark: self.mark, value }
@@ -260,14 +269,27 @@ fn open(raw: &RawValue) -> Value<'_> {
     opened.unwrap_or_else(|_| Value::Text(text.trim_matches('"').into()))
 }
 
-/// A key with its line.
-type Key<'a> = (Cow<'a, str>, u32);
+/// The key whose value is merged into its map.
+const MERGE_KEY: &str = "<<";
+
+/// A list or map whose end has not been read yet.
+struct Open<'a> {
+    tree: Tree<'a>,
+    anchor: usize,
+    /// The value that replaces it, if its tag is unknown.
+    rejection: Option<Value<'a>>,
+    /// The key that waits for its value, with its line.
+    key: Option<(Value<'a>, u32)>,
+    /// The value of each merge key.
+    merges: Vec<Tree<'a>>,
+}
 
 /// Builds a tree from the events of the YAML parser.
 #[derive(Default)]
 struct Builder<'a> {
-    /// The open values, the innermost last: the value so far, its anchor, and the key that waits for a value.
-    open: Vec<(Tree<'a>, usize, Option<Key<'a>>)>,
+    is_strict: bool,
+    /// The open values, the innermost last.
+    open: Vec<Open<'a>>,
     anchors: BTreeMap<usize, (Tree<'a>, usize)>,
     documents: Vec<Tree<'a>>,
     copies: usize,
@@ -292,20 +314,17 @@ impl<'a> Builder<'a> {
                         _ if matches!(&*value, "" | "~" | "null" | "Null" | "NULL") => Value::Nothing,
                         _ => Value::Plain(value),
                     };
+                    let is_sealed = matches!(value, Value::Sealed);
+                    let value = if is_sealed { value } else { self.reject_tag(tag.as_deref()).unwrap_or(value) };
                     self.put(Tree { mark: mark(&span), value }, anchor_id, &span)?;
                 }
-                Event::SequenceStart { anchor_id, .. } => {
-                    self.open.push((Tree { mark: mark(&span), value: Value::List(Rc::default()) }, anchor_id, None));
+                Event::SequenceStart { anchor_id, tag, .. } => {
+                    self.begin(Value::List(Rc::default()), anchor_id, tag.as_deref(), &span);
                 }
-                Event::MappingStart { anchor_id, .. } => {
-                    self.open.push((Tree { mark: mark(&span), value: Value::Map(Rc::default()) }, anchor_id, None));
+                Event::MappingStart { anchor_id, tag, .. } => {
+                    self.begin(Value::Map(Rc::default()), anchor_id, tag.as_deref(), &span);
                 }
-                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                    if let Some((mut tree, anchor, _)) = self.open.pop() {
-                        merge(&mut tree);
-                        self.put(tree, anchor, &span)?;
-                    }
-                }
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end(&span)?,
                 Event::Alias { anchor_id, .. } => {
                     let size = self.anchors.get(&anchor_id).map_or(1, |(_, size)| *size);
                     self.copy(size, &span)?;
@@ -326,6 +345,41 @@ impl<'a> Builder<'a> {
                 Tree { mark: Some(Mark { line: 1, column: 1, key_line: 1 }), value: Value::List(documents.into()) }
             }
         })
+    }
+
+    /// Returns the value that replaces one with an unknown tag.
+    fn reject_tag(&self, tag: Option<&Tag>) -> Option<Value<'a>> {
+        let tag = tag?;
+        // Programs that rewrite YAML add these two.
+        let is_added = matches!(tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref(), Some("merge" | "timestamp"));
+        let is_known = tag.is_yaml_core_schema() || is_added || tag.original() == "!";
+        if is_known || !self.is_strict {
+            return None;
+        }
+        let why = format!("unknown tag {}; put a text that begins with ! in quotes", cut(&tag.original()));
+        Some(Value::Invalid(why.into()))
+    }
+
+    /// Opens a list or map.
+    fn begin(&mut self, value: Value<'a>, anchor: usize, tag: Option<&Tag>, span: &Span) {
+        let tree = Tree { mark: mark(span), value };
+        self.open.push(Open { tree, anchor, rejection: self.reject_tag(tag), key: None, merges: Vec::new() });
+    }
+
+    /// Closes the innermost list or map.
+    fn end(&mut self, span: &Span) -> Result<(), InventoryError> {
+        let Some(Open { mut tree, anchor, rejection, merges, .. }) = self.open.pop() else { return Ok(()) };
+        if let Some(rejection) = rejection {
+            tree.value = rejection;
+        } else if let Value::Map(entries) = &mut tree.value
+            && !merges.is_empty()
+        {
+            let mistakes = merge(Rc::make_mut(entries), merges);
+            if self.is_strict {
+                Rc::make_mut(entries).extend(mistakes);
+            }
+        }
+        self.put(tree, anchor, span)
     }
 
     fn copy(&mut self, values: usize, span: &Span) -> Result<(), InventoryError> {
@@ -353,47 +407,65 @@ impl<'a> Builder<'a> {
             self.anchors.insert(anchor, (tree.clone(), size));
         }
         match self.open.last_mut() {
+            Some(open) => open.add(tree, span)?,
             None => self.documents.push(tree),
-            Some((Tree { value: Value::List(items), .. }, ..)) => Rc::make_mut(items).push(tree),
-            Some((Tree { value: Value::Map(entries), .. }, _, key)) => match key.take() {
-                Some((name, key_line)) => {
-                    let mark = tree.mark.map(|mark| Mark { key_line, ..mark });
-                    Rc::make_mut(entries).push((name, Tree { mark, ..tree }));
-                }
-                None => match tree.value {
-                    Value::Text(text) | Value::Plain(text) => *key = Some((text, short(span.start.line()))),
-                    Value::Nothing => *key = Some(("".into(), short(span.start.line()))),
-                    _ => {
-                        let cause = "expected a name before the colon, not a list or map".to_owned();
-                        return Err(refuse(line(span), cause));
-                    }
-                },
-            },
-            Some(_) => {}
         }
         Ok(())
     }
 }
 
-/// Replaces `<<: *defaults` with those entries of the other map that this one lacks.
-fn merge(tree: &mut Tree<'_>) {
-    let Value::Map(entries) = &mut tree.value else { return };
-    let entries = Rc::make_mut(entries);
-    while let Some(at) = entries.iter().position(|(key, _)| key == "<<") {
-        let (_, merged) = entries.remove(at);
-        let maps = match merged.value {
-            Value::List(items) => Rc::unwrap_or_clone(items),
-            value => vec![Tree { mark: merged.mark, value }],
-        };
-        for map in maps {
-            let Value::Map(more) = map.value else { continue };
-            for (key, value) in Rc::unwrap_or_clone(more) {
-                if !entries.iter().any(|(known, _)| *known == key) {
-                    entries.push((key, value));
-                }
+impl<'a> Open<'a> {
+    /// Adds an item, a key, or the value of the waiting key.
+    fn add(&mut self, tree: Tree<'a>, span: &Span) -> Result<(), InventoryError> {
+        let entries = match &mut self.tree.value {
+            Value::Map(entries) => Rc::make_mut(entries),
+            Value::List(items) => {
+                Rc::make_mut(items).push(tree);
+                return Ok(());
             }
+            _ => return Ok(()),
+        };
+        let Some((key, key_line)) = self.key.take() else {
+            if matches!(tree.value, Value::List(_) | Value::Map(_) | Value::Sealed) {
+                return Err(refuse(line(span), "expected a name before the colon, not a list or map"));
+            }
+            self.key = Some((tree.value, short(span.start.line())));
+            return Ok(());
+        };
+
+        let tree = Tree { mark: tree.mark.map(|mark| Mark { key_line, ..mark }), ..tree };
+        match key {
+            Value::Plain(name) if name == MERGE_KEY => self.merges.push(tree),
+            Value::Text(name) | Value::Plain(name) => entries.push((name, tree)),
+            Value::Invalid(_) => entries.push(("".into(), tree.with(key))),
+            _ => entries.push(("".into(), tree)),
+        }
+        Ok(())
+    }
+}
+
+/// Adds to a map the entries that it lacks from those of `<<: *defaults`. Returns an invalid entry for each mistake.
+fn merge<'a>(entries: &mut Entries<'a>, merges: Vec<Tree<'a>>) -> Entries<'a> {
+    let mut known: BTreeSet<_> = entries.iter().map(|(key, _)| key.clone()).collect();
+    let mut mistakes = Entries::new();
+    for (position, merged) in merges.iter().enumerate() {
+        let mut report = |why: &'static str| mistakes.push((MERGE_KEY.into(), merged.with(Value::Invalid(why.into()))));
+        if position > 0 {
+            report("the key << appears twice; to merge several maps, write <<: [*first, *second]");
+        }
+
+        let maps = if let Value::List(items) = &merged.value { items.as_slice() } else { std::slice::from_ref(merged) };
+        for map in maps {
+            let Value::Map(more) = &map.value else {
+                report("only maps can be merged; to merge the anchor NAME, write <<: *NAME");
+                continue;
+            };
+            // A key that the merged map repeats stays repeated, so that the reader can report it.
+            entries.extend(more.iter().filter(|(key, _)| !known.contains(key)).cloned());
+            known.extend(more.iter().map(|(key, _)| key.clone()));
         }
     }
+    mistakes
 }
 
 fn size(tree: &Tree<'_>) -> usize {

@@ -141,7 +141,9 @@ impl InventoryBuilder {
                 let pairs: Vec<String> = sorted.into_iter().filter_map(pair).collect();
                 return (entries.is_empty() || !pairs.is_empty()).then(|| format!("{{{}}}", pairs.join(",")));
             }
-            Value::Map(_) | Value::Sealed | Value::Closed(_) => self.leave_secret(name, VAULT, at.1),
+            Value::Map(_) | Value::Sealed | Value::Invalid(_) | Value::Closed(_) => {
+                self.leave_secret(name, VAULT, at.1)
+            }
         }
         None
     }

@@ -47,6 +47,47 @@ fn a_single_node_overrides_its_ranges_wherever_it_stands() {
 }
 
 #[test]
+fn the_groups_of_a_narrower_range_come_first_in_any_order_of_the_keys() {
+    let mut lines =
+        ["n[1-9]: {groups: wide}", "n[2-3]: {groups: b}", "n[1-2]: {groups: a}", "n2: {groups: own}"].to_vec();
+    for round in 0..8 {
+        lines.rotate_left(1);
+        if round == 4 {
+            lines.reverse();
+        }
+        let text = format!("collective: 1\ngroups: {{a: , b: , own: , wide: }}\nnodes:\n  {}\n", lines.join("\n  "));
+        assert!(read(&text).contains(&"node n2 [own,a,b,wide]:".to_owned()), "{text}");
+    }
+}
+
+#[test]
+fn anchors_below_an_extension_key_are_merged_with_the_precedence_of_yaml() {
+    let text = "x-defaults:\n  - &a {custom.a: a, custom.b: a}\n  - &b {custom.b: b, custom.c: !!str 3}\n\
+        collective: 1\nnodes:\n  n1:\n    !!merge <<: [*a, *b]\n    custom.a: own\n";
+    assert_eq!(read(text), ["node n1: custom.a=own custom.b=a custom.c=3"]);
+    assert!(parse(FileFormat::Yaml, text).is_ok());
+    assert_eq!(read("{collective: 1, nodes: {n1: {location.u: 3}}}"), ["node n1: location.u=3"]);
+
+    for repeated in ["n1: {<<: {custom.a: 1}, <<: {custom.a: 2}}", "n1: {<<: {custom.a: 1, custom.a: 2}}"] {
+        let error = parse(FileFormat::Yaml, &format!("collective: 1\nnodes:\n  {repeated}\n")).expect_err(repeated);
+        assert!(error.to_string().contains("appears twice"), "{error}");
+    }
+}
+
+#[test]
+fn only_a_single_word_makes_a_line_of_an_export_longer_than_80_columns() {
+    let (word, list) = ("x".repeat(90), Vec::from_iter((0..30).map(|number| format!("rack{number}"))));
+    let groups = list.iter().map(|name| (name.parse().expect("a name"), values(&[]))).collect();
+    let own = values(&[(GROUPS, &list.join(",")), ("custom.a", &word), ("custom.b", &"x ".repeat(35))]);
+    let nodes = Nodes::from([("n1".parse().expect("a name"), own)]);
+
+    let text = to_yaml(Some(&word), &groups, &nodes);
+
+    assert!(text.lines().all(|line| line.len() <= 80 || !line.trim().contains(' ')), "{text}");
+    assert_eq!(read_nodes(&text), nodes);
+}
+
+#[test]
 fn strings_stay_strings() {
     let text = "collective: 1\nnodes:\n  n1:\n    custom.a: 010\n    custom.b: no\n    custom.c: 1:30\n    \
         custom.d: 1.10\n    custom.e: \"\"\n";
@@ -70,7 +111,15 @@ fn a_mistake_is_reported_with_its_line_and_the_rest_is_read() {
         ("    groups: [odd]\n", "decides its nodes"),
         ("    noderange: n1\n", "only groups"),
         ("  n 3:\n    location.u: 3\n", "\"n 3\""),
-        ("  n[2-3]: {location.u: 2}\n", "an earlier range gives n2 another location.u"),
+        ("  n[2-3]: {location.u: 2}\n", "another range gives n2 a different location.u"),
+        ("    <<: common\n", "only maps can be merged"),
+        ("    <<: [{location.row: 1}, common]\n", "only maps can be merged"),
+        ("    info.note: !include note.txt\n", "unknown tag !include"),
+        ("    dns.servers: [10.0.0.1, !env DNS]\n", "unknown tag !env"),
+        ("    !key info.note: a\n", "unknown tag !key"),
+        ("  n3: !node {location.u: 3}\n", "unknown tag !node"),
+        ("    net.mtu: jumbo\n", "must be an MTU"),
+        ("    net.vlan_id: 5000\n", "must be a VLAN ID"),
         ("  n3: 10.0.0.3\n", "expected NAME: VALUE"),
         ("node:\n  n3: {}\n", "unknown key \"node\""),
         ("rights:\n  ann: all\n", "stay outside the file"),
@@ -95,7 +144,7 @@ fn mistakes_are_listed_in_the_order_of_their_lines() {
 fn an_export_lists_the_values_that_only_look_like_secrets() {
     let nodes = Nodes::from([("n1".parse().expect("a name"), values(&[("custom.token", "abc")]))]);
     let text = to_yaml(None, &BTreeMap::new(), &nodes);
-    assert!(text.starts_with("collective: 1\nnot-secret: [custom.token]\n"), "{text}");
+    assert!(text.starts_with("---\ncollective: 1\nnot-secret: [custom.token]\n"), "{text}");
     assert_eq!(read_nodes(&text), nodes);
 }
 

@@ -10,8 +10,8 @@ use collective_types::name::{AttributeName, GroupName, NodeName};
 use super::{MARK, NOT_SECRET, VERSION, is_range, seems_secret};
 use crate::ranges::expand_noderange;
 
-/// The longest line on which all values of an entry are written.
-const LINE_MAX: usize = 120;
+/// The longest line that yamllint accepts by default. It also accepts a longer one that is a single word.
+const LINE_MAX: usize = 80;
 /// The longest range that is used as a key. YAML limits the length of keys.
 const KEY_MAX: usize = 200;
 /// The most runs of names that are combined into blocks, which takes quadratic time.
@@ -30,9 +30,9 @@ pub fn to_yaml(
     groups: &BTreeMap<GroupName, Values>,
     nodes: &BTreeMap<NodeName, Values>,
 ) -> String {
-    let mut text = format!("{MARK}: {VERSION}\n");
+    let mut text = format!("---\n{MARK}: {VERSION}\n");
     if let Some(noderange) = noderange {
-        text += &format!("{NODERANGE}: {}\n", scalar(noderange));
+        write_value(&mut text, "", NODERANGE, noderange);
     }
 
     // Somebody has chosen to store these without encryption.
@@ -40,7 +40,7 @@ pub fn to_yaml(
     let suspects = all_values.filter(|(name, value)| seems_secret(name.as_str(), value));
     let not_secret: BTreeSet<&str> = suspects.map(|(name, _)| name.as_str()).collect();
     if !not_secret.is_empty() {
-        text += &format!("{NOT_SECRET}: [{}]\n", Vec::from_iter(not_secret).join(", "));
+        write_list(&mut text, "", NOT_SECRET, not_secret.iter().copied());
     }
 
     text += &format!("\n{GROUPS}:\n");
@@ -130,22 +130,51 @@ fn split_list(folded: &str) -> impl Iterator<Item = &str> {
 
 /// Writes a node, range or group with its values: on one line if they fit.
 fn write_entry(text: &mut String, key: &str, entry: &Entry<'_>) {
-    let mut pairs = Vec::new();
-    for (attribute, value) in entry {
-        if attribute.as_str() == GROUPS {
-            let groups: Vec<_> = value.split(',').map(scalar).collect();
-            pairs.insert(0, format!("{GROUPS}: [{}]", groups.join(", ")));
-        } else {
-            pairs.push(format!("{attribute}: {}", scalar(value)));
-        }
+    let groups = entry.iter().find(|(attribute, _)| attribute.as_str() == GROUPS).map(|(_, list)| list.split(','));
+    let others = || entry.iter().filter(|(attribute, _)| attribute.as_str() != GROUPS);
+
+    let mut pairs = Vec::from_iter(groups.clone().map(|groups| format!("{GROUPS}: {}", flow_list(groups))));
+    pairs.extend(others().map(|(attribute, value)| format!("{attribute}: {}", scalar(value))));
+    if write_if_short(text, &format!("  {key}: {{{}}}", pairs.join(", "))) {
+        return;
     }
 
-    let line = format!("  {key}: {{{}}}\n", pairs.join(", "));
-    if line.len() <= LINE_MAX || pairs.is_empty() {
-        *text += &line;
-    } else {
-        *text += &format!("  {key}:\n    {}\n", pairs.join("\n    "));
+    *text += &format!("  {key}:\n");
+    if let Some(groups) = groups {
+        write_list(text, "    ", GROUPS, groups);
     }
+    for (attribute, value) in others() {
+        write_value(text, "    ", attribute.as_str(), value);
+    }
+}
+
+/// Writes a key with its value, which gets a line of its own if it is long.
+fn write_value(text: &mut String, indent: &str, key: &str, value: &str) {
+    let value = scalar(value);
+    if !write_if_short(text, &format!("{indent}{key}: {value}")) {
+        *text += &format!("{indent}{key}:\n{indent}  {value}\n");
+    }
+}
+
+/// Writes a key with a list, whose items get a line each if it is long.
+fn write_list<'a>(text: &mut String, indent: &str, key: &str, items: impl Iterator<Item = &'a str> + Clone) {
+    if !write_if_short(text, &format!("{indent}{key}: {}", flow_list(items.clone()))) {
+        *text += &format!("{indent}{key}:\n");
+        text.extend(items.map(|item| format!("{indent}  - {}\n", scalar(item))));
+    }
+}
+
+/// Writes a line unless it is too long. Returns whether it was written.
+fn write_if_short(text: &mut String, line: &str) -> bool {
+    let is_short = line.chars().count() <= LINE_MAX;
+    if is_short {
+        text.extend([line, "\n"]);
+    }
+    is_short
+}
+
+fn flow_list<'a>(items: impl Iterator<Item = &'a str>) -> String {
+    format!("[{}]", Vec::from_iter(items.map(scalar)).join(", "))
 }
 
 /// Returns whether every YAML parser reads a text as it is written.
