@@ -399,14 +399,19 @@ impl InventoryBuilder {
         let mut value =
             if value.contains('\r') { value.replace("\r\n", "\n").replace('\r', "\n") } else { value.to_owned() };
         let mut target = attribute.or(known.custom.as_deref()).unwrap_or_default();
-        let is_address = schema::definition(target).is_some_and(|found| found.values == Values::Address);
+        let must_be_valid = match schema::definition(target).map(|found| found.values) {
+            Some(Values::Address | Values::Mtu) => true,
+            // A column of VLANs may have their names.
+            Some(Values::Vlan) => !value.contains(char::is_alphabetic),
+            _ => false,
+        };
         let check = if self.reading.is_restore() { schema::check_restored } else { schema::check_value };
         if let Err(rule) = check(target, &value) {
             // Choices ignore case and surrounding blanks: ` IPMI` means `ipmi`.
             let tidy = value.trim().to_ascii_lowercase();
             // A name without a family may mean something else: for some clouds `type` is a size. An invalid address
-            // is left out, because the user must correct it.
-            let is_foreign = attribute.is_some() && !is_address && (!name.contains('.') || target != name);
+            // or number is left out, because the user must correct it.
+            let is_foreign = attribute.is_some() && !must_be_valid && (!name.contains('.') || target != name);
             match known.custom.as_deref().filter(|custom| is_foreign && schema::check_value(custom, &value).is_ok()) {
                 _ if schema::check_value(target, &tidy).is_ok() => value = tidy,
                 Some(custom) => {
@@ -454,9 +459,32 @@ impl InventoryBuilder {
         {
             row.push((attribute.clone(), name.to_owned()));
         }
-        let is_other = self.put(owner, attribute, value).is_some_and(|old| old != value);
-        if let (true, Some(_), Owner::Node(node)) = (is_other, &self.row, owner) {
-            self.report(Severity::Note, place, format!("replaces the earlier value of {node}"));
+        match (&self.row, owner) {
+            (Some(_), Owner::Node(node)) => self.merge_row(node, attribute, value, place),
+            _ => drop(self.put(owner, attribute, value)),
+        }
+    }
+
+    /// Sets a value of a node that an earlier row may have described. Host names add up, and other values are replaced.
+    fn merge_row(&mut self, node: &NodeName, attribute: AttributeName, value: &str, place: &dyn Display) {
+        let owner = Owner::Node(node.clone());
+        let Some(old) = self.put(&owner, attribute.clone(), value).filter(|old| old != value) else { return };
+        let ip = schema::address::read;
+        match schema::definition(attribute.as_str()).map(|found| found.name) {
+            Some(fields::HOSTNAME) => {
+                let mut seen = BTreeSet::new();
+                let names = values::host_names(&old).chain(values::host_names(value)).filter(|name| seen.insert(*name));
+                let names = Vec::from_iter(names).join(",");
+                match schema::check_value(attribute.as_str(), &names) {
+                    Ok(()) => drop(self.put(&owner, attribute, &names)),
+                    Err(rule) => self.leave_out_value(place, format_args!("the list of the names of {node} {rule}")),
+                }
+            }
+            Some(fields::ADDRESS | CONTROLLER) if ip(&old).is_some_and(|it| it.is_ipv4() && ip(value) != Some(it)) => {
+                let why = format!("the earlier address {old} of {node}, which this one replaces");
+                self.leave_out_quoted(place, why, "replaced address", &old);
+            }
+            _ => self.report(Severity::Note, place, format!("replaces the earlier value of {node}")),
         }
     }
 

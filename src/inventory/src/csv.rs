@@ -71,9 +71,13 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     if let Some(error) = error {
         return Err(error);
     }
-    let above = &lines[..grid::header(&lines, &builder.reading).map_or(0, |(at, _)| at)];
-    for (line, _) in above.iter().filter(|(_, cells)| grid::filled(cells).count() > 1) {
-        builder.leave_out(format_args!("line {line}"), "it is above the header");
+    let (above, table) = lines.split_at(grid::header(&lines, &builder.reading).map_or(0, |(at, _)| at));
+    for (line, cells) in above.iter().filter(|(_, cells)| grid::filled(cells).count() > 1) {
+        if grid::is_heading(cells, table) {
+            builder.skip(&format!("the heading in line {line}"));
+        } else {
+            builder.leave_out(format_args!("line {line}"), "it is above the header");
+        }
     }
     grid::read(grid::tables(lines, "line", builder)?, builder)
 }
@@ -238,6 +242,18 @@ mod tests {
                 "node n2 [rack1]:",
             ]
         );
+    }
+
+    #[test]
+    fn a_row_of_categories_is_ignored_but_a_node_above_the_header_is_reported() {
+        let table = "Asset tag,Hostname,IP,BMC IP\nA1,n1,10.0.0.1,10.1.0.1\nA2,n2,10.0.0.2,10.1.0.2\n";
+        for above in ["Identity,,Network,", "Server,,BMC,", "Host,Host,Network,Network", "Finance,DNS,LAN,Service"] {
+            let text = format!("{above}\n{table}");
+            assert_eq!((read(&text), warnings_of(&text)), (read(table), warnings_of(table)), "{above}");
+        }
+        for above in ["A3,n3,,", ",login,10.0.0.9,"] {
+            assert_eq!(warnings_of(&format!("{above}\n{table}")), ["line 1: skipped: it is above the header"]);
+        }
     }
 
     #[test]

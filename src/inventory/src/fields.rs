@@ -13,6 +13,7 @@ pub(super) use collective_import::NODE;
 /// The default attribute for addresses. An address of the other IP version goes to the attribute of that version.
 pub(super) const ADDRESS: &str = "net.ipv4_address";
 pub(super) const HWADDR: &str = "net.hwaddr";
+pub(super) const HOSTNAME: &str = "net.hostname";
 pub(super) const METHOD: &str = "hardwaremanagement.method";
 pub(super) const USER: &str = "secret.hardwaremanagementuser";
 pub(super) const PASSWORD: &str = "secret.hardwaremanagementpassword";

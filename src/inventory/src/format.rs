@@ -10,8 +10,8 @@ use super::csv::Split;
 use super::memory::Memory;
 use super::tree::{Tree, Value};
 use super::{
-    FileFormat, InventoryError, ansible, clustershell, confluent, csv, ini, lists, native, record_search, refuse,
-    slurm, warewulf, xcat,
+    FileFormat, InventoryError, ansible, clustershell, confluent, csv, hosts, ini, lists, native, record_search,
+    refuse, slurm, warewulf, xcat,
 };
 
 /// Passes a text in one format to the builder.
@@ -50,7 +50,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
         }
         Some(FileFormat::Clustershell) => clustershell::read_lines(text, builder),
         Some(FileFormat::Xcat) => xcat::read(text, builder),
-        Some(FileFormat::Hosts) => lists::read_hosts(text, builder),
+        Some(FileFormat::Hosts) => hosts::read(text, builder),
         Some(FileFormat::Names) => lists::read_names(text, builder),
         Some(FileFormat::Genders) => lists::read_genders(text, builder),
         Some(FileFormat::Csv | FileFormat::Excel) => csv::read(text, builder),
@@ -91,7 +91,7 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
             return csv::read(text, builder);
         }
         if is_mostly_hosts(text) && !builder.reading.columns.keys().any(|name| name.parse::<u8>().is_ok()) {
-            return lists::read_hosts(text, builder);
+            return hosts::read(text, builder);
         }
     }
     if let Some(tree) = structure(text, &builder.memory)? {
@@ -147,7 +147,7 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
 /// Reads JSON or YAML. If the user has mapped columns or selected parts, it is read as a list of records.
 fn read_document(tree: &Tree<'_>, text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     if native::is_one(tree) {
-        return native::read(tree, builder);
+        return if tree.is_json() { native::read(tree, builder) } else { native::read_text(text, builder) };
     }
     if builder.reading.part.is_some() || builder.reading.names_nodes() {
         return record_search::read(tree, builder);
@@ -223,7 +223,9 @@ fn odd_name(text: &str) -> Option<InventoryError> {
 fn structure<'a>(text: &'a str, memory: &Memory) -> Result<Option<Tree<'a>>, InventoryError> {
     let trimmed = text.trim_start();
     if trimmed.starts_with('{') {
-        return Tree::json(text).or_else(|error| Tree::json_lines(text).ok_or(error)).map(Some);
+        // A program that rewrites YAML may put a whole inventory file in braces.
+        let in_braces = || Tree::yaml(text, memory).ok().filter(native::is_one);
+        return Tree::json(text).or_else(|error| Tree::json_lines(text).or_else(in_braces).ok_or(error)).map(Some);
     }
     if trimmed.starts_with('[') {
         match Tree::json(text) {

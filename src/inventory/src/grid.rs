@@ -1,5 +1,7 @@
 //! Locates the tables in rows of cells from a text or spreadsheet, skipping titles, ruler lines and totals.
 
+use std::collections::BTreeSet;
+
 use collective_nodes::schema;
 
 use super::builder::{InventoryBuilder, Severity};
@@ -50,9 +52,41 @@ pub(super) fn header(lines: &[Line], reading: &Reading) -> Option<(usize, usize)
     // A list of names may contain a node with the name `server`.
     let scores = (0..lines.len()).filter(|at| *at == 0 || widths[*at] > 1).map(|at| (at, score(&lines[at].1, reading)));
     // Once a header names more than the nodes, a better one below it belongs to another table.
-    let best = scores.filter(|(_, score)| *score > 0).min_by_key(|(_, score)| *score < 2);
+    let mut best = scores.filter(|(_, score)| *score > 0).min_by_key(|(_, score)| *score < 2);
+    // A row of categories, such as `Server,,BMC,`, has known words too.
+    while let Some((at, known)) = best
+        && let Some((_, below)) = lines.get(at + 1)
+        && widths[at] > 1
+        && score(below, reading) >= known.max(2)
+        && different(below) > different(&lines[at].1)
+    {
+        best = Some((at + 1, score(below, reading)));
+    }
     let widest = widths.iter().max()?;
     best.or_else(|| Some((widths.iter().position(|width| *width > 1 && width * 2 > *widest)?, 0)))
+}
+
+/// Returns the number of different texts in a line. A merged cell is saved with blanks, or with copies of its text.
+fn different(cells: &[String]) -> usize {
+    BTreeSet::from_iter(filled(cells)).len()
+}
+
+/// Returns whether a line above the header has categories or titles, and is no misplaced row. `table` begins with the
+/// header.
+pub(super) fn is_heading(cells: &[String], table: &[Line]) -> bool {
+    let Some(((_, header), rows)) = table.split_first() else { return false };
+    let rows = &rows[..rows.len().min(HEADER_LINES)];
+    if rows.iter().any(|(_, row)| is_row(cells, row)) {
+        return false;
+    }
+
+    let has_digit = |cell: &String| cell.contains(char::is_numeric);
+    let is_unlike_column = |(at, cell): (usize, &String)| {
+        // Among numbered nodes, one may be called `login`.
+        let has_names = header.get(at).is_some_and(|name| fields::rank(name.trim()).is_some());
+        !has_names && !has_digit(cell) && rows.iter().all(|(_, row)| row.get(at).is_some_and(has_digit))
+    };
+    different(cells) < different(header) || cells.iter().enumerate().any(is_unlike_column)
 }
 
 /// Returns whether the first of two lines is a row like the other, and no header.

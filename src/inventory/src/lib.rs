@@ -32,6 +32,7 @@ mod footprint;
 mod format;
 mod grid;
 mod hierarchy;
+mod hosts;
 mod ini;
 mod kubernetes;
 mod lists;

@@ -1,22 +1,23 @@
-//! Imports line-based formats: /etc/hosts, /etc/ethers, plain names, `nodeattrib` output and genders.
+//! Imports line-based formats: /etc/ethers, plain names, `nodeattrib` output and genders.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 
-use super::builder::{InventoryBuilder, Severity};
-use super::fields::{self, KEY};
+use super::builder::InventoryBuilder;
+use super::fields::KEY;
 use super::footprint::{self, RECORD_BYTES};
 use super::table::Table;
 use super::{InventoryError, values};
 
 /// Returns the lines that are not empty, each with its number. A `#` after a blank begins a comment.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let strip = |line: &'_ str| -> usize { line.find(" #").or_else(|| line.find("\t#")).unwrap_or(line.len()) };
+    let strip = |line: &'_ str| -> usize {
+        let mut hashes = line.match_indices('#').map(|(at, _)| at);
+        hashes.find(|at| line[..*at].ends_with(char::is_whitespace)).unwrap_or(line.len())
+    };
     text.lines()
         .enumerate()
         .map(move |(index, line)| (index + 1, line[..strip(line)].trim()))
@@ -26,102 +27,6 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 /// Returns an address without its prefix length or zone: `fe80::1%eth0`.
 pub(super) fn bare_address(word: &str) -> &str {
     word.split(['/', '%']).next().unwrap_or_default()
-}
-
-/// Reads /etc/hosts: an address and its names. The first name without a domain becomes the node's name.
-///
-/// # Errors
-/// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("a hosts file", true);
-    let mut table = Table::of_format(&[("aliases", "net.hostname")]);
-    let mut hosts = Vec::new();
-    for (line, text) in lines(text) {
-        // The address is usually first, but some people write it after the name.
-        let is_address = |word: &&str| bare_address(word).parse::<IpAddr>().is_ok();
-        let written = text.split_whitespace().find(is_address).unwrap_or_default();
-        let address = bare_address(written);
-        let names: Vec<&str> = text.split_whitespace().filter(|word| *word != written).collect();
-        // Addresses that every machine has for itself, or that several machines share, are not nodes.
-        let is_one = match address.parse::<IpAddr>() {
-            Ok(ip) if ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() => false,
-            Ok(IpAddr::V4(ip)) => !ip.is_broadcast(),
-            // Systems write `fe00::0 ip6-localnet`.
-            Ok(IpAddr::V6(ip)) => ip.segments()[0] != 0xfe00,
-            Err(_) => {
-                builder.leave_out(format_args!("line {line}"), "expected an IP address followed by host names");
-                false
-            }
-        };
-        let is_one = is_one && names.first().is_none_or(|name| !name.starts_with("localhost"));
-        let Some(name) = names.iter().find(|name| !name.contains('.')).or(names.first()) else {
-            builder.skip("addresses without a name");
-            continue;
-        };
-        if !is_one {
-            builder.skip("loopback and multicast addresses");
-            continue;
-        }
-        let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
-        // The list grows by doubling, and each name is indexed too.
-        builder.memory.spend(4 * size_of::<Host<'_>>() + others.capacity() * size_of::<&str>())?;
-        hosts.push(Host { line, name, address, others });
-    }
-
-    // The rows are built while the list still exists.
-    builder.memory.spend(hosts.len() * RECORD_BYTES)?;
-    let names: BTreeSet<&str> = hosts.iter().map(|host| host.name).collect();
-    let is_warewulf = text.lines().any(|line| line.starts_with('#') && line.to_lowercase().contains("warewulf"));
-    let mut networks = Vec::new();
-    for host in &hosts {
-        match host.network_of_other(&names) {
-            Some((node, network)) if is_warewulf || host.has_nic_alias(node) => {
-                networks.push((host, node, network));
-                continue;
-            }
-            Some(_) => {
-                let message = "imported as a node, although its name extends that of another node".to_owned();
-                builder.report(Severity::Note, format_args!("line {}, {}", host.line, host.name), message);
-            }
-            None => {}
-        }
-        table.add(host.line, [(KEY, host.name), ("address", host.address), ("aliases", &host.others.join(","))]);
-    }
-    table.read(builder)?;
-
-    for (host, node, network) in networks {
-        let place = format!("line {}", host.line);
-        if let Some(node) = builder.node(node, &place)? {
-            let to = format!("net.{network}.ipv4_address");
-            builder.set(&Owner::Node(node), &format!("address {network}"), Some(&to), host.address, &place);
-        }
-    }
-    Ok(())
-}
-
-/// A line of a hosts file.
-struct Host<'t> {
-    line: usize,
-    name: &'t str,
-    address: &'t str,
-    /// Its other names.
-    others: Vec<&'t str>,
-}
-
-impl<'t> Host<'t> {
-    /// Splits a name such as `node1-secondary` into another host and a word. The table itself recognizes the usual
-    /// names of BMCs and NICs.
-    fn network_of_other(&self, names: &BTreeSet<&str>) -> Option<(&'t str, &'t str)> {
-        let mut splits = self.name.match_indices('-').map(|(at, _)| (&self.name[..at], &self.name[at + 1..]));
-        let (node, network) = splits.find(|(node, _)| names.contains(node))?;
-        let is_word = network.starts_with(char::is_alphabetic) && !network.contains('.');
-        (is_word && !fields::is_bmc(network) && !fields::is_nic(network)).then_some((node, network))
-    }
-
-    /// Returns whether another of its names is that of a NIC of this node, such as `node1-eth1`.
-    fn has_nic_alias(&self, node: &str) -> bool {
-        self.others.iter().filter_map(|alias| alias.strip_prefix(node)?.strip_prefix('-')).any(fields::is_nic)
-    }
 }
 
 /// Returns whether all lines are a hardware address and a name, as in /etc/ethers.
@@ -361,24 +266,6 @@ mod tests {
         assert!(refusal(&format!("n[1-9000] web{attributes}\n")).contains("more than 3000000 values"));
         let value = "x".repeat(60_000);
         assert!(refusal(&format!("n[1-9000] web,a={value}\n")).contains("128 MiB"));
-    }
-
-    #[test]
-    fn hosts_are_called_by_their_short_names() {
-        let text = "127.0.0.1 localhost\n::1 localhost ip6-localhost\nff02::1 ip6-allnodes\n\
-            192.0.2.11 web01.example.com web01 # front\n2001:db8::11\tweb01\n192.0.2.12 old.example.com\n";
-        assert_eq!(
-            read(text),
-            [
-                "node old.example.com: net.ipv4_address=192.0.2.12",
-                "node web01: net.hostname=web01.example.com net.ipv4_address=192.0.2.11 net.ipv6_address=2001:db8::11",
-            ]
-        );
-    }
-
-    #[test]
-    fn an_address_may_follow_the_name() {
-        assert_eq!(read("n1  192.0.2.1\nn2  192.0.2.2\n")[0], "node n1: net.ipv4_address=192.0.2.1");
     }
 
     #[test]

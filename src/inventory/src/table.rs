@@ -1,5 +1,7 @@
 //! The intermediate table, rows of cells in named columns, for every format with one row, record or line per node.
 
+mod parts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::net::Ipv4Addr;
@@ -10,7 +12,7 @@ use collective_nodes::schema::{self, CONTROLLER};
 
 use super::builder::{InventoryBuilder, Severity};
 use super::columns::{self, Column};
-use super::fields::{self, ADDRESS, HWADDR, NODE};
+use super::fields::{self, ADDRESS, NODE};
 use super::footprint::{self, VALUE_BYTES};
 use super::tree::Tree;
 use super::{InventoryError, ranges, records, values};
@@ -156,62 +158,6 @@ impl<'a> Table<'a> {
         self.skipped.iter().for_each(|name| builder.skip(name));
         Ok(())
     }
-
-    /// Finds the rows that are about the BMC or another NIC of a node: by a name such as `n1-bmc`, or by a column of
-    /// NIC names. Their addresses move to columns of their own, such as `IP bmc`.
-    fn find_parts(&mut self, naming: usize, builder: &mut InventoryBuilder) {
-        let maps_to = |at: usize, to| {
-            let name = &self.names[at];
-            fields::own(name).is_none() && builder.reading.told(name).or_else(|| fields::column(name)) == Some(to)
-        };
-        let moved: Vec<usize> =
-            (0..self.names.len()).filter(|at| maps_to(*at, ADDRESS) || maps_to(*at, HWADDR)).collect();
-        let all: BTreeSet<String> = self.rows.iter().map(|row| row.text(naming).to_owned()).collect();
-        let nics = if all.len() < self.rows.len() { columns::nic_column(self) } else { None };
-        let (mut rows, mut seen) = (std::mem::take(&mut self.rows), BTreeSet::new());
-        for row in &mut rows {
-            let name = row.text(naming).to_owned();
-            let ending = node_and_part(&name).filter(|(node, _)| all.contains(node));
-            let nic = nics.map(|nics| (name.clone(), row.text(nics).to_lowercase()));
-            // The first NIC has the node's own address.
-            let nic = nic.filter(|(node, nic)| fields::is_bmc(nic) || !seen.insert(node.clone()) && is_part(nic));
-            let found = if moved.iter().any(|at| !row.text(*at).is_empty()) { ending.or(nic) } else { None };
-            let Some((node, part)) = found else { continue };
-            let part = if fields::is_bmc(&part) { "bmc" } else { &part };
-            let columns: Vec<String> = moved.iter().map(|at| format!("{} {part}", self.names[*at])).collect();
-            if columns.iter().any(|column| builder.name(column).specified.as_deref() == Some(NODE)) {
-                continue;
-            }
-            let mut cells = vec![Cell { column: naming, text: node.clone(), ..Cell::default() }];
-            for (at, column) in moved.iter().zip(&columns) {
-                if !self.added.contains_key(column) {
-                    let why = format!(
-                        "a row of {name} describes the {part} of {node}; use '{column}=node' to import it as a \
-                         node"
-                    );
-                    builder.explain(column, why, true);
-                }
-                cells.push(Cell { column: self.column(column), text: row.text(*at).to_owned(), ..Cell::default() });
-            }
-            let is_used = |at: usize| at == naming || Some(at) == nics || moved.contains(&at);
-            let others = row.cells.iter().filter(|cell| !is_used(cell.column) && !cell.text.is_empty());
-            self.skipped.extend(others.map(|cell| format!("{} {part}", self.names[cell.column])));
-            (row.cells, row.is_part) = (cells, true);
-        }
-        self.rows = rows;
-    }
-}
-
-/// Splits a name such as `n1-bmc.example.com` into the name of the node and that of its BMC or NIC.
-fn node_and_part(name: &str) -> Option<(String, String)> {
-    let (short, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
-    let (node, suffix) = short.rsplit_once(['-', '_'])?;
-    let part = suffix.to_lowercase();
-    is_part(&part).then(|| (format!("{node}{domain}"), part))
-}
-
-fn is_part(word: &str) -> bool {
-    fields::is_bmc(word) || fields::is_nic(word)
 }
 
 /// Returns the nodes, or the group, that a row is about.
@@ -364,6 +310,34 @@ mod tests {
         assert_eq!(warnings_of("name,owner,owner\nn1,ann,bob\n"), ["line 2, owner: replaces the earlier value of n1"]);
         assert!(warnings_of("name,owner,owner\nn1,ann,ann\n").is_empty());
         assert!(warnings_of("name,IP Address,Primary IP\nn1,10.0.0.1/24,10.0.0.1\n").is_empty());
+    }
+
+    #[test]
+    fn further_rows_of_a_node_add_their_names_and_report_a_replaced_address() {
+        assert_eq!(
+            read("name,ip,net.hostname\nn1,,\nn1-ib0,10.2.0.1,\nn1-oob,10.1.0.1,lom\nn2,10.0.0.2,a\nn2,10.0.0.2,b\n"),
+            [
+                "node n1: hardwaremanagement.manager=10.1.0.1 net.bmc.hostname=n1-oob,lom net.ib0.hostname=n1-ib0 \
+                 net.ib0.ipv4_address=10.2.0.1",
+                "node n2: net.hostname=a,b net.ipv4_address=10.0.0.2",
+            ]
+        );
+        let dropped = |table: &str| super::super::testing::plan_of(table.as_bytes()).expect("a table").dropped;
+        assert_eq!(
+            dropped("name,ip\nn1,10.0.0.1\nn1,10.0.0.2\n"),
+            ["line 3, ip: skipped: the earlier address 10.0.0.1 of n1, which this one replaces"]
+        );
+        assert_eq!(dropped("name,ip\nn1,10.0.0.1\nn1,10.0.0.1/24\n"), [""; 0]);
+    }
+
+    #[test]
+    fn an_mtu_may_have_a_thousands_separator_and_an_invalid_number_is_skipped() {
+        for mtu in ["9000", "9,000", "9.000", "9 000", "9000.0"] {
+            assert_eq!(read(&format!("name;MTU;VLAN\nn1;{mtu};Prod\n")), ["node n1: custom.VLAN=Prod net.mtu=9000"]);
+        }
+        let table = "name,MTU,VLAN\nn1,jumbo,5000\n";
+        assert_eq!(read(table), ["node n1:"]);
+        assert_eq!(warnings_of(table).iter().filter(|warning| warning.contains("skipped")).count(), 2);
     }
 
     #[test]

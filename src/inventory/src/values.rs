@@ -120,6 +120,13 @@ fn makes_ipv4(value: &str) -> bool {
         && matches!(Expression::parse(value), Ok(Some(_)))
 }
 
+/// Splits a list of host names. An expression counts as one, because it may contain the separators.
+pub(super) fn host_names(list: &str) -> impl Iterator<Item = &str> {
+    let is_expression = list.contains('{');
+    list.split(move |sign: char| !is_expression && (sign == ',' || sign.is_whitespace()))
+        .filter(|name| !name.is_empty())
+}
+
 /// Returns the attribute for the address or name under which a node is reached; none for a template.
 pub(super) fn reached_at(value: &str) -> Option<&'static str> {
     let is_name = || value.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
@@ -212,8 +219,17 @@ pub(super) fn without_markup(cell: &str) -> String {
     text.trim().to_owned()
 }
 
-/// Returns a whole number without a point, if the attribute has such numbers.
+/// Returns a whole number in plain digits, if the attribute has such numbers.
 pub(super) fn whole_number(to: &str, value: &str) -> Option<String> {
+    // An MTU has no fraction, so in `9,000` and `9.000` the sign separates the thousands.
+    if to.ends_with(".mtu")
+        && !to.starts_with("custom.")
+        && let Some((thousands, rest)) = value.split_once([',', '.', '\'', ' ', '\u{202f}'])
+        && (thousands.len() <= 2 && rest.len() == 3)
+        && let Ok(number) = format!("{thousands}{rest}").parse::<u16>()
+    {
+        return Some(number.to_string());
+    }
     let is_number = to.rsplit('.').next().is_some_and(|last| NUMBERS.contains(&last)) && !to.starts_with("custom.");
     let number: f64 = Some(value).filter(|value| is_number && value.contains(['.', 'e', 'E']))?.parse().ok()?;
     ((0.0..1e9).contains(&number) && number.fract() == 0.0).then(|| number.to_string())

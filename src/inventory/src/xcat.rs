@@ -3,6 +3,7 @@
 //! A stanza is a name with a colon, followed by indented `name=value` lines.
 
 mod formula;
+mod names;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,6 +98,9 @@ pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
 /// Converts formulas to expressions. Of `MAC!NAME|MAC!NAME`, only one address is the node's own, and all of them are
 /// kept under another name.
 fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
+    if table.format.is_some() {
+        names::split_nic_lists(table);
+    }
     let macs = table.format.map(|_| table.column("macs"));
     let naming = table.names.iter().position(|name| fields::rank(name).is_some()).unwrap_or_default();
     for row in table.rows.iter_mut().filter(|row| macs.is_some() || row.is_group) {
@@ -131,6 +135,9 @@ fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
             true
         });
         row.cells.extend(all);
+    }
+    if table.format.is_some() {
+        names::add_host_names(table, naming, builder);
     }
 }
 
@@ -247,9 +254,7 @@ fn boot_attributes(values: &BTreeMap<&str, &str>) -> BTreeMap<String, String> {
             "bond" => vec![("team_mode", Some("lacp".to_owned())), ("interface_names", devices)],
             "vlan" => {
                 let id = nic.rsplit(|letter: char| !letter.is_ascii_digit()).next().map(str::to_owned);
-                // Other addresses are recognized by their columns, but not those of a name with a dot.
-                let address = if nic.contains('.') { value("nicips").map(str::to_owned) } else { None };
-                vec![("vlan_id", id), ("interface_names", devices), ("ipv4_address", address)]
+                vec![("vlan_id", id), ("interface_names", devices)]
             }
             _ => Vec::new(),
         };
@@ -305,6 +310,27 @@ mod tests {
             assert!(node.contains(expected), "{expected} is not in {node}");
         }
         assert!(warnings_of(text).concat().contains("without effect: provmethod"));
+    }
+
+    #[test]
+    fn suffixes_and_aliases_become_host_names() {
+        let stanza = "n1:\n ip=10.0.0.1\n hostnames=n1.example.org www\n otherinterfaces=-ipmi:10.9.0.1\n \
+            nicips.ib0=10.1.0.1\n nichostnamesuffixes.ib0=-ib\n nicips.myri0=10.2.0.1\n nicaliases.myri0=a b\n";
+        let tables = "#node,ip,hostnames,otherinterfaces,comments,disable\n\
+            n1,10.0.0.1,\"n1.example.org,www\",-ipmi:10.9.0.1,,\n\
+            #node,nicips,nichostnamesuffixes,nicaliases,comments,disable\n\
+            n1,\"ib0!10.1.0.1,myri0!10.2.0.1\",ib0!-ib,myri0!a b,,\n";
+        for text in [stanza, tables] {
+            let node = read(text).concat();
+            let expected = "net.bmc.hostname=n1-ipmi net.bmc.ipv4_address=10.9.0.1 net.hostname=n1.example.org,www \
+                net.ib0.hostname=n1-ib net.ib0.ipv4_address=10.1.0.1 net.ipv4_address=10.0.0.1 \
+                net.myri0.hostname=n1-myri0,a,b net.myri0.ipv4_address=10.2.0.1";
+            assert!(node.ends_with(expected), "{node}");
+        }
+
+        let group = "compute:\n objtype=group\n nichostnamesuffixes.ib0=-ib|-ib2\n";
+        assert!(read(group).concat().ends_with("net.ib0.hostname={node}-ib"));
+        assert!(warnings_of(group).concat().contains("skipped: only the first address"));
     }
 
     #[test]
