@@ -23,6 +23,7 @@ use crate::render::shortened;
 
 /// The maximum number of names in one note.
 const NAMES_MAX: usize = 5;
+const METHOD: &str = "hardwaremanagement.method";
 
 /// An export for Confluent.
 #[derive(Debug)]
@@ -106,6 +107,11 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
             }
             theirs.extend(known.map(|known| (attribute, known.json)));
         }
+        // From release 4.0 on, Confluent has no default protocol.
+        if let Some(method) = default_method(node) {
+            let own = theirs.insert(METHOD, json!({"value": method}));
+            ours.entry(METHOD).or_insert(own.unwrap_or(Json::Null));
+        }
         let index = theirs.get(INDEX).and_then(|index| index["value"].as_u64());
         next_index = next_index.max(index.unwrap_or(0) + 1);
         nodes.insert(node.name.clone(), Document::formatted(&theirs, 2));
@@ -127,6 +133,15 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     Dump { main, globals: pretty(&json!({"max_node_index": next_index})), notes }
 }
 
+/// Returns the protocol that Collective uses for a BMC without `hardwaremanagement.method`.
+fn default_method(node: &Node) -> Option<&'static str> {
+    let address = node.value(CONTROLLER).unwrap_or_default();
+    if address.is_empty() || !node.value(METHOD).unwrap_or_default().is_empty() {
+        return None;
+    }
+    Some(if values::is_redfish_url(address) { "redfish" } else { "ipmi" })
+}
+
 /// Returns a note for each reason why Confluent could not control some nodes after the restore.
 fn notes_on_nodes(fleet: &Fleet) -> Vec<String> {
     fn value<'a>(node: &'a Node, attribute: &str) -> &'a str {
@@ -139,10 +154,6 @@ fn notes_on_nodes(fleet: &Fleet) -> Vec<String> {
             (
                 fleet.members.len() > 1 && value(node, MANAGER).is_empty(),
                 "in collective mode, Confluent needs collective.manager; set it for",
-            ),
-            (
-                values::is_redfish_url(address) && value(node, "hardwaremanagement.method").is_empty(),
-                "Confluent takes no BMC URL; set hardwaremanagement.method=redfish for",
             ),
             (
                 values::bmc_host(address).is_none() || values::is_unusual_port(value(node, "hardwaremanagement.port")),
@@ -403,10 +414,11 @@ mod tests {
             "groups": ["everything"],
             CANDIDATES: {"value": ""},
             CONTROLLER: {"expression": "{node}-bmc"},
+            METHOD: {"value": "redfish"},
             "pubkeys.tls_hardwaremanager": {"value": format!("sha256${}", "5a".repeat(32))},
         });
         assert_eq!(main["nodes"]["n1"], node);
-        assert_eq!(dump.notes.iter().filter(|note| note.ends_with(" for n1")).count(), 2, "{:?}", dump.notes);
+        assert_eq!(dump.notes.iter().filter(|note| note.ends_with(" for n1")).count(), 1, "{:?}", dump.notes);
 
         let mut originals = vec![
             format!("group everything {CANDIDATES}=everything"),
@@ -414,6 +426,24 @@ mod tests {
         ];
         originals.extend(own.map(|(name, typed, _)| format!("node n1 {name}={typed}")));
         assert_eq!(read_back(&main.to_string(), "main.json"), originals);
+    }
+
+    #[test]
+    fn each_bmc_has_its_protocol_although_an_import_gets_none_back() {
+        let bmc = (CONTROLLER, "bmc", "bmc");
+        let nodes = vec![
+            node("n1", &[], &[bmc]),
+            node("n2", &[], &[bmc, (METHOD, "", "")]),
+            node("n3", &[], &[bmc, (METHOD, "redfish", "redfish")]),
+            node("n4", &[], &[]),
+        ];
+        let (main, _) = written(&Fleet { nodes, ..Fleet::default() });
+        let methods = ["n1", "n2", "n3", "n4"].map(|name| main["nodes"][name][METHOD]["value"].as_str());
+        assert_eq!(methods, [Some("ipmi"), Some("ipmi"), Some("redfish"), None]);
+
+        let mut imported = read_back(&main.to_string(), "main.json");
+        imported.retain(|line| line.contains(METHOD));
+        assert_eq!(imported, [format!("node n2 {METHOD}="), format!("node n3 {METHOD}=redfish")]);
     }
 
     #[test]
