@@ -331,6 +331,9 @@ mod tests {
         let group = "compute:\n objtype=group\n nichostnamesuffixes.ib0=-ib|-ib2\n";
         assert!(read(group).concat().ends_with("net.ib0.hostname={node}-ib"));
         assert!(warnings_of(group).concat().contains("skipped: only the first address"));
+        let node = "n1:\n groups=compute\n nicips.ib0=10.1.0.1|10.2.0.1\n nicaliases.ib0=a\n";
+        let found = read(&format!("{group}{node}")).concat();
+        assert!(found.ends_with("net.ib0.hostname=n1-ib,a net.ib0.ipv4_address=10.1.0.1"), "{found}");
     }
 
     #[test]

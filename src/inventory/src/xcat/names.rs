@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use collective_nodes::attributes::GROUPS;
 use collective_nodes::interfaces::{BMC, name_with_suffix};
+use collective_types::name::{GroupName, NodeName};
 
 use crate::builder::InventoryBuilder;
 use crate::fields::{self, HOSTNAME};
+use crate::hierarchy::ALL;
 use crate::table::{Cell, Table};
 use crate::values::{self, host_names};
 
@@ -35,9 +38,12 @@ pub(super) fn split_nic_lists(table: &mut Table<'_>) {
 
 /// Adds the attributes with the names of each row, and with those of their addresses that no other column sets.
 pub(super) fn add_host_names(table: &mut Table<'_>, naming: usize, builder: &mut InventoryBuilder) {
+    let groups = table.rows.iter().enumerate().filter(|(_, row)| row.is_group);
+    let group_rows: BTreeMap<_, _> = groups.map(|(position, row)| (row.text(naming).to_owned(), position)).collect();
+
     for position in 0..table.rows.len() {
         let row = &table.rows[position];
-        let values: Values<'_> = row.cells.iter().map(|cell| (&*table.names[cell.column], &*cell.text)).collect();
+        let values = values_of(table, position);
         let node = if row.is_group { "{node}" } else { row.text(naming) };
 
         let mut found = Attributes::default();
@@ -47,8 +53,10 @@ pub(super) fn add_host_names(table: &mut Table<'_>, naming: usize, builder: &mut
         let mut nics = Vec::from_iter(values.keys().filter_map(|name| nic_of(name)));
         nics.sort_unstable();
         nics.dedup();
-        for nic in nics {
-            found.add_nic(node, nic, &values);
+        if !nics.is_empty() {
+            let groups = groups_of(node, &values, builder).into_iter().filter_map(|group| group_rows.get(group));
+            let inherited: Vec<_> = groups.map(|position| values_of(table, *position)).collect();
+            nics.into_iter().for_each(|nic| found.add_nic(node, nic, &values, &inherited));
         }
         for item in values.get("otherinterfaces").into_iter().flat_map(|list| list.split(',')) {
             found.add_other_interface(node, item.trim());
@@ -61,10 +69,28 @@ pub(super) fn add_host_names(table: &mut Table<'_>, naming: usize, builder: &mut
     }
 }
 
+fn values_of<'t>(table: &'t Table<'_>, position: usize) -> Values<'t> {
+    table.rows[position].cells.iter().map(|cell| (&*table.names[cell.column], &*cell.text)).collect()
+}
+
+/// Returns the groups of a node: those in its row, or in a table that was read before.
+fn groups_of<'a>(node: &str, values: &Values<'a>, builder: &'a InventoryBuilder) -> Vec<&'a str> {
+    let mut groups = Vec::from_iter(values.get(GROUPS).into_iter().flat_map(|list| list.split(',')).map(str::trim));
+    let known = NodeName::new(node).ok().and_then(|node| builder.plan.nodes.get(&node));
+    groups.extend(known.into_iter().flatten().map(GroupName::as_str));
+    groups.push(ALL);
+    groups
+}
+
 /// Returns the NIC that a column such as `nicaliases.ib0` is about.
 fn nic_of(column: &str) -> Option<&str> {
     let (family, nic) = column.split_once('.')?;
     [ADDRESSES, SUFFIXES, PREFIXES, ALIASES].contains(&family).then_some(nic)
+}
+
+/// Returns the value in a column for the first address of its NIC.
+fn first_item<'t>(values: &Values<'t>, column: &str) -> Option<&'t str> {
+    values.get(column)?.split('|').next().map(str::trim).filter(|item| !item.is_empty())
 }
 
 fn add_cells(table: &mut Table<'_>, position: usize, values: Vec<(String, String)>) {
@@ -83,28 +109,34 @@ struct Attributes {
 }
 
 impl Attributes {
-    fn add_nic(&mut self, node: &str, nic: &str, values: &Values<'_>) {
+    /// Adds the names of a NIC. `inherited` has the rows of the node's groups.
+    fn add_nic(&mut self, node: &str, nic: &str, values: &Values<'_>, inherited: &[Values<'_>]) {
+        let columns = [ADDRESSES, PREFIXES, SUFFIXES, ALIASES].map(|family| format!("{family}.{nic}"));
         // Bars separate the values for several addresses of one NIC.
-        let mut first_of = |family: &str| {
-            let column = format!("{family}.{nic}");
-            let mut items = values.get(&*column)?.split('|').map(str::trim);
-            let first = items.next().filter(|first| !first.is_empty());
-            if family != ADDRESSES && items.any(|item| !item.is_empty()) {
-                self.dropped.push((column, "only the first address of an interface can have names"));
-            }
-            first
-        };
-        let [address, prefix, suffix, aliases] = [ADDRESSES, PREFIXES, SUFFIXES, ALIASES].map(&mut first_of);
+        let has_several = |column: &String| values.get(column.as_str()).is_some_and(|list| list.contains('|'));
+        for column in columns.iter().filter(|column| has_several(column)) {
+            self.dropped.push((column.clone(), "only the first address of an interface is imported, with its names"));
+        }
 
-        // The table maps the addresses of the usual NICs by itself.
-        let mapped = fields::nic_attribute(&format!("{ADDRESSES}.{nic}"));
+        // The table maps a single address of the usual NICs by itself.
+        let [addresses, names @ ..] = &columns;
+        let mapped = fields::nic_attribute(addresses);
         let interface = mapped.as_deref().and_then(|name| name.strip_circumfix("net.", ".ipv4_address")).unwrap_or(nic);
-        if let (None, Some(address)) = (&mapped, address) {
+        if let Some(address) = first_item(values, addresses)
+            && (mapped.is_none() || has_several(addresses))
+        {
             self.add_address(interface, address);
         }
 
+        // Names of the node's own hide all those of its groups, so they must include them.
+        if names.iter().all(|column| first_item(values, column).is_none()) {
+            return;
+        }
+        let effective = |column: &String| {
+            first_item(values, column).or_else(|| inherited.iter().find_map(|group| first_item(group, column)))
+        };
+        let [prefix, suffix, aliases] = names.each_ref().map(effective);
         let own_name = match (prefix, suffix) {
-            (None, None) if aliases.is_none() => return,
             (None, None) => name_with_suffix(node, nic),
             _ => format!("{}{node}{}", prefix.unwrap_or_default(), suffix.unwrap_or_default()),
         };
