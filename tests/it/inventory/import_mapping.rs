@@ -75,7 +75,9 @@ fn a_second_import_reports_changed_values_and_new_only_keeps_them() {
 fn only_dropped_entries_fail_an_import_and_they_are_listed_even_if_it_is_quiet() {
     let member = TestMember::on_loopback("mgt1");
     let kept = b"node,type,bmcpass,collective.manager\nn1,cx22,********,mgt9\n";
-    assert_eq!(member.import("hosts.csv", kept, &["-q"]).good(), "");
+    let warned = member.import("hosts.csv", kept, &["-q"]);
+    assert_eq!((warned.code, warned.stdout.as_str(), warned.stderr.lines().count()), (0, "", 1), "{warned:?}");
+    assert!(warned.stderr.contains("mgt9"), "{warned:?}");
 
     let rows: String = (2..100).map(|number| format!("n{number},x{number}\n")).collect();
     let dropped = member.import("hosts.csv", format!("node,mac\n{rows}").as_bytes(), &["-q"]);

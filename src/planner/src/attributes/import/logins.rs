@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, ImportReport, Refusal};
 use collective_db::{Put, Values};
-use collective_nodes::addresses::{AddressReader, Placement};
+use collective_nodes::addresses::{Address, AddressReader, Placement, Usage};
 use collective_nodes::attributes::{Changed, Origin, Owner, Source, effective, groups_of};
 use collective_nodes::schema::bmc_password::{CHANGED, CURRENT, NEXT};
 use collective_types::name::{GroupName, NodeName};
@@ -57,36 +57,11 @@ impl Planner {
         let outcome = Outcome { planner: self, before: &self.values, after: &after, has_unread_secrets };
 
         let placement = RosterPlacement::new(&self.roster, &self.values);
-        let old_bmcs = AddressReader::new(&self.values, &placement);
-        let new_bmcs = AddressReader::new(&after, &placement);
-        let mut by_address = BTreeMap::<_, Vec<_>>::new();
-        for bmc in after.nodes().filter_map(|node| new_bmcs.bmc_of(node)) {
-            by_address.entry(bmc.address.clone()).or_default().push(bmc);
-        }
-
-        let old_bmc_of = |node| if self.values.node_exists(node) { old_bmcs.bmc_of(node) } else { None };
+        let bmcs = Bmcs::new(&self.values, &after, &placement);
         let mut refused = BTreeMap::new();
         for loss in &losses {
-            let Some(bmc) = old_bmc_of(loss.node) else { continue };
-
-            // The heirs are the nodes that have this BMC afterwards. Other networks may use the same address.
-            let mut heirs = Vec::new();
-            if after.node_exists(loss.node) {
-                heirs.extend(new_bmcs.bmc_of(loss.node));
-            }
-            for other in by_address.get(&bmc.address).into_iter().flatten() {
-                let is_elsewhere = placement.owner(other.node) != placement.owner(loss.node)
-                    || old_bmc_of(other.node).is_some_and(|old| bmc.collides_with(&old) && !bmc.conflicts_with(&old));
-                if bmc.collides_with(other) && !is_elsewhere {
-                    heirs.push(other.clone());
-                }
-            }
-
-            let mut has_login = false;
-            for heir in &heirs {
-                let had_bmc = old_bmc_of(heir.node).is_some_and(|old| old.has_same_target(heir));
-                has_login |= outcome.has_login(heir.node, had_bmc, loss);
-            }
+            let heirs = bmcs.heirs_of(loss.node);
+            let has_login = heirs.iter().any(|heir| outcome.has_login(heir.node, bmcs.is_unchanged(heir), loss));
             if let Some(heir) = heirs.first()
                 && !has_login
             {
@@ -95,6 +70,51 @@ impl Planner {
         }
         refuse(&Vec::from_iter(refused.into_values()))
     }
+}
+
+/// The BMCs of the nodes before and after an import.
+struct Bmcs<'a> {
+    placement: &'a RosterPlacement,
+    old: BTreeMap<&'a NodeName, Usage<'a>>,
+    new: BTreeMap<&'a NodeName, Usage<'a>>,
+    /// The nodes that have each address afterwards.
+    users: BTreeMap<Address, Vec<&'a NodeName>>,
+}
+
+impl<'a> Bmcs<'a> {
+    fn new(before: &'a impl Source, after: &'a impl Source, placement: &'a RosterPlacement) -> Self {
+        let new = bmcs_of(after, placement);
+        let mut users = BTreeMap::<_, Vec<_>>::new();
+        for (node, bmc) in &new {
+            users.entry(bmc.address.clone()).or_default().push(*node);
+        }
+        Self { placement, old: bmcs_of(before, placement), new, users }
+    }
+
+    /// Returns the uses of a stored node's BMC after the import. A node that stays may have a new address for it.
+    fn heirs_of(&self, node: &NodeName) -> Vec<&Usage<'a>> {
+        let Some(bmc) = self.old.get(node) else { return Vec::new() };
+        let mut heirs = Vec::from_iter(self.new.get(node));
+        for other in self.users.get(&bmc.address).into_iter().flatten() {
+            // Another site or network may use the same address.
+            let is_elsewhere = self.placement.owner(other) != self.placement.owner(node)
+                || self.old.get(other).is_some_and(|old| bmc.collides_with(old) && !bmc.conflicts_with(old));
+            if bmc.collides_with(&self.new[other]) && !is_elsewhere {
+                heirs.push(&self.new[other]);
+            }
+        }
+        heirs
+    }
+
+    /// Returns whether a node had the same BMC before.
+    fn is_unchanged(&self, bmc: &Usage<'_>) -> bool {
+        self.old.get(bmc.node).is_some_and(|old| old.has_same_target(bmc))
+    }
+}
+
+fn bmcs_of<'a>(source: &'a impl Source, placement: &'a RosterPlacement) -> BTreeMap<&'a NodeName, Usage<'a>> {
+    let reader = AddressReader::new(source, placement);
+    source.nodes().filter_map(|node| Some((node, reader.bmc_of(node)?))).collect()
 }
 
 impl Outcome<'_> {
