@@ -5,6 +5,7 @@ mod data;
 mod duplicate_addresses;
 mod exports;
 mod history;
+mod host_names;
 mod import_mapping;
 mod imports;
 mod indexes;
