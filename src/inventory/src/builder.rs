@@ -473,7 +473,7 @@ impl InventoryBuilder {
         match schema::definition(attribute.as_str()).map(|found| found.name) {
             Some(fields::HOSTNAME) => {
                 let mut seen = BTreeSet::new();
-                let names = values::host_names(&old).chain(values::host_names(value)).filter(|name| seen.insert(*name));
+                let names = [&*old, value].into_iter().flat_map(values::host_names).filter(|name| seen.insert(*name));
                 let names = Vec::from_iter(names).join(",");
                 match schema::check_value(attribute.as_str(), &names) {
                     Ok(()) => drop(self.put(&owner, attribute, &names)),

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use collective_nodes::attributes::Owner;
-use collective_nodes::schema;
+use collective_nodes::interfaces::names::{self, is_dns_name};
 use collective_types::name::NodeName;
 
 use super::builder::{InventoryBuilder, Severity, cut};
 use super::fields::{self, HOSTNAME, KEY};
-use super::footprint::RECORD_BYTES;
+use super::footprint::{RECORD_BYTES, VALUE_BYTES};
 use super::lists::{bare_address, lines};
 use super::table::Table;
 use super::{InventoryError, values};
@@ -40,12 +40,15 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     let mut hosts = Vec::new();
     for (line, text) in lines(text) {
         if let Some(host) = read_line(line, text, builder) {
-            // The list grows by doubling, each name is indexed, and the rows are built while the list still exists.
-            let name_bytes: usize = host.names.iter().map(|name| 8 * size_of::<&str>() + name.len()).sum();
-            builder.memory.spend(2 * size_of::<Host<'_>>() + name_bytes + RECORD_BYTES)?;
+            // The list grows by doubling.
+            builder.memory.spend(4 * size_of::<Host<'_>>() + host.names.capacity() * size_of::<&str>())?;
             hosts.push(host);
         }
     }
+
+    // Each name is indexed, and the rows are built while the list still exists.
+    let name_bytes: usize = hosts.iter().flat_map(|host| &host.names).map(|name| VALUE_BYTES + 2 * name.len()).sum();
+    builder.memory.spend(2 * name_bytes + hosts.len() * RECORD_BYTES)?;
     let mut hosts = assign_names(hosts, builder);
     // A BMC has only one address, and that of its last row counts.
     hosts.sort_by_key(|host| host.is_ipv4);
@@ -83,14 +86,15 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
 fn read_line<'t>(line: usize, text: &'t str, builder: &mut InventoryBuilder) -> Option<Host<'t>> {
     let place = format!("line {line}");
     let text = text.split('#').next().unwrap_or_default();
-    let words = text.split(|sign: char| sign.is_whitespace() || sign == ',').filter(|word| !word.is_empty());
+    let words = Vec::from_iter(names::split(text));
 
     // The address is usually first, but some people write it after the name.
-    let Some((written, ip)) = words.clone().find_map(|word| Some((word, bare_address(word).parse().ok()?))) else {
+    let Some((written, ip)) = words.iter().find_map(|word| Some((*word, bare_address(word).parse().ok()?))) else {
         builder.leave_out(&place, "expected an IP address followed by host names");
         return None;
     };
-    let mut names: Vec<_> = words.filter(|word| *word != written).map(|word| word.trim_suffix('.')).collect();
+    let mut names: Vec<_> =
+        words.into_iter().filter(|word| *word != written).map(|word| word.trim_suffix('.')).collect();
     // macOS gives `localhost` a link-local address.
     if !is_of_one_machine(ip) || (ip.is_ipv6() && names.iter().all(|name| is_localhost(name))) {
         builder.skip("loopback and multicast addresses");
@@ -125,7 +129,7 @@ fn is_localhost(name: &str) -> bool {
 }
 
 fn is_host_name(name: &str) -> bool {
-    let is_valid = NodeName::new(name).is_ok() && schema::check_value(HOSTNAME, name).is_ok();
+    let is_valid = NodeName::new(name).is_ok() && is_dns_name(name);
     is_valid && !is_localhost(name) && !values::is_no_value(name)
 }
 

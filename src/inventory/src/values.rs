@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
 use collective_nodes::expression::Expression;
+use collective_nodes::interfaces::names;
 pub use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER};
 use collective_types::url::{UrlParts, split_port};
@@ -121,10 +122,8 @@ fn makes_ipv4(value: &str) -> bool {
 }
 
 /// Splits a list of host names. An expression counts as one, because it may contain the separators.
-pub(super) fn host_names(list: &str) -> impl Iterator<Item = &str> {
-    let is_expression = list.contains('{');
-    list.split(move |sign: char| !is_expression && (sign == ',' || sign.is_whitespace()))
-        .filter(|name| !name.is_empty())
+pub(super) fn host_names(list: &str) -> Vec<&str> {
+    if list.contains('{') { vec![list] } else { names::split(list).collect() }
 }
 
 /// Returns the attribute for the address or name under which a node is reached; none for a template.

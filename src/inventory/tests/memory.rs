@@ -107,6 +107,7 @@ fn long_lists_are_announced() {
     check(1, "[|[0,0,0,0,0,0,0,0],|[]]");
     check(1, "- name: n1\n  ip: 10.0.0.1\n  a: [|a,|a]");
     check(ITEMS, "|10.0.0.1 n#\n|");
+    check(ITEMS, "|10.0.0.1 n# a# b#\n10.1.0.1 n#-ib0 c#\n|");
     check(ITEMS, "collective: 1\nnodes:\n|  n#: {id.serial: a, location.u: b}\n|");
 }
 

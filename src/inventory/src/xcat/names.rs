@@ -48,7 +48,7 @@ pub(super) fn add_host_names(table: &mut Table<'_>, naming: usize, builder: &mut
 
         let mut found = Attributes::default();
         if let Some(aliases) = values.get("hostnames") {
-            found.values.push((HOSTNAME.to_owned(), Vec::from_iter(host_names(aliases)).join(",")));
+            found.values.push((HOSTNAME.to_owned(), host_names(aliases).join(",")));
         }
         let mut nics = Vec::from_iter(values.keys().filter_map(|name| nic_of(name)));
         nics.sort_unstable();
