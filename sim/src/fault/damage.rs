@@ -11,11 +11,13 @@ pub(super) const WORDS: [&str; 2] = ["power-corrupt", "power-truncated"];
 /// For how long the other members are partitioned before a majority is damaged, in milliseconds.
 const MISSED_MS: u64 = 4_000;
 
-/// Draws damage to add to a plan in which no member is lost for good, since the others may be needed for the repair.
+/// Draws damage to add to a plan in which no disk is wiped or rolled back.
 ///
-/// Each enabled kind strikes once a minute. Without `last-copies`, it is always the same member.
+/// Each enabled kind strikes once a minute. Without `last-copies`, it is always the same member, and no other one may be
+/// lost for good, since it may be needed for the repair.
 pub(super) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, planned: &[Fault]) -> Vec<Fault> {
-    if random.count.1 == 0 || planned.iter().any(|fault| fault.until.is_none() || !fault.kind.forgets().is_empty()) {
+    let rules_out = |fault: &Fault| (fault.until.is_none() && !random.last_copies) || !fault.kind.forgets().is_empty();
+    if random.count.1 == 0 || planned.iter().any(rules_out) {
         return Vec::new();
     }
 
