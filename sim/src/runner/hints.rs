@@ -92,12 +92,27 @@ impl<P: Platform> Runner<P> {
 
         for member in members {
             let Some(Response::Status(status)) = self.request(member, Request::Status, WITHIN).await else { continue };
-            let mut remedies = status.health.iter().filter_map(|finding| finding.remedy.as_deref());
-            if let Some(command) = remedies.find_map(|remedy| command_of(&*self.lock(), member, remedy)) {
-                return Some(command);
+            for remedy in status.health.iter().filter_map(|finding| finding.remedy.as_deref()) {
+                self.switch_off_lost_members();
+                if let Some(command) = command_of(&*self.lock(), member, remedy) {
+                    return Some(command);
+                }
             }
         }
         None
+    }
+
+    /// Powers off the members that a permanent fault has struck. They may still run, for example behind a partition.
+    fn switch_off_lost_members(&self) {
+        let members = self.lock().members();
+        for member in 0..members {
+            let mut state = self.lock();
+            if is_off_for_good(&*state, member) && state.is_running(member) {
+                record_repair(&mut *state, &format!("powers {} off for good", name(member)));
+                drop(state);
+                self.bring_down(member);
+            }
+        }
     }
 
     async fn obey(&self, command: Command) {
@@ -216,7 +231,14 @@ fn begin_force(state: &mut impl View, leaving: &[usize], what: &str) {
 pub(super) fn returnable(state: &impl View) -> Vec<usize> {
     let Some(roster) = state.last_known_roster() else { return Vec::new() };
     let is_current = |member: usize| state.id(member).is_some_and(|id| roster.member(id).is_some());
-    (0..state.members()).filter(|member| is_current(*member) && !state.is_lost(*member)).collect()
+    (0..state.members()).filter(|member| is_current(*member) && !is_off_for_good(state, *member)).collect()
+}
+
+/// Returns whether a permanent fault has begun to strike a member.
+fn is_off_for_good(state: &impl View, member: usize) -> bool {
+    let elapsed = state.time() - state.begun.unwrap_or(0);
+    let mut permanent = state.faults.iter().filter(|fault| fault.until.is_none() && fault.network.is_none());
+    permanent.any(|fault| fault.at <= elapsed && fault.kind.breaks(member))
 }
 
 /// Returns the members for which the recovery has not ended.
