@@ -201,8 +201,9 @@ fn a_lost_site_is_taken_back_only_after_a_confirmation() {
     assert!(ok(branch, "node export --stale").contains("custom.late"));
     assert_eq!(office.attribute("fra1", "custom.late"), None);
     let join = format!("join -i {}", ok(office, "invite mgt3").trim());
-    assert!(refuses(branch, &join, 107).contains("changes of this member's site"));
-    ok(branch, &format!("{join} --replace"));
+    assert!(refuses(branch, &join, 107).contains("of this member's site that the collective does not have"));
+    let joined = branch.run(&words(&format!("{join} --replace")));
+    assert!(joined.code == 0 && joined.stderr.contains("of this member's site"), "{joined:?}");
 }
 
 #[test]

@@ -112,12 +112,14 @@ impl CoreView<'_> {
             *id != self.cx.me && !matches!(self.peers.state_of(*id), Some(Liveness::Alive | Liveness::Left))
         };
         let remedy = self.quorum_remedy();
-        let first = if remedy.step != RemedyStep::RecoverSurvivors || !self.cx.roster.voters().iter().any(is_silent) {
-            ""
-        } else if self.cx.is_autonomous {
-            "check the link to the rest of the collective, then "
-        } else {
-            "check this host's network (ip -br address), then "
+        let first = match remedy.step {
+            RemedyStep::RecoverSurvivors if self.cx.is_autonomous => {
+                "check the link to the rest of the collective, then "
+            }
+            RemedyStep::RecoverSurvivors if self.cx.roster.voters().iter().any(is_silent) => {
+                "check this host's network (ip -br address), then "
+            }
+            _ => "",
         };
         (format!("{first}{remedy}"), Some(remedy))
     }
