@@ -138,7 +138,8 @@ fn a_site_is_declared_gone_only_from_outside_and_only_if_nobody_reaches_it() {
     ] {
         for (is_gone, expected) in [(false, when_ended), (true, when_gone)] {
             let planner = core.view().planner(RequestId(1), LogicalTime(1), [0; 40], None);
-            let request = call::EndSite { site: leeds(), is_gone, dry_run: false };
+            // A real run would first migrate these empty documents.
+            let request = call::EndSite { site: leeds(), is_gone, dry_run: true };
             let refusal = match planner.run(Subject::Request(request.into())) {
                 Plan::Reply(Response::Error(refused)) => Some(refused.error),
                 _ => None,
