@@ -172,7 +172,7 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::VotesLeaveWritesBehind, "votes-and-writes", 0..10, 0),
     Find::new(PlantedBug::LaterWriteHidden, "full-disk", 0..10, 0),
     Find::new(PlantedBug::BarrierFailsOpen, "full-disk", 0..10, 0),
-    Find::new(PlantedBug::LostDataVouches, "random-damage", 0..30, 10),
+    Find::new(PlantedBug::LostDataVouches, "random-damage", 0..30, 11),
     Find::new(PlantedBug::OnlyRecoverySalvages, "readable-on-second-voter", 0..10, 0),
     Find::new(PlantedBug::HintDropsUnreachable, "damaged-beside-site", 0..10, 0),
     Find::new(PlantedBug::OldDiskIsSource, "old-and-damaged-disks", 0..10, 0),
