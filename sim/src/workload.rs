@@ -44,12 +44,11 @@ impl Turn {
         }
         let (at, node) = (awake[draw(0) % awake.len()], draw(1) % nodes.len());
         let (name, candidates) = &nodes[node];
+        // The nodes of a lost site have no candidates.
+        let candidate = || named(candidates[draw(3).checked_rem(candidates.len())?]);
         let request = match if load.moves { draw(2) % 20 } else { 19 } {
-            0 => set(name.as_str(), &format!("collective.manager={}", named(candidates[draw(3) % candidates.len()])?)),
-            1 => {
-                let to = named(candidates[draw(3).checked_rem(candidates.len())?])?;
-                Request::Move(call::Move { nodes: name.to_string(), to, dry_run: false })
-            }
+            0 => set(name.as_str(), &format!("collective.manager={}", candidate()?)),
+            1 => Request::Move(call::Move { nodes: name.to_string(), to: candidate()?, dry_run: false }),
             2 => {
                 let member = named(draw(3) % members)?;
                 Request::Drain(call::Drain { member, drain: draw(4).is_multiple_of(2), now: false })

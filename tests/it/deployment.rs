@@ -501,7 +501,12 @@ fn the_shipped_profiles_render() {
     for (node, name, files, templates) in [
         (1, "debian12", &["linux", "initrd"][..], &["preseed.cfg", "check-disk.sh", "classify.sh", "finish.sh"][..]),
         (2, "alma9", &["linux", "initrd"], &["kickstart.cfg", "check-disk.sh", "classify.sh", "finish.sh"]),
-        (3, "ubuntu2404", &["linux", "initrd", "iso"], &["user-data", "meta-data", "check-disk.sh", "classify.sh", "finish.sh"]),
+        (
+            3,
+            "ubuntu2404",
+            &["linux", "initrd", "iso"],
+            &["user-data", "meta-data", "check-disk.sh", "classify.sh", "finish.sh"],
+        ),
         (4, "diskless", &["linux", "initrd"], &[]),
     ] {
         let files = files.iter().map(|file| format!("--file={file}={local}"));
