@@ -27,7 +27,7 @@ fn every_client_gets_the_warnings_of_the_checks_once() {
     let (member, _service) = one_member();
     ok(&member, "attrib n[1-2] -c net.hwaddr");
     let response = request(&member, &json!({ "request": "deploy", "nodes": "n1", "profile": "tiny" }));
-    for text in [response.to_string(), screen(&member, "deploy n2 tiny --prepare")] {
+    for text in [response["notes"].to_string(), screen(&member, "deploy n2 tiny --prepare")] {
         assert_eq!(text.matches("DHCP cannot recognize").count(), 1, "{text}");
     }
 }
