@@ -246,7 +246,7 @@ pub(crate) struct Run {
     /// Whether a job was submitted with `--detach`, so that there are no results.
     pub(crate) is_detached: bool,
     /// How to go on with a job that has not succeeded. It replaces the command line for a retry.
-    next_step: Option<String>,
+    next_step: Option<Note>,
     /// The job that the command has followed.
     job: Option<collective_api::JobReport>,
     /// Why the command runs without the job that it should have.
@@ -540,7 +540,7 @@ impl Run {
             writeln!(cx.io.stderr, "{}: {}", failures::named(&nodes), shown(&cause))?;
         }
         for hint in hints.into_values() {
-            cx.note(&format!("hint: {hint}"))?;
+            cx.note(format!("hint: {hint}"))?;
         }
         let left = failures::what_is_left(ran, &self.order.action, &cx.typed, &self.order.nodes);
         // A retry with the same arguments would fail again.

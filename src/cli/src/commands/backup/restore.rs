@@ -115,7 +115,7 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
 
     note_undo(&mut done);
     shorten(cx, &mut done.changes);
-    done.warnings().try_for_each(|warning| cx.warn(warning))?;
+    done.warnings().try_for_each(|warning| cx.note(warning))?;
     // The restored nodes are reported even if restoring the settings or files failed.
     cx.print_change(&Response::Done(done.clone()))?;
     rest?;

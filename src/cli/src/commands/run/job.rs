@@ -7,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use collective_api::operation::{Circumstances, Execution, Operation};
 use collective_api::{
-    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Ran, Refusal, Response,
-    RunSoFar, StoredJobs, Subject, call,
+    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, Note, Ran, Refusal,
+    Response, RunSoFar, StoredJobs, Subject, call,
 };
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
@@ -181,7 +181,7 @@ impl Run {
         }
         let is_rollout = self.run_options.rollout.is_set() || job.spec.canary.is_some();
         if self.next_step.is_none() && is_rollout && job.state == JobState::Failed {
-            self.next_step = Some(format!("job {}: {}; {}", job.id, job.counts.words(), way_forward(&job)));
+            self.next_step = Some(Note::info(format!("job {}: {}; {}", job.id, job.counts.words(), way_forward(&job))));
         }
         self.job = Some(job);
         results.sort_by(|a, b| a.node.cmp(&b.node));
@@ -268,7 +268,7 @@ fn print_started(cx: &mut Context<'_, '_>, job: JobReport) -> Result<(), Failure
         return cx.print(&Response::Jobs(StoredJobs { jobs: vec![job], ..StoredJobs::default() }), Form::Plain);
     }
     cx.print_text(&format!("job {} started: {}\n", job.id, count(job.counts.total(), "node")))?;
-    cx.note(&format!("to follow it: collective jobs watch {}", job.id))
+    cx.note(format!("to follow it: collective jobs watch {}", job.id))
 }
 
 /// Sends a call whose timeout `--timeout` does not override, because that limits the whole command.
@@ -339,15 +339,15 @@ fn result_of(node: JobNode, job: &JobReport, abort: Option<&Abort>) -> ActionRes
 }
 
 /// Returns the message for a job that has not finished all its nodes.
-fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
+fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<Note> {
     let (id, reason) = (&job.id, job.reason.as_deref().unwrap_or_default());
     match (abort, job.state) {
-        (Some(Abort::Lost(_)), _) => Some(format!(
-            "job {id} finishes the nodes that have begun, and then pauses; check on another member: \
-             collective jobs show {id}"
-        )),
-        (None, JobState::Paused) => Some(format!("job {id} is paused: {reason}; {}", way_forward(job))),
-        (None, JobState::Cancelled) => Some(format!("job {id} was {reason}")),
+        (Some(Abort::Lost(_)), _) => {
+            let text = format!("job {id} finishes the nodes that have begun, and then pauses; check on another member");
+            Some(Note::info(text).with_command(format!("collective jobs show {id}")).about(Subject::OtherHost))
+        }
+        (None, JobState::Paused) => Some(Note::info(format!("job {id} is paused: {reason}; {}", way_forward(job)))),
+        (None, JobState::Cancelled) => Some(Note::info(format!("job {id} was {reason}"))),
         _ => None,
     }
 }
