@@ -106,7 +106,7 @@ fn entries_from_attributes(cx: &mut Context<'_, '_>, args: &HostsArgs) -> Result
                 match entry(&node, address, with_domain(hostnames, &node, args.fqdn_first)) {
                     Ok(entry) => entries.push(entry),
                     Err(why) => {
-                        cx.note(Note::caution(format!("{}: skipped {network}{suffix}: {}", node.node, why.message)))?
+                        cx.note(Note::caution(format!("{}: skipped {network}{suffix}: {}", node.node, why.message)))?;
                     }
                 }
             }
