@@ -142,7 +142,7 @@ impl InventoryBuilder {
                 return (entries.is_empty() || !pairs.is_empty()).then(|| format!("{{{}}}", pairs.join(",")));
             }
             Value::Map(_) | Value::Sealed | Value::Invalid(_) | Value::Closed(_) => {
-                self.leave_secret(name, VAULT, at.1)
+                self.leave_secret(name, VAULT, at.1);
             }
         }
         None
