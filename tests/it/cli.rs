@@ -2,5 +2,6 @@
 
 mod advice;
 mod answers;
+mod confirmations;
 pub(crate) mod scripted;
 mod slips;
