@@ -44,6 +44,10 @@ macro_rules! source {
                 self.get(&Entity::Node(node.clone()), PRESENT).is_some()
             }
 
+            fn was_removed(&self, node: &NodeName) -> bool {
+                $values(self).is_last_holder_removed(node)
+            }
+
             fn group_exists(&self, group: &GroupName) -> bool {
                 self.get(&Entity::Group(group.clone()), PRESENT).is_some()
             }

@@ -578,6 +578,11 @@ impl Values {
         self.map_name(entity, Table::last_holder, Table::last_holder)
     }
 
+    /// Returns whether a node had this name, and the last one that had it was removed.
+    pub(crate) fn is_last_holder_removed(&self, node: &NodeName) -> bool {
+        self.nodes.is_removed(&self.nodes.last_holder(node))
+    }
+
     /// Returns the IDs of other nodes that may have had this name, because a rename or definition arrived late.
     pub fn rivals(&self, node: &NodeName) -> Vec<NodeName> {
         self.nodes.rivals(node)

@@ -137,6 +137,11 @@ impl<N: Name> Table<N> {
         if self.named.get(name).is_some() { self.id_of(name).clone() } else { self.former_holder(name) }
     }
 
+    /// Returns whether the entity with this ID was defined, and is no longer.
+    pub(super) fn is_removed(&self, id: &N) -> bool {
+        self.by_id(id).is_some_and(|record| record.defined_at().is_none() && record.versions(PRESENT).next().is_some())
+    }
+
     /// Returns the ID of the last entity that gave up a name.
     fn former_holder(&self, name: &N) -> N {
         let noted = self.by_id(name).and_then(|record| record.get(LAST_HOLDER)?.parse().ok());

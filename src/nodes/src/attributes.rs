@@ -113,6 +113,10 @@ pub trait Source {
     fn may_have_attribute(&self, _is_wanted: &dyn Fn(&str) -> bool) -> bool {
         true
     }
+    /// Returns whether it is known that the last node of this name was removed. A node that was renamed still exists.
+    fn was_removed(&self, _node: &NodeName) -> bool {
+        false
+    }
 }
 
 /// Nodes with their own attributes, in natural order.

@@ -208,6 +208,10 @@ struct Page {
 pub trait Universe {
     /// Returns whether exactly this name exists. Used for a few names, to avoid listing all of them.
     fn contains(&self, name: &str) -> bool;
+    /// Returns whether what had this name was removed, so that an exclusion of the name has nothing left to protect.
+    fn was_removed(&self, _name: &str) -> bool {
+        false
+    }
     /// Returns every name, in natural order.
     fn names(&self) -> Vec<&str>;
     /// Returns the indices of the names in a group, in natural order; none when there is no such group.

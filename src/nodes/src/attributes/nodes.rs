@@ -335,6 +335,10 @@ impl<S: Source> Universe for Nodes<'_, S> {
         NodeName::new(name).is_ok_and(|node| self.source.node_exists(&node))
     }
 
+    fn was_removed(&self, name: &str) -> bool {
+        NodeName::new(name).is_ok_and(|node| self.source.was_removed(&node))
+    }
+
     fn names(&self) -> Vec<&str> {
         match self.rows.get() {
             Some(rows) => rows.iter().map(|(name, _)| name.as_str()).collect(),

@@ -31,12 +31,13 @@ pub struct Changed<'a, S> {
     source: &'a S,
     nodes: BTreeMap<NodeName, Written<'a>>,
     groups: BTreeMap<GroupName, Written<'a>>,
+    is_rename: bool,
 }
 
 impl<'a, S: Source> Changed<'a, S> {
     /// Lays changes over a store: each is an owner, an attribute, and its new value or none.
     pub fn new(source: &'a S, changes: impl Iterator<Item = (Owner, &'a str, Option<&'a str>)>) -> Self {
-        let mut changed = Self { source, nodes: BTreeMap::new(), groups: BTreeMap::new() };
+        let mut changed = Self { source, nodes: BTreeMap::new(), groups: BTreeMap::new(), is_rename: false };
         // Most owners have as many changes as the one before, and then need no spare capacity.
         let mut last_length = 0;
         let mut changes = changes.peekable();
@@ -53,6 +54,12 @@ impl<'a, S: Source> Changed<'a, S> {
             last_length = written.0.len();
         }
         changed
+    }
+
+    /// Sets whether the changes show a rename, which looks like a removal and a definition.
+    #[must_use]
+    pub fn renaming(self, is_rename: bool) -> Self {
+        Self { is_rename, ..self }
     }
 }
 
@@ -135,6 +142,13 @@ impl<S: Source> Source for Changed<'_, S> {
 
     fn node_exists(&self, node: &NodeName) -> bool {
         value(self.nodes.get(node), PRESENT, || self.source.node_exists(node).then_some("")).is_some()
+    }
+
+    fn was_removed(&self, node: &NodeName) -> bool {
+        match self.nodes.get(node).and_then(|written| written.get(PRESENT)) {
+            Some(present) => present.is_none() && !self.is_rename,
+            None => self.source.was_removed(node),
+        }
     }
 
     fn group_exists(&self, group: &GroupName) -> bool {

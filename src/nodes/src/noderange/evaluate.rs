@@ -500,6 +500,7 @@ impl<'u> Evaluation<'u> {
                 found.extend(0..self.names.len() as u32);
                 return self.spend(self.names.len());
             }
+            _ if !is_added && universe.was_removed(name) => return Ok(()),
             Err(problem) if !self.lenient => return Err(problem),
             Ok(None) | Err(_) => return self.miss(name, universe.kind()),
         };
@@ -509,7 +510,7 @@ impl<'u> Evaluation<'u> {
             if let Some(place) = this.place(name) {
                 found.push(place);
                 Ok(())
-            } else if this.take_group(name, found)? {
+            } else if this.take_group(name, found)? || (!is_added && universe.was_removed(name)) {
                 Ok(())
             } else {
                 this.miss(name, universe.kind())

@@ -42,7 +42,7 @@ pub enum Cause {
     /// Its attribute also exists with this other spelling.
     #[display("ignores the values of {_0}, which differs in letter case")]
     MixedCase(String),
-    /// It names a node or group that does not exist.
+    /// It names a node or group that does not exist, other than a node that was removed.
     #[display("does not exclude {name}, which is not a node or group{}", did_you_mean(nearest.as_deref()))]
     UnknownName {
         /// The first such name.
@@ -163,7 +163,8 @@ fn has_right_names(source: &impl Source, nodes: &dyn Universe, selection: &Selec
             comparison.group().is_none_or(is_group) && !may_have_other_case(source, comparison.attribute())
         }
         Atom::Names { is_group: is_marked, pieces, .. } => {
-            let exists = |name: &str| is_group(name) || (!is_marked && nodes.contains(name));
+            let exists =
+                |name: &str| is_group(name) || (!is_marked && (nodes.contains(name) || nodes.was_removed(name)));
             count(pieces) <= LOOKUPS_MAX
                 && each(pieces, &mut String::new(), &mut |name| if exists(name) { Ok(()) } else { Err(()) }).is_ok()
         }
@@ -301,9 +302,9 @@ impl<'a, S: Source> Search<'a, S> {
             let Atom::Names { idle_exclusions, .. } = atom else { return None };
             return Some(Cause::OutsideBrackets(idle_exclusions.first()?.chars().take(TERM_CHARS_MAX).collect()));
         }
-        match unknown.first() {
+        match unknown.iter().find(|name| !self.universe.was_removed(name)) {
             Some(name) => is_in_group.then(|| self.unknown_name(name)),
-            None => (count == 0).then_some(Cause::NoMatch(None)),
+            None => (count == 0 && unknown.is_empty()).then_some(Cause::NoMatch(None)),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Decides what follows from an exclusion that matches no node: a note, a warning, or the refusal of a change.
 
 use collective_api::{Done, ErrorCode, Level, Named, Note, Notes, Refusal, Request, Subject, call};
+use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Put, Values};
 use collective_nodes::attributes::{Assignment, Changed, NODERANGE, NODES, Owner, PRESENT};
 use collective_nodes::noderange::exclusions::{Cause, Unmatched, has_dynamic_groups, unmatched, wrong_names_in_groups};
@@ -64,7 +65,7 @@ pub(crate) fn notes_on_dynamic_groups(values: &Values, puts: &[Put]) -> Notes {
         return Notes::new();
     }
     let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
-    let after = Changed::new(values, changes);
+    let after = Changed::new(values, changes).renaming(puts.iter().any(|put| &*put.attribute == RENAMED_FROM));
     let groups: Vec<_> = defined
         .iter()
         .filter_map(|put| match owner_of(&put.entity)? {
