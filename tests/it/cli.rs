@@ -3,5 +3,6 @@
 mod advice;
 mod answers;
 mod confirmations;
+mod questions;
 pub(crate) mod scripted;
 mod slips;

@@ -102,6 +102,35 @@ fn the_reference_lists_all_health_checks_and_events() {
 }
 
 #[test]
+fn the_reference_says_what_each_question_does() {
+    use collective_api::{AcceptedBy, Terminal, Topic, Unattended};
+
+    let row_of = |topic: &Topic| {
+        let rule = topic.rule();
+        let terminal = if rule.terminal == Terminal::Refuses { "Exits with 107" } else { "Asks" };
+        let script = match rule.unattended {
+            Unattended::Proceeds => "Proceeds",
+            Unattended::Omits => "Omits that part",
+            Unattended::StopsScripts | Unattended::Stops => "Exits with 107",
+        };
+        let options = match rule.accepted_by {
+            AcceptedBy::Yes => "`-y` ",
+            AcceptedBy::YesOrLimit => "`-y`, `-m` ",
+            AcceptedBy::Anyway => "`--anyway` ",
+            AcceptedBy::Nothing => "",
+        };
+        format!("`{}` | {terminal} | {script} | {options}|", rule.name)
+    };
+    let expected: Vec<_> = Topic::ALL.iter().filter(|topic| **topic != Topic::Unknown).map(row_of).collect();
+
+    // The first column is prose.
+    let page = read("docs/reference/commands.md");
+    let table = page.lines().skip_while(|line| !line.starts_with("| Change | Topic |")).skip(2);
+    let rows: Vec<_> = table.map_while(|line| Some(line.split_once(" | ")?.1)).collect();
+    assert_eq!(rows, expected);
+}
+
+#[test]
 fn package_file_names_have_the_current_version() {
     let version = env!("CARGO_PKG_VERSION");
     for page in ["docs/how-to/install.md", "packaging/ansible/site.yml"] {

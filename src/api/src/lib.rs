@@ -14,6 +14,7 @@ pub use collective_import::{DumpKey, FileFormat, Import, Reading, Replace};
 pub use collective_nodes::attributes::Owner;
 pub use collective_nodes::identity::Key;
 pub use collective_nodes::secrets::TokenText;
+pub use collective_types::confirmation::{Answers, Audience};
 pub use collective_types::identity::Actor;
 pub use collective_types::name::{AttributeName, GroupName, MemberName, NodeName, SiteName};
 pub use collective_types::note::{Level, Note, Notes, Subject};
@@ -46,6 +47,7 @@ mod overrides;
 mod overview;
 mod profiles;
 mod properties;
+mod questions;
 mod refusal;
 mod remedy;
 mod request;
@@ -77,9 +79,10 @@ pub use imports::*;
 pub use jobs::*;
 pub use node_states::*;
 pub use openapi::openapi;
-pub use overrides::{ACCEPT_EXCLUSIONS, Overrides, refuse_mistyped_exclusion};
+pub use overrides::Overrides;
 pub use overview::{Condition, Overview, Rack, RackedNode};
 pub use profiles::*;
+pub use questions::*;
 pub use refusal::{ErrorCode, Refusal, Refused, http_status};
 pub use remedy::{Remedy, RemedyStep};
 pub use request::{Target, Wait};
@@ -94,8 +97,6 @@ pub use table::Request;
 pub use table::columns::{Lock, Needs, Permission, ReadBarrier, ServedBy};
 pub use tokens::*;
 
-/// The maximum number of nodes that one command changes without a confirmation.
-pub const NODES_UNASKED_MAX: usize = 500;
 /// The maximum number of nodes that one [`Request::HandOver`] may contain.
 pub const HAND_OVER_MAX: usize = 1_000;
 

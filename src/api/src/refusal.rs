@@ -4,6 +4,8 @@ use collective_types::memory::Shortage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::Question;
+
 /// A request that was refused or failed, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refused {
@@ -29,6 +31,9 @@ pub struct Refusal {
     /// Whether the commands in the hint are to be run on another host than the one that has answered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub other_host: bool,
+    /// The open questions of the change. The header `collective-answers` accepts them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub questions: Vec<Question>,
 }
 
 /// The JSON form of a [`Refusal`]. A cause is sent together with its general code, so that a client need not know all causes.
@@ -44,6 +49,8 @@ struct WireRefusal<Text> {
     cause: Option<WireCause>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     other_host: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    questions: Vec<Question>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -58,18 +65,18 @@ impl Serialize for Refusal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let code = self.code.general();
         let cause = (code != self.code).then_some(WireCause::Known(self.code));
-        let Self { exit, message, hint, needs_flag, other_host, .. } = self;
-        WireRefusal { code, exit: *exit, message, hint, needs_flag: *needs_flag, cause, other_host: *other_host }
-            .serialize(serializer)
+        let Self { exit, needs_flag, other_host, .. } = *self;
+        let (message, hint, questions) = (&self.message, &self.hint, self.questions.clone());
+        WireRefusal { code, exit, message, hint, needs_flag, cause, other_host, questions }.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Refusal {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let WireRefusal { code, exit, message, hint, needs_flag, cause, other_host } =
+        let WireRefusal { code, exit, message, hint, needs_flag, cause, other_host, questions } =
             WireRefusal::deserialize(deserializer)?;
         let code = if let Some(WireCause::Known(cause)) = cause { cause } else { code };
-        Ok(Self { code, exit, message, hint, needs_flag, other_host })
+        Ok(Self { code, exit, message, hint, needs_flag, other_host, questions })
     }
 }
 
@@ -106,6 +113,7 @@ impl Refusal {
             hint: hint.into(),
             needs_flag: false,
             other_host: false,
+            questions: Vec::new(),
         }
     }
 

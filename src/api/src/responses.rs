@@ -15,7 +15,7 @@ pub use self::members::*;
 pub use self::nodes::*;
 pub use self::status::*;
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
-use crate::{Note, Notes};
+use crate::{Note, Notes, Question};
 
 /// The fencing token of a read-only action on a member without quorum. It is lower than any manager's token.
 pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
@@ -84,6 +84,9 @@ pub struct Done {
     /// Notes for users, for stderr.
     #[serde(flatten)]
     pub notes: Notes,
+    /// For a dry run or `check-exclusions`: the questions that the change would raise.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub questions: Vec<Question>,
     /// What changed or would change, one line each.
     #[serde(default)]
     pub changes: Vec<String>,

@@ -31,12 +31,6 @@ pub(super) fn path_of(words: &ArgMatches) -> Vec<&str> {
     successors(words.subcommand(), |(_, words)| words.subcommand()).map(|(name, _)| name).collect()
 }
 
-/// Returns whether the given command has a flag such as `yes`, and it is set.
-pub(super) fn has_flag(words: &ArgMatches, name: &str) -> bool {
-    let mut commands = successors(Some(words), |words| Some(words.subcommand()?.1));
-    commands.any(|words| matches!(words.try_get_one::<bool>(name), Ok(Some(true))))
-}
-
 /// Returns the name of the given command, such as `node import`.
 ///
 /// A member command has one name however it is spelled, without `member`. The name is stored with each change, and

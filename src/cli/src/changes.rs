@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use collective_api::{Done, ErrorCode, Request, Response, call};
+use collective_api::{Done, ErrorCode, Notes, Question, Request, Response, Topic, call};
 
 use crate::aliases::answers::Changed;
 use crate::context::{Context, Failure};
@@ -49,25 +49,28 @@ impl Context<'_, '_> {
     }
 }
 
-/// Sends a change. If it is refused because it affects very many nodes, it needs `yes` or a confirmation for the nodes
-/// of `noderange`.
-pub(crate) fn change_many(
-    cx: &mut Context<'_, '_>,
-    noderange: &str,
-    request: impl Fn(bool) -> Request,
-    yes: bool,
-) -> Result<u8, Failure> {
-    // A user who confirms in advance probably expects a large change.
-    match cx.change(&request(yes), if yes { BULK_TIMEOUT } else { WRITE_TIMEOUT }) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce && !yes && !refusal.needs_flag => {
-            if cx.is_selection_confirmed(noderange)
-                || cx.confirm_nodes(noderange, format!("{}. Continue?", refusal.message))?
-            {
-                cx.change(&request(true), BULK_TIMEOUT)
-            } else {
-                Err(refusal.into())
-            }
-        }
-        done => done,
+/// Returns the timeout of a change of a noderange. A user who confirms in advance probably expects a large change.
+pub(crate) fn change_timeout(cx: &Context<'_, '_>) -> Duration {
+    if cx.is_open(Topic::ManyNodes) { WRITE_TIMEOUT } else { BULK_TIMEOUT }
+}
+
+/// Asks once about the warnings of a change that takes several requests, so that no question comes between them.
+pub(crate) fn confirm_steps(cx: &mut Context<'_, '_>, steps: &[Request], limit: Duration) -> Result<(), Failure> {
+    if !cx.is_open(Topic::SideEffect) {
+        return Ok(());
     }
+
+    let mut warnings = Notes::new();
+    for step in steps {
+        match cx.request(&step.to_dry_run(), limit) {
+            Ok(Response::Done(done)) => warnings.extend(done.warnings()),
+            // The dry run may have crashed the member, and the change would go to the next one.
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Unreachable => return Err(refusal.into()),
+            // The step may depend on an earlier one, and reports its own errors.
+            _ => {}
+        }
+    }
+    cx.confirm_change(|_| Ok(Question::about_warnings(Topic::SideEffect, &warnings)))?;
+    cx.accept(&[Topic::SideEffect]);
+    Ok(())
 }

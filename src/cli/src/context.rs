@@ -1,18 +1,21 @@
 //! The context passed to every command: the connection to the daemon, the standard streams and the output format.
 
 pub(super) mod clock;
-mod exclusions;
 mod provision;
+mod questions;
+mod selection;
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, Note, Overrides, Refusal, Refused, Request, Response, SiteState, Standing, Subject};
+use collective_api::{
+    Answers, Audience, ErrorCode, Note, Refusal, Refused, Request, Response, SiteState, Standing, Subject,
+};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError, NodeSink};
@@ -22,7 +25,6 @@ use nix::unistd::{Uid, User};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use self::exclusions::Exclusions;
 use super::closed_pipe::flush_if_open;
 use super::destination::Destination;
 use super::format::{age, fold_for_people, paint, table};
@@ -30,6 +32,7 @@ use super::offline::Offline;
 use super::options::{Color, Format, Global, duration};
 use super::render::{self, Form, Style};
 use super::text::shown;
+use super::timeouts::BULK_TIMEOUT;
 
 /// The timeout of requests that need no work.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -119,14 +122,14 @@ pub(super) struct Dialer {
     user: Option<String>,
     /// Whether results are printed as text, and not as their JSON.
     prints_text: bool,
-    overrides: Overrides,
+    answers: Answers,
 }
 
 impl Dialer {
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
         let mut client = self.destination.connect().await?;
         client.set_command(&self.command);
-        client.set_overrides(self.overrides);
+        client.set_answers(&self.answers);
         self.user.iter().for_each(|user| client.set_user(user));
         if self.prints_text {
             client.pack_output();
@@ -160,10 +163,12 @@ pub(super) struct Context<'a, 'io> {
     pub(super) command: String,
     /// All words of the command line, as they were typed.
     pub(super) typed: Vec<String>,
-    /// Whether the command was confirmed in advance with `--yes`.
-    pub(super) has_yes: bool,
-    /// Whether the command has `--anyway`.
-    pub(super) has_anyway: bool,
+    /// The names of the command and its subcommands.
+    command_path: Vec<String>,
+    /// What the user has confirmed so far, by options or at a prompt.
+    pub(super) answers: Answers,
+    /// Whether prompts read the terminal itself, and not stdin.
+    reads_terminal: bool,
     /// The member to which requests are relayed, as in `collective @mgt2 events`.
     relayed_to: Option<MemberName>,
     /// The change that further requests undo.
@@ -174,9 +179,8 @@ pub(super) struct Context<'a, 'io> {
     session: Option<Session>,
     /// The warnings and notes that were printed ahead of a response, which may repeat them.
     printed: BTreeSet<Note>,
-    /// Those of them that the user had seen when confirming the command.
-    accepted: BTreeSet<Note>,
-    exclusions: Exclusions,
+    /// The noderanges whose exclusions were checked, and whether they raise a question.
+    checked: BTreeMap<String, bool>,
 }
 
 impl<'a, 'io> Context<'a, 'io> {
@@ -204,6 +208,7 @@ impl<'a, 'io> Context<'a, 'io> {
             None if no_color => Color::Never,
             None => Color::Auto,
         };
+        let audience = if io.stdin_is_terminal && io.is_watched { Audience::User } else { Audience::Script };
         Ok(Self {
             format,
             quiet: global.quiet,
@@ -212,8 +217,9 @@ impl<'a, 'io> Context<'a, 'io> {
             is_confluent: false,
             command: String::new(),
             typed: Vec::new(),
-            has_yes: false,
-            has_anyway: false,
+            command_path: Vec::new(),
+            answers: Answers { audience, ..Answers::default() },
+            reads_terminal: false,
             relayed_to: None,
             undoes: None,
             header: !global.no_header,
@@ -225,8 +231,7 @@ impl<'a, 'io> Context<'a, 'io> {
             destination: Destination::select(global.socket, global.host.as_deref(), environment)?,
             session: None,
             printed: BTreeSet::new(),
-            accepted: BTreeSet::new(),
-            exclusions: Exclusions::default(),
+            checked: BTreeMap::new(),
             io,
             environment,
             offline,
@@ -277,13 +282,8 @@ impl<'a, 'io> Context<'a, 'io> {
             destination: self.destination.clone(),
             command: self.command.clone(),
             user,
-            overrides: self.overrides(),
+            answers: self.answers.clone(),
         }
-    }
-
-    /// Returns the checks of the daemon that the user has overridden so far.
-    fn overrides(&self) -> Overrides {
-        Overrides { yes: self.accepts_exclusions(), anyway: self.has_anyway }
     }
 
     /// Returns the name under which the daemon knows the user: `user@member`.
@@ -307,8 +307,8 @@ impl<'a, 'io> Context<'a, 'io> {
         }
     }
 
-    /// Sends a request to the daemon. A refusal is returned as an error. `usual` is the timeout, unless `--timeout`
-    /// sets another one.
+    /// Sends a request to the daemon, and repeats it with the user's answers while the daemon has questions. A refusal
+    /// is returned as an error. `usual` is the timeout, unless `--timeout` sets another one.
     pub(super) fn request(&mut self, request: &Request, usual: Duration) -> Result<Response, Failure> {
         self.request_if(None, request, usual)
     }
@@ -320,27 +320,33 @@ impl<'a, 'io> Context<'a, 'io> {
         request: &Request,
         usual: Duration,
     ) -> Result<Response, Failure> {
-        self.send(precondition, request, usual, None)
+        self.review_selection(request)?;
+        let mut limit = usual;
+        self.until_settled(|cx| {
+            // A change that needed a confirmation may be a large one.
+            let limit = std::mem::replace(&mut limit, usual.max(BULK_TIMEOUT));
+            cx.send_once(precondition, request, limit, None)
+        })
     }
 
-    /// Sends a request as [`Self::request`] does. The nodes of a response with attributes go to `nodes` as they arrive.
+    /// Sends a query as [`Self::request`] does. The nodes of a response with attributes go to `nodes` as they arrive.
     pub(super) fn request_into(
         &mut self,
         request: &Request,
         usual: Duration,
         nodes: &mut dyn NodeSink,
     ) -> Result<Response, Failure> {
-        self.send(None, request, usual, Some(nodes))
+        self.review_selection(request)?;
+        self.send_once(None, request, usual, Some(nodes))
     }
 
-    fn send(
+    fn send_once(
         &mut self,
         precondition: Option<&str>,
         request: &Request,
         usual: Duration,
         nodes: Option<&mut dyn NodeSink>,
     ) -> Result<Response, Failure> {
-        self.review_exclusions(request)?;
         let limit = self.timeout.unwrap_or(usual);
         let relayed =
             self.relayed_to.clone().map(|member| Request::At(call::At { member, call: Box::new(request.clone()) }));
@@ -350,12 +356,11 @@ impl<'a, 'io> Context<'a, 'io> {
             let client = runtime.block_on(self.dialer().connect())?;
             self.session = Some(Session { runtime, client });
         }
-        let overrides = self.overrides();
         let Some(Session { runtime, client }) = &mut self.session else {
             return Err(refuse(ErrorCode::Internal, "the connection to the daemon was not initialized", ""));
         };
         client.set_precondition(precondition);
-        client.set_overrides(overrides);
+        client.set_answers(&self.answers);
         if let Some(change) = &self.undoes {
             client.set_undoes(change);
         }
@@ -447,8 +452,18 @@ impl<'a, 'io> Context<'a, 'io> {
         every: Duration,
         mut poll: impl AsyncFnMut(&mut Client, &mut Io<'_>),
     ) -> Result<Response, Failure> {
-        self.review_exclusions(request)?;
+        self.review_selection(request)?;
         let limit = self.timeout.unwrap_or(usual);
+        self.until_settled(|cx| cx.send_polling(request, limit, every, &mut poll))
+    }
+
+    fn send_polling(
+        &mut self,
+        request: &Request,
+        limit: Duration,
+        every: Duration,
+        poll: &mut impl AsyncFnMut(&mut Client, &mut Io<'_>),
+    ) -> Result<Response, Failure> {
         let runtime = runtime()?;
         let answer = runtime.block_on(async {
             let mut client = self.dialer().connect().await?;
@@ -570,16 +585,6 @@ impl<'a, 'io> Context<'a, 'io> {
         Ok(writeln!(self.io.stderr, "{}", shown(&line))?)
     }
 
-    /// Records that the user has confirmed the command after all warnings so far, so that none is asked about again.
-    pub(super) fn accept_warnings(&mut self) {
-        self.accepted.clone_from(&self.printed);
-    }
-
-    /// Returns whether the user has confirmed the command after this warning.
-    pub(super) fn is_accepted(&self, warning: &Note) -> bool {
-        self.accepted.contains(warning)
-    }
-
     /// Prints a note that data was read without quorum, how long quorum has been missing, and what that means.
     ///
     /// `--quiet` suppresses it only together with `--stale`, because otherwise the user does not expect old data.
@@ -617,7 +622,7 @@ impl<'a, 'io> Context<'a, 'io> {
 
 /// Returns whether a user would see a prompt and can answer it.
 pub(crate) const fn is_interactive(cx: &Context<'_, '_>) -> bool {
-    cx.io.stdin_is_terminal && cx.io.is_watched
+    matches!(cx.answers.audience, Audience::User)
 }
 
 /// Creates a runtime for connections to the daemon.

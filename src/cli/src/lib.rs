@@ -30,7 +30,6 @@ mod overview;
 mod permissions;
 mod polling;
 mod progress;
-mod prompts;
 mod render;
 mod reservations;
 mod signals;
@@ -43,7 +42,6 @@ mod typed_command;
 mod unreachable;
 mod usage;
 mod versions;
-mod warnings;
 
 #[cfg(test)]
 mod tests;
@@ -129,8 +127,7 @@ pub fn run(
         cx.is_confluent = confluents.is_some() && !json;
         cx.command = confluents.unwrap_or_else(|| name_of(&words));
         cx.typed = typed;
-        cx.has_yes = args::has_flag(&words, "yes");
-        cx.has_anyway = args::has_flag(&words, "anyway");
+        cx.answer_by_options(&words);
         if let Some(other) = other {
             cx.set_remote_member(&other)?;
             if is_about_this_machine(&cli.command) {

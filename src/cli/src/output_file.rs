@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use collective_api::{ErrorCode, Note};
+use collective_api::{ErrorCode, Note, Question, Topic};
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 use tempfile::NamedTempFile;
@@ -163,24 +163,28 @@ fn warning(path: &Path, exposure: Exposure) -> Note {
     Note::caution(format!("other users can read {}: {exposure}; {}", path.display(), exposure.remedy()))
 }
 
-/// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on
-/// purpose.
+/// Asks before an export replaces a file of another kind. Scripts write exports over other files on purpose.
 pub(crate) fn confirm_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
-    if crate::prompts::is_interactive(cx) { refuse_replacement(cx, path, content) } else { Ok(()) }
+    guard_replacement(cx, Topic::ExportFile, path, content)
 }
 
-/// Refuses to replace a file by content of another kind, unless the user agrees. The first bytes identify the kind.
-pub(crate) fn refuse_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
+/// Raises a question before a file is replaced by content of another kind. The first bytes identify the kind.
+pub(crate) fn guard_replacement(
+    cx: &mut Context<'_, '_>,
+    topic: Topic,
+    path: &Path,
+    content: &[u8],
+) -> Result<(), Failure> {
     let mut old = Vec::new();
     // A file that cannot be read is reported when it is written.
     if !path.is_file() || File::open(path).and_then(|file| file.take(KIND_BYTES).read_to_end(&mut old)).is_err() {
         return Ok(());
     }
-    let message = format!("{} exists, and has content of another kind", path.display());
-    if content.starts_with(&old) || cx.confirm(&format!("{message}. Replace it?"))? {
+    if content.starts_with(&old) {
         return Ok(());
     }
-    Err(refuse(ErrorCode::NeedsForce, message, "nothing was written; choose another name, or remove the file first"))
+    let message = format!("{} exists, and has content of another kind", path.display());
+    cx.confirm(&Question::new(topic, &message).asking(format!("{message}. Replace it?")))
 }
 
 /// Returns whether [`write_file`] would change neither the content nor the mode.

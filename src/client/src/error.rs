@@ -50,6 +50,9 @@ pub enum ClientError {
         /// A description of the unexpected response.
         what: String,
     },
+    /// The member is too old to raise the questions that the client relies on. The change was not sent.
+    #[error("nothing was changed: this member runs an older release, which would not ask for confirmations")]
+    AsksNothing,
     /// The daemon has another version, and this client cannot read its answer.
     #[error("the daemon (version {daemon}) is incompatible with this client (version {})", env!("CARGO_PKG_VERSION"))]
     Version {
@@ -108,6 +111,10 @@ impl From<ClientError> for Refusal {
                  access",
             ),
             ClientError::ReadOnly { .. } => (ErrorCode::Permission, "use sudo or join the group `collective`"),
+            ClientError::AsksNothing => (
+                ErrorCode::VersionMismatch,
+                "use an upgraded member or the client of this one, or accept all confirmations with --yes",
+            ),
             ClientError::Version { .. } => {
                 (ErrorCode::VersionMismatch, "install the same version of both, then restart collectived")
             }

@@ -54,7 +54,8 @@ use std::time::Duration;
 use bytes::Bytes;
 /// The requests and responses of the API.
 pub use collective_api as api;
-use collective_api::{CONSOLE_ACTION, ErrorCode, Overrides, Refused, Request, Response};
+use collective_api::answers::Capabilities;
+use collective_api::{Answers, Audience, CONSOLE_ACTION, ErrorCode, Refusal, Refused, Request, Response, Topic};
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
@@ -70,8 +71,8 @@ use crate::liveness::{Probe, unless_silent};
 use crate::remote::Remote;
 use crate::socket::{QUEUE_TIMEOUT, dial_permitted, explain};
 use crate::transport::{
-    COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
-    SERVER_PREFIX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER,
+    ANSWERS_HEADER, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER,
+    RESTORE_HEADER, SERVER_PREFIX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER,
 };
 
 /// How far the logical clocks of two members may differ: T/8 of `wan`, the timing profile with the longest lease.
@@ -105,7 +106,7 @@ pub struct Client {
     user: Option<HeaderValue>,
     precondition: Option<HeaderValue>,
     undoes: Option<HeaderValue>,
-    overrides: Option<HeaderValue>,
+    answers: Answers,
     packs_output: bool,
     /// The version of the daemon that has sent the last response.
     daemon_version: Option<String>,
@@ -125,6 +126,8 @@ struct Connection {
     idle_since: Instant,
     /// None over SSH, where the proxy and `ssh` itself watch the member.
     probe: Option<Probe>,
+    /// Whether its member is known to raise questions.
+    asks_questions: bool,
 }
 
 impl Connection {
@@ -150,7 +153,7 @@ impl Connection {
         tokio::spawn(connection);
         let host = HeaderValue::from_str(probe.as_ref().map_or(LOCAL_HOST, Probe::host));
         let host = host.unwrap_or(HeaderValue::from_static(LOCAL_HOST));
-        Ok(Self { sender, socket: socket.into(), host, idle_since: Instant::now(), probe })
+        Ok(Self { sender, socket: socket.into(), host, idle_since: Instant::now(), probe, asks_questions: false })
     }
 
     /// Addresses a request to the host of this connection.
@@ -187,7 +190,7 @@ impl Client {
             user: None,
             precondition: None,
             undoes: None,
-            overrides: None,
+            answers: Answers::default(),
             packs_output: false,
             daemon_version: None,
             connection,
@@ -209,9 +212,10 @@ impl Client {
         self.precondition = precondition.and_then(|text| HeaderValue::from_str(text).ok());
     }
 
-    /// Sets the checks that further requests override.
-    pub fn set_overrides(&mut self, overrides: Overrides) {
-        self.overrides = overrides.to_header().map(HeaderValue::from_static);
+    /// Sets the answers that come with further requests. If they announce an audience and lack `yes`, a change that
+    /// could raise a question is refused before it is sent to a member that raises none.
+    pub fn set_answers(&mut self, answers: &Answers) {
+        self.answers.clone_from(answers);
     }
 
     /// Enables packing of long action output, for a caller that reads it only with `ActionResult::lines`.
@@ -254,7 +258,7 @@ impl Client {
     ) -> Result<Response, ClientError> {
         let result = match self.remote.clone() {
             Some(remote) => self.request_with_failover(&remote, request, limit, nodes).await,
-            None => match self.request_once(request, limit, nodes).await {
+            None => match self.request_checked(request, limit, nodes).await {
                 Err(cause @ (ClientError::Broken(_) | ClientError::Silent)) if !request.is_repeatable() => {
                     Err(ClientError::Indeterminate { host: self.path.display().to_string(), cause: cause.to_string() })
                 }
@@ -266,6 +270,35 @@ impl Client {
             sleep(CLOCK_LAG_MAX).await;
         }
         result
+    }
+
+    /// Sends a request once, unless its sender relies on questions that this member would not raise.
+    async fn request_checked(
+        &mut self,
+        request: &Request,
+        limit: Duration,
+        nodes: &mut dyn NodeSink,
+    ) -> Result<Response, ClientError> {
+        let expects_questions = self.answers.audience != Audience::Unannounced && !self.answers.yes;
+        let is_known = self.connection.as_ref().is_some_and(|it| it.asks_questions && it.is_usable());
+        if expects_questions
+            && !is_known
+            && request.may_raise_questions()
+            && let Err(refusal) = self.require_questions(limit).await
+        {
+            // The change was not sent, so this is a refusal even if the connection broke.
+            return Ok(refusal.into());
+        }
+        self.request_once(request, limit, nodes).await
+    }
+
+    async fn require_questions(&mut self, limit: Duration) -> Result<(), Refusal> {
+        let response = self.request_once(&Request::Capabilities, limit, &mut Vec::new()).await?;
+        if !Capabilities::try_from(response)?.questions {
+            return Err(ClientError::AsksNothing.into());
+        }
+        self.connection.iter_mut().for_each(|connection| connection.asks_questions = true);
+        Ok(())
     }
 
     async fn request_once(
@@ -303,12 +336,20 @@ impl Client {
 
     /// Adds the headers that identify the sender of a request.
     fn identify(&self, headers: &mut HeaderMap) {
+        let answers = self.answers.to_header().and_then(|words| HeaderValue::from_str(&words).ok());
+        // A member of the previous release reads only the overrides.
+        let overrides = match (Topic::Exclusion.is_open(&self.answers), self.answers.anyway) {
+            (false, true) => Some("yes, anyway"),
+            (false, false) => Some("yes"),
+            (true, anyway) => anyway.then_some("anyway"),
+        };
         for (name, value) in [
             (COMMAND_HEADER, &self.command),
             (USER_HEADER, &self.user),
             (PRECONDITION_HEADER, &self.precondition),
             (UNDOES_HEADER, &self.undoes),
-            (OVERRIDE_HEADER, &self.overrides),
+            (ANSWERS_HEADER, &answers),
+            (OVERRIDE_HEADER, &overrides.map(HeaderValue::from_static)),
         ] {
             headers.extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
         }
@@ -498,7 +539,7 @@ mod tests {
             user: None,
             precondition: None,
             undoes: None,
-            overrides: None,
+            answers: Answers::default(),
             packs_output: false,
             daemon_version: None,
             connection: None,

@@ -178,7 +178,7 @@ impl Client {
             if !self.connection.as_ref().is_some_and(Connection::is_usable) {
                 self.connection = Some(self.reconnect().await?);
             }
-            let result = self.request_once(request, limit, nodes).await;
+            let result = self.request_checked(request, limit, nodes).await;
             if matches!(&result, Ok(response) if !was_not_executed(request, response)) {
                 return result;
             }

@@ -14,6 +14,8 @@ pub const COMMAND_HEADER: &str = "collective-command";
 pub const USER_HEADER: &str = "collective-user";
 /// The header with the label of the change that a request undoes.
 pub const UNDOES_HEADER: &str = "collective-undoes";
+/// The header with the [answers](collective_api::Answers) to the questions of a request.
+pub const ANSWERS_HEADER: &str = "collective-answers";
 /// The header with the [overrides](collective_api::Overrides) of a request.
 pub const OVERRIDE_HEADER: &str = "collective-override";
 /// The header with the precondition of an undo plan.

@@ -7,6 +7,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use collective_types::confirmation::Answers;
 use collective_types::person::Person;
 
 use super::decode::{Op, Parsed};
@@ -34,10 +35,8 @@ pub struct Requester {
     pub precondition: Option<Arc<Precondition>>,
     /// The label of the change that the request undoes.
     pub undoes: Option<String>,
-    /// Whether nodes may be changed although an exclusion is probably mistyped. It is not stored.
-    pub accepts_exclusions: bool,
-    /// Whether what looks like a secret may be stored without encryption. It is not stored.
-    pub accepts_plain_secrets: bool,
+    /// What the user has confirmed, if the request is a client's. It is not stored.
+    pub answers: Option<Arc<Answers>>,
 }
 
 impl Requester {
@@ -45,16 +44,7 @@ impl Requester {
     pub fn new(user: impl Into<String>, command: impl Into<String>) -> Self {
         let command = command.into();
         let undoes = command.strip_prefix(UNDO_COMMAND).map(str::to_owned);
-        Self {
-            user: user.into(),
-            command,
-            request: None,
-            limited: None,
-            precondition: None,
-            undoes,
-            accepts_exclusions: false,
-            accepts_plain_secrets: false,
-        }
+        Self { user: user.into(), command, request: None, limited: None, precondition: None, undoes, answers: None }
     }
 
     /// Marks the request as an undo of a change, so that the next undo goes further back.

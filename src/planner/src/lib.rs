@@ -24,6 +24,7 @@ pub mod placement;
 pub mod planner;
 pub mod planning;
 pub mod plans;
+mod questions;
 pub mod rebuilt_records;
 pub mod refusals;
 mod requests;

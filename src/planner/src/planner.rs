@@ -171,6 +171,7 @@ impl Planner {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
             return self.plan_first_key(request);
         }
+        let confirmed = self.confirmed(&request);
         let is_import = request.parsed_import().is_some();
         let changes_entities = request.lock() == Some(Lock::Nodes);
         let mut may_remove = changes_entities;
@@ -207,9 +208,10 @@ impl Planner {
             }
             self.note_sites(&request, &mut plan);
         }
+        let questions = confirmed.settle_plan(&mut plan)?;
         if plan.dry_run {
             let done = if is_import { differences::preview(plan, report) } else { self.report_dry_run(plan) };
-            return Ok(Plan::Reply(Response::Done(done)));
+            return Ok(Plan::Reply(Response::Done(Done { questions, ..done })));
         }
         if let Some(report) = &report {
             require_renames_made(report)?;
@@ -306,8 +308,10 @@ impl Planner {
 
     /// Plans a plain write, which needs no review.
     pub fn run_plain(&self, request: Request) -> Result<PreparedWrite, Refusal> {
+        let confirmed = self.confirmed(&request);
         let mut plan = self.plan(request)?;
         check_capacity(&self.values, &plan.puts)?;
+        confirmed.settle_plan(&mut plan)?;
         // If any value changes, all are written: a concurrent command must win or lose for all of them.
         if plan.puts.is_empty() && !self.expects_late_writes && !needs_rewrite(&self.values, &plan.unchanged) {
             plan.unchanged.clear();

@@ -6,8 +6,7 @@ use collective_api::Right::Edit;
 use collective_api::change_line::{self, ChangeLine};
 use collective_api::internal::Internal;
 use collective_api::{
-    ErrorCode, Note, Notes, Refusal, Request, Response, StateChange, Target, Wait, call, internal,
-    refuse_mistyped_exclusion,
+    ErrorCode, Note, Notes, Question, Refusal, Request, Response, StateChange, Target, Wait, call, internal, settle,
 };
 use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, Put, Values};
@@ -24,7 +23,7 @@ use crate::attributes::credentials::Replay;
 use crate::attributes::exclusions::{check_write, notes_on_dynamic_groups};
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use crate::attributes::overridden::notes_on_overrides;
-use crate::attributes::plain_secrets::refuse_plain_secrets;
+use crate::attributes::plain_secrets::question_on_plain_secrets;
 use crate::attributes::replacement::note_on_replacement;
 use crate::attributes::restore::called;
 use crate::audit_text::AuditTarget;
@@ -55,6 +54,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) unreported: Vec<Put>,
     pub(crate) message: String,
     pub(crate) notes: Notes,
+    /// What the user must accept first.
+    pub(crate) questions: Vec<Question>,
     /// What its preview lists, beside the attributes that change.
     pub(crate) changes: Vec<String>,
     /// The response to send in place of the message.
@@ -106,8 +107,7 @@ impl Audit for call::SetAttributes {
 
 impl Write for call::SetAttributes {
     fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
-        let options = RequestOptions::new(self.yes, dry_run);
-        let plan = planner.plan_set(&self.target, &self.assignments, &self.clear, options)?;
+        let plan = planner.plan_set(&self.target, &self.assignments, &self.clear, dry_run)?;
         Ok(PlannedWrite { wait: self.wait, ..plan })
     }
 }
@@ -127,8 +127,7 @@ impl Audit for call::SetAttributesIf {
 
 impl Write for call::SetAttributesIf {
     fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
-        let options = RequestOptions::new(self.yes, dry_run);
-        let mut plan = planner.plan_set(&self.target, &self.assignments, &self.clear, options)?;
+        let mut plan = planner.plan_set(&self.target, &self.assignments, &self.clear, dry_run)?;
         plan.notes.extend(planner.check_conditions(&self.target, &self.conditions)?);
         Ok(PlannedWrite { wait: self.wait, ..plan })
     }
@@ -223,16 +222,14 @@ impl Audit for call::RemoveNodes {
 impl Write for call::RemoveNodes {
     fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         let nodes = &self.nodes;
-        let ask = RequestOptions::new(self.yes, dry_run);
 
         let meant = planner.select_nodes(nodes)?;
-        meant.ask_about_groups(ask.yes)?;
-        meant.require_confirmation(ask.yes)?;
         planner.refuse_rebooting(&meant.nodes)?;
         let owners = meant.owners();
         planner.memory.spend(footprint::of_removal(&planner.values, &owners))?;
         let changes = attributes::plan_remove(&planner.values, &owners).map_err(|error| refuse_attribute(&error))?;
-        let mut plan = planner.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
+        let mut plan = planner.plan_of(changes, outcome_of(&count(owners.len(), "node"), "removed", dry_run))?;
+        plan.questions.extend(planner.question_on_groups(&meant).or_else(|| planner.question_on_size(nodes, &meant)));
         plan.puts.extend(meant.nodes.iter().filter_map(|node| planner.mark_as_gone(node)));
         plan.bookkeeping.extend(planner.remember_credentials(&plan.puts));
         plan.notes.extend(planner.notes_on_ended(&meant.nodes));
@@ -249,11 +246,11 @@ impl Audit for call::RemoveGroups {
 impl Write for call::RemoveGroups {
     fn plan(&self, planner: &Planner, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         let groups = &self.groups;
-        let ask = RequestOptions::new(true, dry_run);
 
         let owners = owners_of(&spelt_names(groups)?, GroupName::new, Owner::Group)?;
         let changes = attributes::plan_remove(&planner.values, &owners).map_err(|error| refuse_attribute(&error))?;
-        let plan = planner.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
+        let mut plan = planner.plan_of(changes, outcome_of(&count(owners.len(), "group"), "removed", dry_run))?;
+        plan.questions.extend(planner.question_on_losses(groups, &owners));
         Ok(PlannedWrite { bookkeeping: planner.remember_credentials(&plan.puts), ..plan })
     }
 }
@@ -280,27 +277,19 @@ impl Planner {
             self.keep_credentials(&mut plan, Replay::Undo)?;
         } else {
             self.carry_over_rotations(&mut plan);
-            plan.notes.extend(self.check_typed(request, dry_run)?);
+            self.check_typed(request, &mut plan)?;
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
     }
 
-    /// Refuses the likely mistakes in a write that its sender has not accepted, and returns the notes on the others.
-    fn check_typed(&self, request: &Request, dry_run: bool) -> Result<Notes, Refusal> {
+    /// Adds the notes and questions about the likely mistakes in a typed write.
+    fn check_typed(&self, request: &Request, plan: &mut PlannedWrite) -> Result<(), Refusal> {
         let assignments = parse_all(request.assignments())?;
-        if !self.requester.as_ref().is_some_and(|by| by.accepts_plain_secrets) {
-            refuse_plain_secrets(&assignments)?;
-        }
-
-        let exclusions = check_write(&self.values, request, &assignments)?;
-        // A dry run shows what the noderange selects, which is how a user finds out whether it is right.
-        if !dry_run && !self.requester.as_ref().is_some_and(|by| by.accepts_exclusions) {
-            refuse_mistyped_exclusion(&exclusions)?;
-        }
-        let mut notes = Notes::from(notes_on_letter_case(&self.values, &assignments));
-        notes.extend(exclusions);
-        Ok(notes)
+        // This also stops a dry run, whose response would contain the value.
+        settle(&self.answers(), question_on_plain_secrets(&assignments))?;
+        plan.notes.extend(notes_on_letter_case(&self.values, &assignments));
+        check_write(&self.values, request, &assignments, plan)
     }
 
     /// Adjusts the values that Collective maintains itself: the states of deployments, the placement of waiting nodes,
@@ -391,12 +380,13 @@ impl Planner {
         target: &Target,
         assignments: &[String],
         clear: &[String],
-        ask: RequestOptions,
+        dry_run: bool,
     ) -> Result<PlannedWrite, Refusal> {
+        let mut question = None;
         let owners = match target {
             Target::Nodes(expression) => {
                 let meant = self.select_nodes(expression)?;
-                meant.require_confirmation(ask.yes)?;
+                question = self.question_on_size(expression, &meant);
                 meant.owners()
             }
             Target::Group(_) => owners(&self.values, target)?,
@@ -416,12 +406,13 @@ impl Planner {
         notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
         let only_removes = parsed.iter().all(|it| matches!(it, Assignment::Clear { .. } | Assignment::Remove { .. }));
         let outcome = if only_removes && changes.is_empty() { "unchanged" } else { "set" };
-        let mut plan = self.plan_of(changes, ask.describe(&what, outcome))?;
+        let mut plan = self.plan_of(changes, outcome_of(&what, outcome, dry_run))?;
+        plan.questions.extend(question);
         plan.notes.extend(notes);
         // The assignments of an undo were not typed, so they contain no mistakes to point out. `keep_credentials`
         // protects the authorities from it.
         if !self.is_undo() {
-            plan.notes.extend(self.guard_authorities(&plan.puts, ask.yes)?);
+            self.guard_authorities(&mut plan);
             plan.notes.extend(note_on_replacement(stored, &plan.puts));
             plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
             plan.notes.extend(note_on_profile(self.boot_data(), &parsed));
@@ -530,24 +521,9 @@ impl Planner {
     }
 }
 
-/// The options of a request that decide the wording of its messages and whether it may change many nodes.
-#[derive(Clone, Copy)]
-pub(crate) struct RequestOptions {
-    /// Whether large changes are confirmed.
-    yes: bool,
-    /// Whether nothing is written.
-    dry_run: bool,
-}
-
-impl RequestOptions {
-    pub(crate) const fn new(yes: bool, dry_run: bool) -> Self {
-        Self { yes: yes || dry_run, dry_run }
-    }
-
-    /// Describes what was done, or what a dry run would do.
-    fn describe(self, what: &str, done: &str) -> String {
-        if self.dry_run { format!("{what} would be {done}") } else { format!("{what} {done}") }
-    }
+/// Describes what was done, or what a dry run would do.
+fn outcome_of(what: &str, done: &str, dry_run: bool) -> String {
+    if dry_run { format!("{what} would be {done}") } else { format!("{what} {done}") }
 }
 
 pub(crate) fn parse_all(assignments: &[String]) -> Result<Vec<Assignment>, Refusal> {

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use collective_api::{ErrorCode, Note, Refusal, Response, answers, call};
+use collective_api::{ErrorCode, Note, Question, Refusal, Response, Topic, answers, call};
 use collective_db::internal_keys::{AUDIT_LOG_DAYS, AUDIT_LOG_MIB, HISTORY_DAYS};
 use collective_db::retention::Retention;
 use collective_db::{Put, Values};
@@ -65,10 +65,16 @@ impl Write for call::SetRetention {
             is_reduced |= wanted < *current;
             *current = wanted;
         }
-        if is_reduced {
-            plan.notes.push(Note::warning("all members permanently delete the records beyond the new limit"));
-        }
         plan.message = answer_for(retention).to_string();
+
+        if is_reduced {
+            let warning = Note::warning("all members permanently delete the records beyond the new limit");
+            let now = Note::info(format!("now: {}", answer_for(Retention::of(&planner.values))));
+            let question = Question::new(Topic::Retention, warning.sentence());
+            let lines = [now, Note::info(format!("new: {}", plan.message)), warning.clone()];
+            plan.questions.push(question.showing(lines).asking("Lower the retention?"));
+            plan.notes.push(warning);
+        }
         Ok(plan)
     }
 }

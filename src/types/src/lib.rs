@@ -5,6 +5,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod bmc;
+pub mod confirmation;
 pub mod count;
 pub mod endpoint;
 pub mod identity;

@@ -150,7 +150,7 @@ fn a_write_to_many_nodes_needs_confirmation() {
     member.ok(&["node", "define", "n[1-501]"]);
 
     let text = member.refuses(&["attrib", "n[1-501]", "custom.x=1"], 107);
-    assert!(text.contains("--yes"), "{text}");
+    assert!(text.contains("-m N"), "{text}");
     member.refuses(&["node", "remove", "n[1-501]"], 107);
 
     member.ok(&["attrib", "n[1-501]", "custom.x=1", "-y"]);

@@ -64,24 +64,29 @@ impl TryFrom<Done> for Configuration {
     }
 }
 
+const QUESTIONS_CAPABILITY: &str = "questions";
+
 /// The checks that a member makes itself. A client must make the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Done", try_from = "Done")]
 pub struct Capabilities {
     /// Whether it runs the preflight checks of requests that change what nodes boot.
     pub preflight: bool,
+    /// Whether it raises the questions of a change for a client that answers them.
+    pub questions: bool,
 }
 
 impl Capabilities {
     /// Those of a member of this release.
-    pub const CURRENT: Self = Self { preflight: true };
+    pub const CURRENT: Self = Self { preflight: true, questions: true };
 }
 
 relayed_output!(Capabilities, Done);
 
 impl From<Capabilities> for Done {
     fn from(capabilities: Capabilities) -> Self {
-        let changes = Vec::from_iter(capabilities.preflight.then(|| PREFLIGHT_CAPABILITY.to_owned()));
+        let names = [(capabilities.preflight, PREFLIGHT_CAPABILITY), (capabilities.questions, QUESTIONS_CAPABILITY)];
+        let changes = names.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned()).collect();
         Self { changes, ..Self::default() }
     }
 }
@@ -90,7 +95,8 @@ impl TryFrom<Done> for Capabilities {
     type Error = Refusal;
 
     fn try_from(done: Done) -> Result<Self, Refusal> {
-        Ok(Self { preflight: done.changes.iter().any(|name| name == PREFLIGHT_CAPABILITY) })
+        let has = |wanted| done.changes.iter().any(|name| name == wanted);
+        Ok(Self { preflight: has(PREFLIGHT_CAPABILITY), questions: has(QUESTIONS_CAPABILITY) })
     }
 }
 

@@ -20,16 +20,14 @@ use collective_types::time::millis;
 use self::args::{AttribAction, AttribArgs, WaitArg};
 use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
-use crate::changes::change_many;
+use crate::changes::change_timeout;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
 use crate::noderanges::{is_node, note_condition};
 use crate::options::Format;
-use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::render::values::AttributeLines;
 use crate::timeouts::HISTORY_TIMEOUT;
 use crate::unreachable::{with_skip_hint, without_unreachable};
-use crate::warnings::confirm_warnings;
 
 /// The maximum size of a file of assignments in bytes.
 const SET_BYTES_MAX: u64 = 512 << 10;
@@ -255,7 +253,7 @@ fn is_unset(found: &Attributes, name: &str) -> bool {
     !values.any(|(attribute, one)| attribute.as_str().starts_with(name) && one.value.is_some())
 }
 
-/// Sets and clears attributes. Asks for confirmation first if very many nodes are affected.
+/// Sets and clears attributes.
 fn set(
     cx: &mut Context<'_, '_>,
     args: &AttribArgs,
@@ -279,39 +277,15 @@ fn set(
         Target::Nodes(nodes) if args.skip_unreachable => Target::Nodes(without_unreachable(cx, nodes)?),
         target => target,
     };
-    let mut is_allowed = args.yes;
-    if let Target::Nodes(nodes) = &target
-        && !args.dry_run
-        && !args.yes
-    {
-        is_allowed = confirm_node_limit(cx, args.maxnodes, nodes)?;
-    }
-    let wait = args.wait.into();
-    let request = |yes| {
-        let (target, assignments, clear, dry_run) = (target.clone(), assignments.clone(), clear.clone(), args.dry_run);
-        match args.conditions.clone() {
-            conditions if conditions.is_empty() => {
-                Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait, dry_run, yes })
-            }
-            conditions => Request::SetAttributesIf(call::SetAttributesIf {
-                conditions,
-                target,
-                assignments,
-                clear,
-                wait,
-                dry_run,
-                yes,
-            }),
-        }
+
+    let (wait, dry_run, yes) = (args.wait.into(), args.dry_run, args.yes);
+    let request = if args.conditions.is_empty() {
+        Request::SetAttributes(call::SetAttributes { target, assignments, clear, wait, dry_run, yes })
+    } else {
+        let conditions = args.conditions.clone();
+        Request::SetAttributesIf(call::SetAttributesIf { conditions, target, assignments, clear, wait, dry_run, yes })
     };
-    if !args.yes {
-        confirm_warnings(cx, &request(true), HISTORY_TIMEOUT)?;
-    }
-    let noderange = match &target {
-        Target::Nodes(nodes) => nodes.clone(),
-        Target::Group(group) => format!("@{group}"),
-    };
-    change_many(cx, &noderange, request, is_allowed)
+    cx.change(&request, change_timeout(cx))
         .map_err(|failure| if args.group.is_some() { failure } else { with_skip_hint(cx, failure) })
 }
 

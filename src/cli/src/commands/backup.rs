@@ -9,14 +9,14 @@ mod source;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use collective_api::{ErrorCode, Note, SavedDocuments, call};
+use collective_api::{ErrorCode, Note, SavedDocuments, Topic, call};
 use collective_backup::{Backup, BackupOptions, Outline, save, set_aside};
 use collective_types::count::count;
 
 pub(crate) use self::restore::{RestoreArgs, restore};
 use crate::context::{Context, Failure, refuse};
 use crate::output_file::{
-    PRIVATE, missing_folder, protect_stdout, refuse_exposure, refuse_replacement, write_file, write_keys,
+    PRIVATE, guard_replacement, missing_folder, protect_stdout, refuse_exposure, write_file, write_keys,
 };
 
 /// File names that were probably meant as subcommands.
@@ -114,7 +114,7 @@ fn write_archive(
         cx.note(format!("backed up {things}, with their history"))?;
     } else {
         let path = file.display();
-        refuse_replacement(cx, file, &bytes)?;
+        guard_replacement(cx, Topic::BackupFile, file, &bytes)?;
         let outline = Outline::of(std::io::Cursor::new(&bytes)).ok_or_else(call::unexpected_response)?;
         if let Some(warning) = set_aside::keep_file(file, &outline)? {
             cx.note(warning)?;

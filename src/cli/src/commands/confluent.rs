@@ -14,7 +14,7 @@ mod template;
 
 use std::ffi::OsString;
 
-use clap::{ArgMatches, Args, Command, FromArgMatches, Parser};
+use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser};
 use collective_api::ErrorCode;
 use collective_config::Environment;
 
@@ -47,8 +47,8 @@ pub(crate) fn run_program(
     offline: &Offline,
     command_tree: fn() -> Command,
 ) -> Result<u8, Failure> {
-    let program = match Program::try_parse_from(args) {
-        Ok(program) => program,
+    let words = match Program::command().try_get_matches_from(args) {
+        Ok(words) => words,
         Err(error) if error.use_stderr() => {
             write!(io.stderr, "{}", error.render())?;
             return Ok(ErrorCode::Usage.exit());
@@ -64,7 +64,8 @@ pub(crate) fn run_program(
     cx.is_confluent = true;
     cx.command = name;
     cx.typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    match program {
+    cx.answer_by_options(&words);
+    match args_from(&words)? {
         Program::Noderun(args) => noderun::run(cx, &args),
         Program::Nodersync(args) => nodersync::run(cx, &args),
         Program::Collate(args) => collate::run(cx, &args),
@@ -101,8 +102,6 @@ fn args_from<T: FromArgMatches>(words: &ArgMatches) -> Result<T, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
     use crate::aliases::PROGRAMS;
 

@@ -10,8 +10,8 @@ use clap::Args;
 use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS};
 use collective_api::revision::Channel;
 use collective_api::{
-    DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, Note, OsProfile, Phase,
-    Ran, Request, Response, Target, call,
+    DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, Note, OsProfile, Phase, Question, Ran,
+    Request, Response, Target, Topic, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
@@ -34,9 +34,8 @@ use crate::options::{Format, duration};
 use crate::permissions::check_permission;
 use crate::polling::is_transient;
 use crate::progress::ProgressLine;
-use crate::prompts::{confirm_node_limit, is_interactive};
 use crate::render::{Form, shortened};
-use crate::text::{Text, shown};
+use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -196,7 +195,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let machines = machine_range(cx, &noderange)?;
     // Without a prompt, the disks are listed after the member has accepted the deployment.
     let mut erases = None;
-    if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
+    if is_installer && (run_options.dry_run || cx.is_open(Topic::Action)) {
         run_options.warning = Some(erased_disks(cx, &machines, mode)?.to_string());
     } else if mode != DeployMode::Boot {
         erases = Some(erased_disks(cx, &machines, mode)?);
@@ -341,24 +340,19 @@ fn confirm_arming(
     profile: &str,
 ) -> Result<Vec<NodeName>, Failure> {
     let nodes = nodes_of(cx, noderange)?;
-    let at_terminal = options.maxnodes.unwrap_or(usize::from(options.warning.is_none()));
-    let unasked = if is_interactive(cx) { at_terminal } else { NODES_UNASKED_MAX };
-    if options.yes
-        || (!is_interactive(cx) && confirm_node_limit(cx, options.maxnodes, noderange)?)
-        || nodes.len() <= unasked
-    {
-        return Ok(nodes);
-    }
     let message =
         format!("this would deploy {profile} to {}: {}", count(nodes.len(), "node"), shortened(&fold(&nodes)));
-    let question = match &options.warning {
-        Some(warning) => format!("{message}\n{}\nContinue?", shown(warning)),
-        None => format!("{message}. Continue?"),
+    let question = if !cx.is_open(Topic::Action) {
+        cx.node_limit(noderange)?.or_else(|| Question::about_many(nodes.len(), format_args!("deploy {profile} to")))
+    } else if nodes.len() <= options.nodes_unasked() {
+        None
+    } else if let Some(warning) = &options.warning {
+        Some(Question::new(Topic::Action, &message).showing([&message, warning]).asking("Continue?"))
+    } else {
+        Some(Question::new(Topic::Action, message))
     };
-    if cx.confirm(&question)? {
-        return Ok(nodes);
-    }
-    Err(refuse(ErrorCode::NeedsForce, message, "nothing was done; confirm with --yes"))
+    cx.confirm_change(|_| Ok(question.clone()))?;
+    Ok(nodes)
 }
 
 /// Returns the URL below which a boot service with a profile has the images for virtual media.

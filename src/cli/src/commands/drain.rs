@@ -3,13 +3,12 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{Check, Done, ErrorCode, MemberStatus, Note, Request, Response, call};
+use collective_api::{Check, Done, ErrorCode, MemberStatus, Note, Question, Request, Response, Topic, call};
 use collective_types::count::count;
 use collective_types::roster::Role;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};
 use crate::membership::for_each_member;
-use crate::prompts::is_interactive;
 use crate::timeouts::EPOCH_TIMEOUT;
 
 /// How long a member may take to be drained, and how often this is checked. Actions may take long.
@@ -32,7 +31,7 @@ pub(crate) struct DrainArgs {
 
 /// Drains the members one after the other.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DrainArgs) -> Result<u8, Failure> {
-    if !args.yes && is_interactive(cx) {
+    if cx.is_open(Topic::LastManager) {
         confirm_last_managers(cx, &args.member)?;
     }
     for_each_member(cx, &args.member, |cx, name| drain(cx, name, args.now))
@@ -59,10 +58,10 @@ fn confirm_last_managers(cx: &mut Context<'_, '_>, expression: &str) -> Result<(
     if nodes == 0 {
         return Ok(());
     }
-    if cx.confirm(&format!("No member would be left to manage {}. Continue?", count(nodes, "node")))? {
-        return Ok(());
-    }
-    Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "confirm with --yes"))
+    cx.confirm(&Question::new(
+        Topic::LastManager,
+        format!("No member would be left to manage {}", count(nodes, "node")),
+    ))
 }
 
 fn can_take_over(member: &MemberStatus) -> bool {

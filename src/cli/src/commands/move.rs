@@ -5,7 +5,6 @@ use collective_api::{Request, call};
 
 use crate::context::{Context, Failure, member};
 use crate::timeouts::WRITE_TIMEOUT;
-use crate::warnings::confirm_warnings;
 
 #[derive(Debug, Args)]
 pub(crate) struct MoveArgs {
@@ -24,10 +23,7 @@ pub(crate) struct MoveArgs {
 
 /// Sets the preferred manager.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: MoveArgs) -> Result<u8, Failure> {
-    let MoveArgs { noderange: nodes, to, dry_run, yes } = args;
+    let MoveArgs { noderange: nodes, to, dry_run, .. } = args;
     let request = Request::Move(call::Move { nodes, to: member(&to)?, dry_run });
-    if !yes {
-        confirm_warnings(cx, &request, WRITE_TIMEOUT)?;
-    }
     cx.change(&request, WRITE_TIMEOUT)
 }

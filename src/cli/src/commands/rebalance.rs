@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::{
-    Balance, ErrorCode, HAND_OVER_MAX, NODES_UNASKED_MAX, NodeMoves, Refusal, Request, Response, StayingNodes, call,
+    Balance, ErrorCode, HAND_OVER_MAX, NodeMoves, Question, Refusal, Request, Response, StayingNodes, call,
 };
 use collective_nodes::noderange;
 use collective_types::count::count;
@@ -70,9 +70,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, F
         cx.print(&Response::Balance(Balance { dry_run: args.dry_run, ..plan }), Form::Plain)?;
         return Ok(0);
     }
-    if !args.yes {
-        confirm_many_moves(cx, plan.moves.iter().map(|moves| moves.nodes.len()).sum(), args.maxnodes)?;
-    }
+
+    let nodes = plan.moves.iter().map(|moves| moves.nodes.len()).sum();
+    let over_limit = Question::over_limit(&cx.answers, nodes, format!("{} would move", count(nodes, "node")));
+    let question = over_limit.or_else(|| Question::about_many(nodes, "move"));
+    cx.confirm_change(|_| Ok(question.clone()))?;
+
     let signal = watch_signals();
     let mut work = Work::new(plan, args.noderange, ProgressLine::new(cx));
     let mut outcome = Ok(());
@@ -113,24 +116,6 @@ fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         }
         answer => answer.map(drop),
     }
-}
-
-/// Asks for confirmation if many nodes would move.
-fn confirm_many_moves(cx: &mut Context<'_, '_>, nodes: usize, max: Option<usize>) -> Result<(), Failure> {
-    let (message, hint) = match max {
-        Some(max) if nodes > max => (
-            format!("{} would move, which exceeds the limit of {max} set by -m", count(nodes, "node")),
-            "nothing was moved; select fewer nodes, or raise -m",
-        ),
-        None if nodes > NODES_UNASKED_MAX => {
-            (format!("this would move {nodes} nodes"), "preview with --dry-run, or confirm with --yes")
-        }
-        _ => return Ok(()),
-    };
-    if cx.confirm(&format!("{message}. Continue?"))? {
-        return Ok(());
-    }
-    Err(refuse(ErrorCode::NeedsForce, message, hint))
 }
 
 /// Returns a value that becomes the number of the signal when this process is interrupted. The second signal ends it at

@@ -1,11 +1,10 @@
 //! `collective member retention`: shows or changes how long the history and the audit log are kept.
 
 use clap::Args;
-use collective_api::{ErrorCode, Request, call};
+use collective_api::{Request, call};
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::duration;
-use crate::prompts::is_interactive;
 use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
 
@@ -38,29 +37,11 @@ fn days(text: &str) -> Result<u64, String> {
 
 /// Prints the retention, after changing it if a limit is given.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &RetentionArgs) -> Result<u8, Failure> {
-    let RetentionArgs { history: history_days, audit_log: audit_log_days, audit_log_mib, yes } = *args;
+    let RetentionArgs { history: history_days, audit_log: audit_log_days, audit_log_mib, .. } = *args;
     if history_days.or(audit_log_days).or(audit_log_mib).is_none() {
         let retention = cx.call(call::Retention, ANSWER_TIMEOUT)?;
         return cx.print(&retention.into(), Form::Plain).map(|()| 0);
     }
     let request = Request::SetRetention(call::SetRetention { history_days, audit_log_days, audit_log_mib });
-    if is_interactive(cx) && !yes {
-        confirm_if_lower(cx, &request)?;
-    }
     cx.change(&request, WRITE_TIMEOUT)
-}
-
-/// Asks for confirmation if the preview warns that records would be deleted.
-fn confirm_if_lower(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
-    let preview = cx.call(call::Preview { question: Box::new(request.clone()) }, WRITE_TIMEOUT)?;
-    let Some(warning) = preview.warnings().next() else { return Ok(()) };
-    let present = cx.call(call::Retention, ANSWER_TIMEOUT)?;
-    if cx.confirm(&format!("now: {present}\nnew: {}\n{warning}\nLower the retention?", preview.message))? {
-        return Ok(());
-    }
-    Err(refuse(
-        ErrorCode::NeedsForce,
-        "nothing was changed",
-        "to keep a copy first: collective backup --complete --secrets DIR",
-    ))
 }

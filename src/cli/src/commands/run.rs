@@ -107,6 +107,11 @@ impl RunOptions {
         self.at_once.is_some() || self.count.is_some() || self.every.is_some()
     }
 
+    /// Returns how many nodes a user may change without confirming a summary.
+    pub(crate) fn nodes_unasked(&self) -> usize {
+        self.maxnodes.unwrap_or(usize::from(self.warning.is_none()))
+    }
+
     /// Returns what the user sees before the prompt, or in a dry run.
     fn describe(&self, order: &ActionCall, preview: &Preview) -> String {
         let mut text = Text::default();

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
-use collective_api::{Done, ErrorCode, LostSite, Note, Request, SiteStatus, Status, call};
+use collective_api::{ErrorCode, LostSite, Note, Request, SiteStatus, Status, call};
 use collective_nodes::noderange;
 use collective_types::name::{NodeName, SiteName};
 use serde::Serialize;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{fold_for_people, table};
-use crate::prompts::Question;
-use crate::timeouts::{MANY_TIMEOUT, SITE_TIMEOUT, WRITE_TIMEOUT};
+use crate::timeouts::{MANY_TIMEOUT, SITE_TIMEOUT};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteAction {
@@ -79,43 +78,19 @@ struct Listed<'a> {
 
 /// Adds, lists, changes or ends a site.
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: SiteAction) -> Result<u8, Failure> {
-    let (request, must_confirm) = match action {
+    let request = match action {
         SiteAction::List => return list(cx),
-        // Adding a site can be undone, so scripts are not asked.
-        SiteAction::Add { name, members, nodes, yes, dry_run } => (
-            Request::AddSite(call::AddSite { site: name, members, nodes, dry_run }),
-            !yes && !dry_run && cx.io.stdin_is_terminal,
-        ),
-        SiteAction::Change { name, members, nodes, yes, dry_run } => (
-            Request::ChangeSite(call::ChangeSite { site: name, members, nodes, dry_run }),
-            !yes && !dry_run && cx.io.stdin_is_terminal,
-        ),
-        SiteAction::End { name, is_gone, yes, dry_run } => {
-            (Request::EndSite(call::EndSite { site: name, is_gone, dry_run }), is_gone && !yes && !dry_run)
+        SiteAction::Add { name, members, nodes, dry_run, .. } => {
+            Request::AddSite(call::AddSite { site: name, members, nodes, dry_run })
+        }
+        SiteAction::Change { name, members, nodes, dry_run, .. } => {
+            Request::ChangeSite(call::ChangeSite { site: name, members, nodes, dry_run })
+        }
+        SiteAction::End { name, is_gone, dry_run, .. } => {
+            Request::EndSite(call::EndSite { site: name, is_gone, dry_run })
         }
     };
-    if must_confirm {
-        confirm(cx, &request)?;
-    }
     cx.change(&request, SITE_TIMEOUT)
-}
-
-/// Shows what a request would do, and fails unless the user agrees.
-fn confirm(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
-    let ask = |cx: &mut Context<'_, '_>| {
-        let response = cx.request(&request.to_dry_run(), WRITE_TIMEOUT)?;
-        let effect = Done::try_from(response)?.message;
-        // The time of the last contact is computed again, and may differ by a second.
-        let subject = effect.split(" since ").next().unwrap_or_default().to_owned();
-        Ok::<_, Failure>(Question { text: format!("{effect}. Continue?"), subject })
-    };
-    let question = ask(cx)?;
-    let effect = question.text.trim_end_matches(". Continue?").to_owned();
-    if cx.confirm_current(question, ask)? {
-        return Ok(());
-    }
-    let message = if cx.io.stdin_is_terminal { "nothing was changed".to_owned() } else { effect };
-    Err(refuse(ErrorCode::NeedsForce, message, "confirm with --yes"))
 }
 
 /// Returns the defined nodes of a site, which may be a lost one, as a noderange.

@@ -183,19 +183,10 @@ hint: usage: collective node rename [--yes] <NODE> <TO>
 }
 
 #[test]
-fn exceeding_the_node_limit_needs_confirmation() {
+fn an_action_that_exceeds_the_node_limit_is_not_sent() {
     let daemon = small();
-    for line in [
-        "collective attrib n[1-2] -m 1 custom.x=1",
-        "nodeattrib -m 1 rack1 custom.x=1",
-        "collective node remove rack1 -m 1",
-        "collective run -m 1 rack1 power off",
-    ] {
-        let answer = daemon.run(line);
-        assert_eq!(answer.code, 107, "{line}: {answer:?}");
-    }
+    daemon.run("collective run -m 1 rack1 power off").error(107);
     assert!(daemon.asked().iter().all(|request| matches!(request, Request::Expand { .. })), "nothing was done");
-    assert_eq!(daemon.run("collective attrib n[1-2] -m 2 custom.x=1").out, "done\n");
 }
 
 #[test]

@@ -71,77 +71,58 @@ fn attributes_are_not_set_and_read_or_cleared_at_once() {
     }
 }
 
-#[test]
-fn changing_very_many_nodes_needs_confirmation_or_a_flag() {
-    let daemon = Daemon::start(|request| match request {
-        Request::RemoveNodes(call::RemoveNodes { yes: false, .. }) => {
-            Refusal::new(ErrorCode::NeedsForce, "this removes 600 nodes", "add -y").into()
+/// Starts a member that raises a question until a request has `yes`, or is repeated.
+fn asking(question: Question) -> Daemon {
+    let was_asked = std::sync::atomic::AtomicBool::new(false);
+    Daemon::start(move |request| match request {
+        Request::RemoveNodes(call::RemoveNodes { yes: false, .. })
+            if !was_asked.swap(true, std::sync::atomic::Ordering::Relaxed) =>
+        {
+            Refusal { questions: vec![question.clone()], ..question.refusal() }.into()
         }
-        Request::Expand { .. } => Response::Nodes(Nodes::default()),
-        _ => done("600 nodes removed"),
-    });
-    let call = |terminal: bool, stdin: &str| {
-        let call =
-            Call::new("collective node remove all").variable("COLLECTIVE_SOCKET", &daemon.socket().to_string_lossy());
-        Call { terminal, ..call.stdin(stdin) }.run()
-    };
-    assert_eq!(call(false, "y\n").code, 107);
-    assert_eq!(call(true, "\n").code, 107);
-    let answer = call(true, "y\n");
-    assert_eq!((answer.code, answer.err.as_str()), (0, "this removes 600 nodes. Continue? [y/N] "));
-    assert_eq!(daemon.run("collective node remove all -y").code, 0);
+        _ => done("nodes removed"),
+    })
+}
+
+fn remove_all(daemon: &Daemon, terminal: bool, stdin: &str) -> Answer {
+    let call =
+        Call::new("collective node remove all").variable("COLLECTIVE_SOCKET", &daemon.socket().to_string_lossy());
+    Call { terminal, ..call.stdin(stdin) }.run()
 }
 
 #[test]
-fn confirmation_is_repeated_if_the_noderange_grew_during_the_prompt() {
-    for (line, expansions_before_answer) in
-        [("node remove rack1", 1), ("node remove rack1 -m 1", 2), ("attrib rack1 custom.a=1 -m 1", 2)]
-    {
-        for (typed, code) in [("y\nn\n", 107), ("y\ny\n", 0)] {
-            let expansions = std::sync::atomic::AtomicUsize::new(0);
-            let daemon = Daemon::start(move |request| match request {
-                Request::Expand(call::Expand { stale: false, .. }) => {
-                    let is_late =
-                        expansions.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= expansions_before_answer;
-                    let names = if is_late { "n1,n2,late" } else { "n1,n2" };
-                    let nodes = names.split(',').map(|name| NodeName::new(name).expect("a name")).collect();
-                    Response::Nodes(Nodes { nodes, folded: names.to_owned(), ..Nodes::default() })
-                }
-                Request::RemoveNodes(call::RemoveNodes { yes: false, .. }) => {
-                    Refusal::new(ErrorCode::NeedsForce, "2 nodes", "").into()
-                }
-                _ => done("done"),
-            });
-            let call = Call::new(&format!("collective {line}"));
-            let call = call.variable("COLLECTIVE_SOCKET", &daemon.socket().to_string_lossy()).stdin(typed);
-            let answer = Call { terminal: true, ..call }.run();
-            assert!(answer.err.contains("rack1 now selects 3 nodes: n1,n2,late"), "{line}: {answer:?}");
-            let is_sent = |request: &Request| {
-                matches!(
-                    request,
-                    Request::RemoveNodes(call::RemoveNodes { yes: true, .. }) | Request::SetAttributes { .. }
-                )
-            };
-            assert_eq!((answer.code, daemon.asked().iter().any(is_sent)), (code, code == 0), "{line}");
-        }
-    }
+fn changing_very_many_nodes_needs_confirmation_or_a_flag() {
+    let daemon = || asking(Question::about_many(600, "remove").expect("very many"));
+    let refused =
+        "collective: this would remove 600 nodes\nhint: preview with --dry-run, or allow that many nodes with -m N\n";
+    assert_eq!(remove_all(&daemon(), false, "y\n").error(107), refused);
+    assert_eq!(remove_all(&daemon(), true, "\n").code, 107);
+    let answer = remove_all(&daemon(), true, "y\n");
+    assert_eq!((answer.code, answer.err.as_str()), (0, "this would remove 600 nodes. Continue? [y/N] "));
+    assert_eq!(daemon().run("collective node remove all -y").code, 0);
 }
 
 #[test]
 fn some_changes_need_the_flag_even_on_a_terminal() {
-    let daemon = Daemon::start(|request| match request {
-        Request::RemoveNodes(call::RemoveNodes { yes: false, .. }) => {
-            let refusal = Refusal::new(ErrorCode::NeedsForce, "this would remove 3 nodes", "insist with --yes");
-            Refusal { needs_flag: true, ..refusal }.into()
-        }
-        _ => done("3 nodes removed"),
-    });
-    let socket = daemon.socket().to_string_lossy().into_owned();
-    let call = Call::new("collective node remove everything").variable("COLLECTIVE_SOCKET", &socket).stdin("y\n");
-    let answer = Call { terminal: true, ..call }.run();
-    assert_eq!(answer.code, 107);
-    assert_eq!(answer.err, "collective: this would remove 3 nodes\nhint: insist with --yes\n");
-    assert_eq!(daemon.run("collective node remove everything -y").out, "3 nodes removed\n");
+    let daemon = asking(Question::new(Topic::Everything, "this would remove 3 nodes"));
+    let refused = "collective: this would remove 3 nodes\nhint: preview with --dry-run, or confirm with --yes\n";
+    assert_eq!(remove_all(&daemon, true, "y\n").error(107), refused);
+}
+
+#[test]
+fn a_member_that_asks_nothing_gets_a_change_only_with_yes() {
+    let daemon = Daemon(ScriptedDaemon::without_questions(|_| Some(done("done"))));
+    for line in ["node remove rack1", "attrib n1 info.note=x -m 1", "group remove rack1", "power n1 off"] {
+        let changes = || daemon.asked().into_iter().filter(Request::has_effect).count();
+        let before = changes();
+        let refused = daemon.run(&format!("collective {line}"));
+        assert_eq!((refused.code, changes()), (76, before), "{line}: {refused:?}");
+        daemon.run(&format!("collective {line} --yes"));
+        assert_eq!(changes(), before + 1, "{line}");
+    }
+    for line in ["node remove rack1 --dry-run", "member timing lan"] {
+        assert_ne!(daemon.run(&format!("collective {line}")).code, 76, "{line}");
+    }
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use collective_api::text::abbreviation::{abbreviated, groups_by_size};
 use collective_api::text::template::{Template, groups_of, value_of};
 use collective_api::{
-    AttributeChanges, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, NodeName, Nodes, Refusal, Request, Target, call,
-    refuse_mistyped_exclusion,
+    Answers, AttributeChanges, EntityAttributes, ErrorCode, NodeName, Nodes, Question, Refusal, Request, Target, call,
+    settle,
 };
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_nodes::noderange::{self, fold};
@@ -104,11 +104,7 @@ pub(super) async fn is_node(backend: &dyn Backend, name: &str, stale: bool) -> R
 
 /// Refuses to change more nodes than a script may change without confirmation.
 pub(super) fn refuse_very_many(nodes: usize) -> Result<(), Error> {
-    if nodes <= NODES_UNASKED_MAX {
-        return Ok(());
-    }
-    let message = format!("this would change {nodes} nodes, and the limit is {NODES_UNASKED_MAX}");
-    Err(Refusal::new(ErrorCode::NeedsForce, message, "").into())
+    Ok(settle(&Answers::default(), Question::about_many(nodes, "change"))?)
 }
 
 /// Defines the nodes that do not exist, and changes the others.
@@ -233,7 +229,7 @@ async fn rename(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Repl
     refuse_very_many(names.len())?;
     // The renames name single nodes, so the member would not see a mistyped exclusion.
     let checked = backend.call(call::CheckExclusions { nodes: scope.noderange(), for_change: true }).await?;
-    refuse_mistyped_exclusion(&checked.notes)?;
+    settle(&Answers::default(), checked.questions)?;
 
     let parse = |name: &str| NodeName::new(name).map_err(|error| Error::bad_request(error.to_string()));
     let mut renames = Vec::new();

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use collective_api::{ErrorCode, Grantee, Needs, Overrides, Person, Refusal, Request, call, token_user};
+use collective_api::{Answers, ErrorCode, Grantee, Needs, Overrides, Person, Refusal, Request, call, token_user};
 use collective_client::people::{Account, login_user};
 use collective_client::transport::{
-    COMMAND_HEADER, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER,
+    ANSWERS_HEADER, COMMAND_HEADER, DEADLINE_HEADER, OVERRIDE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER,
 };
 use collective_db::{Precondition, Requester};
 use collective_types::time::Instant;
@@ -145,7 +145,7 @@ pub(super) struct Caller {
     precondition: Option<String>,
     /// The change that it undoes.
     undoes: Option<String>,
-    pub(super) overrides: Overrides,
+    pub(super) answers: Arc<Answers>,
     /// The command, as the client names it.
     command: Option<String>,
     /// The user on whose behalf the request is sent. Only root may set this.
@@ -161,6 +161,8 @@ impl Caller {
         let asked_deadline = deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis);
         // Root could become that user anyway. No other user may act on behalf of others.
         let person = if process.peer.uid == Some(0) { header(USER_HEADER).map(plain) } else { None };
+        let mut answers = header(ANSWERS_HEADER).map(Answers::from_header).unwrap_or_default();
+        Overrides::add_header_to(header(OVERRIDE_HEADER).unwrap_or_default(), &mut answers);
         Self {
             person: person.filter(|person| !person.is_empty()),
             process,
@@ -168,7 +170,7 @@ impl Caller {
             waits: deadline.is_some(),
             precondition: header(PRECONDITION_HEADER).map(str::to_owned),
             undoes: header(UNDOES_HEADER).map(plain),
-            overrides: header(OVERRIDE_HEADER).map(Overrides::from_header).unwrap_or_default(),
+            answers: Arc::new(answers),
             deadline: asked_deadline.min(DEADLINE_MAX),
             asked_deadline,
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
@@ -194,8 +196,9 @@ impl Caller {
     }
 
     /// Returns the same sender with the overrides from the body of its request, beside those from its header.
-    pub(super) fn with_overrides(self, overrides: Overrides) -> Self {
-        Self { overrides: self.overrides.union(overrides), ..self }
+    pub(super) fn with_overrides(mut self, overrides: &Overrides) -> Self {
+        overrides.add_to(Arc::make_mut(&mut self.answers));
+        self
     }
 
     /// Logs a request.
@@ -274,8 +277,7 @@ impl Caller {
         let mut requester = Requester {
             limited,
             precondition,
-            accepts_exclusions: self.overrides.yes,
-            accepts_plain_secrets: self.overrides.anyway,
+            answers: Some(Arc::clone(&self.answers)),
             ..Requester::new(user, command)
         };
         if let Some(change) = &self.undoes {

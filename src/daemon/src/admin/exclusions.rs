@@ -1,10 +1,15 @@
-//! Checks the exclusions in the noderange of an action, a job or a query. The planner checks those of writes to nodes.
+//! Raises the questions about the noderange of an action, a job or a setting. The planner raises those of writes to
+//! nodes.
 
 use std::time::Duration;
 
 use collective_api::operation::{Operation, PowerCommand};
-use collective_api::{Done, Named, Notes, Refusal, Request, Response, call, only_read, refuse_mistyped_exclusion};
+use collective_api::{
+    Answers, Audience, Done, LIST_ACTIONS, Named, Nodes, Notes, Question, Refusal, Request, Response, Topic, call,
+    only_read, settle,
+};
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
+use collective_types::count::count;
 use tokio::time::Instant;
 
 use super::api::Api;
@@ -13,43 +18,55 @@ use super::caller::Caller;
 /// How long the check of dynamic groups may delay an action. A health check reports their wrong names too.
 const GROUPS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Returns the warnings about the noderange of a request, or refuses the request.
+/// Returns the notes about the noderange of a request, or refuses the request while it has open questions.
 pub(super) async fn check(api: &Api, caller: &Caller, request: &Request) -> Result<Notes, Refusal> {
-    let notes = notes_on(api, caller, request.previewed()).await?;
-    if let Err(refusal) = refuse_mistyped_exclusion(&notes)
-        && !may_pass_slips(caller, request)
-        && is_change(api, caller, request).await
-    {
-        return Err(refusal);
+    let Some(nodes) = request.noderange().filter(|_| !matches!(request.named(), Named::Range(_))) else {
+        return Ok(Notes::new());
+    };
+    let Done { notes, mut questions, .. } = check_exclusions(api, caller, request.previewed(), nodes).await?;
+    // A plan shows what the noderange selects, which is how a user finds out whether it is right.
+    if request.is_dry_run() || request.has_yes() || matches!(request, Request::PlanUndo { .. }) {
+        return Ok(notes);
+    }
+
+    let is_counted = Topic::ManyNodes.is_raised_by(request.kind()) && limits_actions(&caller.answers);
+    if (is_counted || !questions.is_empty()) && is_change(api, caller, request).await {
+        if is_counted {
+            questions.extend(question_on_size(api, caller, nodes).await);
+        }
+        settle(&caller.answers, questions)?;
     }
     Ok(notes)
 }
 
-/// Returns whether a request goes on after a likely slip, because its sender accepts that or only asks for a plan.
-fn may_pass_slips(caller: &Caller, request: &Request) -> bool {
-    let is_accepted =
-        caller.overrides.yes || matches!(request, Request::SubmitJob(call::SubmitJob { job, .. }) if job.yes);
-    is_accepted || request.is_dry_run() || matches!(request, Request::PlanUndo { .. })
+/// Returns whether the number of the nodes of an action matters. It does not for a program that knows no questions.
+fn limits_actions(answers: &Answers) -> bool {
+    let topic = if answers.max_nodes.is_some() { Topic::NodeLimit } else { Topic::ManyNodes };
+    answers.audience != Audience::Unannounced && topic.is_open(answers)
 }
 
-async fn notes_on(api: &Api, caller: &Caller, request: &Request) -> Result<Notes, Refusal> {
-    let Some(nodes) = request.noderange() else { return Ok(Notes::new()) };
-    if matches!(request.named(), Named::Range(_)) {
-        return Ok(Notes::new());
-    }
+async fn question_on_size(api: &Api, caller: &Caller, noderange: &str) -> Option<Question> {
+    let request = Request::Expand(call::Expand { expression: noderange.to_owned(), stale: true });
+    // The action itself reports an invalid noderange.
+    let found = Nodes::try_from(api.ask(request, caller).await.whole()).ok()?;
+    let nodes = found.nodes.len() - found.not_machines.len();
+    let question =
+        Question::over_limit(&caller.answers, nodes, format!("{noderange} selects {}", count(nodes, "node")));
+    Some(question.or_else(|| Question::about_many(nodes, "change"))?.covering(&(found.nodes, found.named_at)))
+}
+
+async fn check_exclusions(api: &Api, caller: &Caller, request: &Request, nodes: &str) -> Result<Done, Refusal> {
+    let check = async |caller: &Caller, for_change| {
+        let request = Request::CheckExclusions(call::CheckExclusions { nodes: nodes.to_owned(), for_change });
+        Done::try_from(api.ask(request, caller).await.whole())
+    };
     if may_exclude(nodes) {
-        let for_change = may_exclude_by_attribute(nodes) && is_change(api, caller, request).await;
-        return warnings(api, caller, nodes, for_change).await;
+        return check(caller, may_exclude_by_attribute(nodes) && is_change(api, caller, request).await).await;
     }
     if !request.has_effect() && !matches!(request, Request::Expand { .. } | Request::ListNodes { .. }) {
-        return Ok(Notes::new());
+        return Ok(Done::default());
     }
-    Ok(warnings(api, &caller.until(Instant::now() + GROUPS_WITHIN), nodes, false).await.unwrap_or_default())
-}
-
-async fn warnings(api: &Api, caller: &Caller, nodes: &str, for_change: bool) -> Result<Notes, Refusal> {
-    let request = Request::CheckExclusions(call::CheckExclusions { nodes: nodes.to_owned(), for_change });
-    Ok(Done::try_from(api.ask(request, caller).await.whole())?.notes)
+    Ok(check(&caller.until(Instant::now() + GROUPS_WITHIN), false).await.unwrap_or_default())
 }
 
 async fn is_change(api: &Api, caller: &Caller, request: &Request) -> bool {
@@ -74,7 +91,8 @@ async fn is_change(api: &Api, caller: &Caller, request: &Request) -> bool {
 }
 
 async fn action_changes(api: &Api, caller: &Caller, action: &str, arguments: &[String]) -> bool {
-    if matches!(Operation::from_call(action, arguments), Operation::Query | Operation::Power(PowerCommand::Status)) {
+    let operation = Operation::from_call(action, arguments);
+    if action == LIST_ACTIONS || matches!(operation, Operation::Query | Operation::Power(PowerCommand::Status)) {
         return false;
     }
     let Response::Actions(found) = api.ask(Request::Actions, caller).await.whole() else { return true };

@@ -145,7 +145,7 @@ impl Unanswered {
             return None;
         }
         let overrides = Overrides::from_body(&request, body).ok()?;
-        let caller = Caller::new(Arc::clone(&self.process), header).with_overrides(overrides);
+        let caller = Caller::new(Arc::clone(&self.process), header).with_overrides(&overrides);
         Some(Next::Plain(Box::new(request), caller, end))
     }
 }

@@ -273,7 +273,7 @@ async fn requests(
             return response;
         }
     };
-    let caller = caller.with_overrides(overrides);
+    let caller = caller.with_overrides(&overrides);
     if let Err(refusal) = set_idempotency_key(&mut request, &headers) {
         return answer(refusal);
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use collective_api::answers::Capabilities;
 use collective_api::{Request, Response};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_planner::lookups::streaming::Answer;
@@ -23,9 +24,21 @@ pub struct ScriptedDaemon {
 impl ScriptedDaemon {
     /// Starts a daemon. A request for which `respond` returns `None` is never answered.
     pub fn start(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
+        Self::with(Capabilities::CURRENT, respond)
+    }
+
+    /// Like [`Self::start`], for a member of a release that raises no questions.
+    pub fn without_questions(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
+        Self::with(Capabilities { questions: false, ..Capabilities::CURRENT }, respond)
+    }
+
+    fn with(
+        capabilities: Capabilities,
+        respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static,
+    ) -> Self {
         let home = tempfile::tempdir().expect("a temporary directory");
         let requests = Arc::default();
-        let script = Script { respond, requests: Arc::clone(&requests) };
+        let script = Script { capabilities, respond, requests: Arc::clone(&requests) };
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("threads");
         runtime.spawn(serve(AdminSockets::bind(home.path()).expect("fresh paths"), Arc::new(script)));
         Self { home, requests, _runtime: runtime }
@@ -48,6 +61,7 @@ impl ScriptedDaemon {
 }
 
 struct Script<F> {
+    capabilities: Capabilities,
     respond: F,
     requests: Arc<Mutex<Vec<Request>>>,
 }
@@ -59,6 +73,10 @@ impl<F: Fn(&Request) -> Option<Response> + Send + Sync + 'static> Handler for Sc
         // This precedes most requests with a noderange, and is tested with real members.
         if matches!(request, Request::CheckExclusions { .. }) {
             return Response::done("exclusions checked").into();
+        }
+        // This precedes most changes.
+        if matches!(request, Request::Capabilities) {
+            return Response::from(self.capabilities).into();
         }
         let response = (self.respond)(&request);
         self.requests.lock().expect("no panic before").push(request);

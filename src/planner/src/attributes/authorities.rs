@@ -4,7 +4,9 @@
 //! could have received it has that record.
 
 use collective_api::operation::DeployMode;
-use collective_api::{DeploymentState, ErrorCode, Note, Notes, OLD_SSH_AUTHORITY, Refusal, SSH_AUTHORITY, call};
+use collective_api::{
+    DeploymentState, ErrorCode, Note, OLD_SSH_AUTHORITY, Question, Refusal, SSH_AUTHORITY, Topic, call,
+};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{EVERYTHING, Source, effective};
 use collective_nodes::ssh::public_key;
@@ -50,26 +52,22 @@ impl Write for call::RecordAuthority {
 }
 
 impl Planner {
-    /// Refuses to delete the old authority of `everything` too early, unless that is confirmed. Returns a warning for
-    /// each authority that the puts take from nodes. Their values must not be sealed yet.
-    pub(crate) fn guard_authorities(&self, puts: &[Put], is_confirmed: bool) -> Result<Notes, Refusal> {
-        let mut warnings = Notes::new();
+    /// Asks before a plan deletes the old authority of `everything` too early, and warns of each authority that it takes
+    /// from nodes. Its values must not be sealed yet.
+    pub(crate) fn guard_authorities(&self, PlannedWrite { puts, notes, questions, .. }: &mut PlannedWrite) {
         if self.drops_authority(puts, OLD_SSH_AUTHORITY)
             && let Some((reason, hint)) = self.why_old_authority_is_needed()
         {
-            if !is_confirmed {
-                let message = format!("the old authority stays, because {reason}");
-                return Err(Refusal { needs_flag: true, ..Refusal::new(ErrorCode::NeedsForce, message, hint) });
-            }
-            warnings.push(Note::warning(format!("this deletes the old authority, although {reason}")));
+            let question = Question::new(Topic::OldAuthority, format!("the old authority stays, because {reason}"));
+            questions.push(Question { hint: hint.to_owned(), ..question });
+            notes.push(Note::warning(format!("this deletes the old authority, although {reason}")));
         }
         if self.drops_authority(puts, SSH_AUTHORITY) {
             let nodes: Vec<_> = self.values.nodes().filter(|node| self.dependence(node).is_some()).cloned().collect();
             if !nodes.is_empty() {
-                warnings.push(Note::warning(format!("this deletes the SSH certificate authority with which members log in to {}; to replace it safely", some_of(&nodes))).with_command("collective os ca rotate"));
+                notes.push(Note::warning(format!("this deletes the SSH certificate authority with which members log in to {}; to replace it safely", some_of(&nodes))).with_command("collective os ca rotate"));
             }
         }
-        Ok(warnings)
     }
 
     /// Returns whether puts replace an authority of `everything`, and keep it under neither name.
@@ -108,7 +106,7 @@ impl Planner {
             let reason = format!("{} may be booting with only that one", some_of(&booting));
             return Some((reason, "wait for them: collective deploy --wait"));
         }
-        let hint = "sync these nodes, which needs their pubkeys.ssh, or lock them out: collective os ca retire --force";
+        let hint = Topic::OldAuthority.rule().hint;
         (!unsynced.is_empty()).then(|| (format!("{} may trust only that one", some_of(&unsynced)), hint))
     }
 

@@ -1,13 +1,18 @@
 //! Decides what follows from an exclusion that matches no node: a note, a warning, or the refusal of a change.
 
-use collective_api::{Done, ErrorCode, Level, Named, Note, Notes, Refusal, Request, Subject, call};
+use collective_api::text::shortened;
+use collective_api::{Done, ErrorCode, Level, Named, Note, Notes, Question, Refusal, Request, Subject, Topic, call};
 use collective_db::internal_keys::RENAMED_FROM;
 use collective_db::{Put, Values};
 use collective_nodes::attributes::{Assignment, Changed, NODERANGE, NODES, Owner, PRESENT};
 use collective_nodes::noderange::exclusions::{Cause, Unmatched, has_dynamic_groups, unmatched, wrong_names_in_groups};
+use collective_nodes::noderange::with_dashes;
+use collective_types::count::count;
 
-use crate::lookups::owner_of;
 use crate::lookups::snapshot::ReadSnapshot;
+use crate::lookups::{fold, nodes_of, owner_of};
+use crate::plans::PlannedWrite;
+use crate::questions::about_nodes;
 use crate::requests::Query;
 
 /// Maximum number of warnings about dynamic groups for one write.
@@ -35,25 +40,45 @@ pub(crate) fn refuse_case(message: String, stored: &str) -> Refusal {
     Refusal::new(ErrorCode::BadData, message, hint)
 }
 
-/// Checks the noderange of a write, and those that it assigns to a group.
-pub(crate) fn check_write(values: &Values, request: &Request, assignments: &[Assignment]) -> Result<Notes, Refusal> {
-    let mut warnings = Notes::new();
+/// Returns the question about the warnings among the notes on a noderange. It names the nodes that are selected.
+fn question_on(values: &Values, noderange: &str, notes: &Notes) -> Option<Question> {
+    let question = Question::about_warnings(Topic::Exclusion, notes)?;
+    // An undo may name nodes that are gone.
+    let Ok(nodes) = nodes_of(values, noderange) else { return Some(question) };
+    let names = shortened(&with_dashes(&fold(&nodes)));
+    let text = format!("{noderange} selects {}: {names}. Continue?", count(nodes.len(), "node"));
+    Some(about_nodes(question.asking(text), values, &nodes))
+}
+
+/// Adds the notes and questions about the noderange of a write, and about those that it assigns to a group.
+pub(crate) fn check_write(
+    values: &Values,
+    request: &Request,
+    assignments: &[Assignment],
+    plan: &mut PlannedWrite,
+) -> Result<(), Refusal> {
     // The API server checks the noderanges of other requests, most of which have no notes in their responses.
     if let (Named::Range(_), Some(noderange)) = (request.named(), request.noderange()) {
-        warnings = check_noderange(values, noderange, true)?;
+        let notes = check_noderange(values, noderange, true)?;
+        plan.questions.extend(question_on(values, noderange, &notes));
+        plan.notes.extend(notes);
     }
+
+    let mut notes = Notes::new();
     for assignment in assignments {
         match (assignment.attribute(), assignment) {
-            (NODES, Assignment::Set { value, .. }) => warnings.extend(check_noderange(values, value, true)?),
+            (NODES, Assignment::Set { value, .. }) => notes.extend(check_noderange(values, value, true)?),
             (NODES, Assignment::Add { items, .. } | Assignment::Remove { items, .. }) => {
-                warnings.extend(check_noderange(values, &items.join(","), true)?);
+                notes.extend(check_noderange(values, &items.join(","), true)?);
             }
             // `notes_on_dynamic_groups` has the warnings, with the name of the group.
             (NODERANGE, Assignment::Set { value, .. }) => drop(check_noderange(values, value, true)?),
             _ => {}
         }
     }
-    Ok(warnings)
+    plan.questions.extend(Question::about_warnings(Topic::Exclusion, &notes));
+    plan.notes.extend(notes);
+    Ok(())
 }
 
 /// Returns warnings about the dynamic groups that a write defines, or whose exclusions it removes or renames.
@@ -95,6 +120,7 @@ fn describe(term: &Unmatched) -> Note {
 impl Query for call::CheckExclusions {
     fn answer(&self, snapshot: &ReadSnapshot) -> Result<Self::Output, Refusal> {
         let notes = check_noderange(&snapshot.values, &self.nodes, self.for_change)?;
-        Ok(Done { message: "exclusions checked".to_owned(), notes, ..Done::default() })
+        let questions = Vec::from_iter(question_on(&snapshot.values, &self.nodes, &notes));
+        Ok(Done { message: "exclusions checked".to_owned(), notes, questions, ..Done::default() })
     }
 }

@@ -178,7 +178,7 @@ impl Planner {
         let mut report = ImportReport { renames, ..ImportReport::default() };
         inventory.name_candidates(&self.member_names());
         self.check_members(&mut inventory)?;
-        self.decide_removal(&mut inventory, &covered, &mut report, dry_run)?;
+        let question = self.decide_removal(&mut inventory, &covered, &mut report, dry_run)?;
         let scope = self.record_scope(&inventory, &earlier, &report.removed_nodes);
         inventory.scope.extend(earlier);
 
@@ -186,6 +186,7 @@ impl Planner {
         let mut plan = self.plan_inventory(&mut inventory, pruned.as_ref(), dry_run)?;
         plan.message = outcome(&plan, &report);
         self.add_removal(&report, &mut plan)?;
+        plan.questions.extend(question);
         if plan.puts.is_empty() {
             plan.unreported.extend(scope);
         } else {

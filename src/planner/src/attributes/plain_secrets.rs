@@ -1,22 +1,20 @@
 //! Refuses typed values that look like secrets in attributes without encryption, which every local user can read.
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{Question, Topic};
 use collective_nodes::attributes::Assignment;
 use collective_nodes::schema::{self, BIOS, CUSTOM_SECRET};
 use collective_nodes::secrets::names::words;
 use collective_nodes::secrets::values::{is_secret, is_secret_value};
 
-/// Fails if an assignment would expose a secret. The refusal never contains the value.
-pub(crate) fn refuse_plain_secrets(assignments: &[Assignment]) -> Result<(), Refusal> {
-    let Some(name) = assignments.iter().find(|it| exposes_secret(it)).map(Assignment::attribute) else { return Ok(()) };
+/// Returns the question about an assignment that would expose a secret. It never contains the value.
+pub(crate) fn question_on_plain_secrets(assignments: &[Assignment]) -> Option<Question> {
+    let name = assignments.iter().find(|it| exposes_secret(it))?.attribute();
     let own = name.strip_prefix("custom.").unwrap_or(name);
     let message = format!(
         "nothing was changed: {name} seems to get a secret, which every local user could read; \
          {CUSTOM_SECRET}{own} would be encrypted"
     );
-    let hint = "use that attribute, or add --anyway if the value is no secret";
-    // A confirmation is given too easily for a leak that cannot be taken back.
-    Err(Refusal { needs_flag: true, ..Refusal::new(ErrorCode::NeedsForce, message, hint) })
+    Some(Question::new(Topic::PlainSecret, message))
 }
 
 /// Returns whether an assignment stores a probable secret without encryption.

@@ -1,22 +1,25 @@
-//! Resolves the nodes that a write request affects, and decides whether the user must confirm it.
+//! Resolves the nodes that a write request affects, and raises the questions about them.
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, NODES_UNASKED_MAX, Refusal};
+use collective_api::{ErrorCode, Question, Refusal, Topic};
 use collective_db::internal_keys::GONE;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::{self, EVERYTHING, Owner, Source};
-use collective_nodes::machines;
 use collective_nodes::noderange::{self, Meaning};
+use collective_nodes::{machines, schema, secrets};
 use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 
-use crate::lookups::existing_node;
+use crate::lookups::{existing_node, nodes_of};
 use crate::planner::Planner;
+use crate::questions::about_nodes;
 use crate::refusals::refuse_range;
 
 /// Maximum number of names that a request for confirmation lists.
 const LISTED_MAX: usize = 5;
+/// How many groups a question describes.
+const GROUPS_SHOWN_MAX: usize = 10;
 
 /// The nodes that a change affects.
 pub(crate) struct Selection {
@@ -104,35 +107,63 @@ impl Selection {
     pub(crate) fn owners(&self) -> Vec<Owner> {
         self.nodes.iter().cloned().map(Owner::Node).collect()
     }
+}
 
-    /// Refuses to change very many nodes without confirmation.
-    pub(crate) fn require_confirmation(&self, yes: bool) -> Result<(), Refusal> {
-        let nodes = self.nodes.len();
-        if nodes <= NODES_UNASKED_MAX || yes {
-            return Ok(());
-        }
-        let message = format!("this would change {nodes} nodes");
-        Err(Refusal::new(ErrorCode::NeedsForce, message, "preview with --dry-run, or confirm with --yes"))
+impl Planner {
+    /// Returns the question about more nodes than the sender allows, or about very many.
+    pub(crate) fn question_on_size(&self, noderange: &str, selection: &Selection) -> Option<Question> {
+        let nodes = selection.nodes.len();
+        let counted = format_args!("{noderange} selects {}", count(nodes, "node"));
+        let question = Question::over_limit(&self.answers(), nodes, counted);
+        Some(about_nodes(question.or_else(|| Question::about_many(nodes, "change"))?, &self.values, &selection.nodes))
     }
 
-    /// Requires confirmation before the nodes of a group are removed, because the name hides how many there are.
-    pub(crate) fn ask_about_groups(&self, yes: bool) -> Result<(), Refusal> {
-        let is_everything = self.groups.contains(EVERYTHING);
-        if yes || self.groups.is_empty() || (self.nodes.len() <= 1 && !is_everything) {
-            return Ok(());
+    /// Returns the question before the nodes of a group are removed, because its name hides how many there are.
+    pub(crate) fn question_on_groups(&self, Selection { nodes, groups }: &Selection) -> Option<Question> {
+        let is_everything = groups.contains(EVERYTHING);
+        // A limit of the sender has its own question.
+        if groups.is_empty() || (nodes.len() <= 1 && !is_everything) || self.answers().max_nodes.is_some() {
+            return None;
         }
-        let nodes = count(self.nodes.len(), "node");
-        let mut names: Vec<_> = self.nodes.iter().take(LISTED_MAX).map(NodeName::as_str).collect();
-        names.extend((self.nodes.len() > LISTED_MAX).then_some("..."));
-        let groups: Vec<_> = self.groups.iter().map(String::as_str).collect();
-        let message = if is_everything {
-            format!("this would remove {nodes}, because {EVERYTHING} contains all nodes: {}", names.join(", "))
+
+        let mut names: Vec<_> = nodes.iter().take(LISTED_MAX).map(NodeName::as_str).collect();
+        names.extend((nodes.len() > LISTED_MAX).then_some("..."));
+        let (removed, names) = (count(nodes.len(), "node"), names.join(", "));
+        let question = if is_everything {
+            let message = format!("this would remove {removed}, because {EVERYTHING} contains all nodes: {names}");
+            Question::new(Topic::Everything, message)
         } else {
             let word = if groups.len() == 1 { "group" } else { "groups" };
-            format!("this would remove {nodes} in the {word} {}: {}", groups.join(", "), names.join(", "))
+            let groups = Vec::from_iter(groups.iter().map(String::as_str)).join(", ");
+            Question::new(Topic::GroupNodes, format!("this would remove {removed} in the {word} {groups}: {names}"))
         };
-        let refusal = Refusal::new(ErrorCode::NeedsForce, message, "preview with --dry-run, or confirm with --yes");
-        Err(Refusal { needs_flag: is_everything, ..refusal })
+        Some(about_nodes(question, &self.values, nodes))
+    }
+
+    /// Returns the question about what the removal of groups would lose; none if they are empty.
+    pub(crate) fn question_on_losses(&self, typed: &str, groups: &[Owner]) -> Option<Question> {
+        if !Topic::GroupRemoval.is_open(&self.answers()) {
+            return None;
+        }
+
+        let mut lines = Vec::new();
+        for owner in groups.iter().take(GROUPS_SHOWN_MAX) {
+            let Owner::Group(group) = owner else { continue };
+            let nodes = nodes_of(&self.values, &format!("@{group}")).map_or(0, |nodes| nodes.len());
+            let own = self.values.group_attributes(group).filter(|(name, _)| !schema::is_internal(name));
+            let own: Vec<_> = own.map(|(name, value)| format!("  {name}={}", secrets::shown(name, value))).collect();
+            if nodes > 0 || !own.is_empty() {
+                let and = if own.is_empty() { "no attributes" } else { "these attributes:" };
+                lines.push(format!("the group {group} has {} and {and}", count(nodes, "node")));
+                lines.extend(own);
+            }
+        }
+        if groups.len() > GROUPS_SHOWN_MAX {
+            lines.push(format!("and {}", count(groups.len() - GROUPS_SHOWN_MAX, "more group")));
+        }
+
+        let question = Question::new(Topic::GroupRemoval, format!("this would remove {typed}"));
+        (!lines.is_empty()).then(|| question.showing(lines).asking(format!("The nodes will be kept. Remove {typed}?")))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::Right::{Edit, Secrets};
-use collective_api::{Adoption, ErrorCode, Refusal, call};
+use collective_api::{Adoption, ErrorCode, Question, Refusal, Topic, call};
 use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, Source, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key};
@@ -19,7 +19,7 @@ use crate::discovery::{AdoptedValues, KnownMachines, keys_of_several_nodes};
 use crate::lookups::fold;
 use crate::placement::eligibility::RosterPlacement;
 use crate::planner::Planner;
-use crate::plans::{PlannedWrite, parse_all};
+use crate::plans::{PlannedWrite, describe, parse_all};
 use crate::refusals::refuse_attribute;
 use crate::requests::{Audit, Authorize, Write};
 use crate::rights::needs::User;
@@ -126,7 +126,13 @@ impl Write for call::Adopt {
             }
         }
         let verb = if dry_run { "would be adopted" } else { "adopted" };
-        let plan = planner.plan_of(draft.changes(), format!("{} {verb}", count(nodes.len(), "node")))?;
+        let adopted = count(nodes.len(), "node");
+        let mut plan = planner.plan_of(draft.changes(), format!("{adopted} {verb}"))?;
+        let changes: Vec<_> = plan.puts.iter().filter_map(describe).collect();
+        if !changes.is_empty() {
+            let question = Question::new(Topic::Adoption, format!("{adopted} would be adopted"));
+            plan.questions.push(question.showing(changes));
+        }
         let changed = nodes.iter().filter(|(_, values)| !values.is_empty());
         let marks = changed.map(|(node, _)| put(node, identity::ADOPTED, Some("1")));
         Ok(PlannedWrite { bookkeeping: marks.collect(), ..plan })

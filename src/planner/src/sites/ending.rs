@@ -1,6 +1,6 @@
 //! Plans the end of a site, and the writes around its loss and its return (R20).
 
-use collective_api::{Done, ErrorCode, LostSite, Refusal, Request, Response, call};
+use collective_api::{Done, ErrorCode, LostSite, Question, Refusal, Request, Response, Topic, call};
 use collective_nodes::addresses::{AddressIndex, AddressReader};
 use collective_types::name::SiteName;
 use collective_types::roster::{Change, Roster, Site, SitePhase};
@@ -37,7 +37,9 @@ impl NextStep for call::EndSite {
         };
         let message =
             if is_gone { planner.check_forced_end(site, dry_run)? } else { planner.check_clean_end(site, dry_run)? };
-        let done = Done { message, dry_run, changed: Some(true), ..Done::default() };
+        let question = is_gone.then(|| planner.question_on_loss(site)).transpose()?;
+        let questions = planner.confirmed(request).settle(question)?;
+        let done = Done { message, questions, dry_run, changed: Some(true), ..Done::default() };
         if dry_run {
             return Ok(Plan::Reply(Response::Done(done)));
         }
@@ -54,6 +56,14 @@ impl NextStep for call::EndSite {
 }
 
 impl Planner {
+    /// Returns the question before a site that is gone is ended.
+    fn question_on_loss(&self, site: &Site) -> Result<Question, Refusal> {
+        // The text has the time of the last contact, which is computed anew each time and may differ by a second.
+        let subject = (&site.name, describe_members(&self.roster, site), &site.nodes);
+        let id = Question::new(Topic::LostSite, "").covering(&subject).id;
+        Ok(Question { id, ..Question::new(Topic::LostSite, self.check_forced_end(site, true)?) })
+    }
+
     /// Makes the nodes of a site wait, and then continues the request that removes its last member.
     pub(crate) fn plan_site_loss(&self, name: SiteName, request: Request) -> Result<Plan, Refusal> {
         let site = self.roster.sites().get(&name);

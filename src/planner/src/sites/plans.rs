@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{Done, ErrorCode, Note, Notes, Refusal, Request, Response, call};
+use collective_api::{Done, ErrorCode, Note, Notes, Question, Refusal, Request, Response, Topic, call};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
@@ -33,7 +33,7 @@ impl NextStep for call::AddSite {
     fn next_step(&self, planner: &Planner, request: &Request) -> Result<Plan, Refusal> {
         let members = planner.site_members(&self.members, None)?;
         let site = planner.new_site(&self.site, members, planner.site_nodes(&self.nodes)?);
-        let done = planner.check_site(&site, &Change::AddSite { site: site.clone() }, request.is_dry_run())?;
+        let done = planner.check_site(&site, &Change::AddSite { site: site.clone() }, request)?;
         Ok(site_step(request, SiteGoal::Add(site), done))
     }
 }
@@ -61,7 +61,7 @@ impl NextStep for call::ChangeSite {
         };
 
         let site = planner.new_site(&self.site, members, nodes);
-        let done = planner.check_site(&site, &Change::ChangeSite { site: site.clone() }, request.is_dry_run())?;
+        let done = planner.check_site(&site, &Change::ChangeSite { site: site.clone() }, request)?;
         Ok(site_step(request, SiteGoal::Change(site), done))
     }
 }
@@ -87,7 +87,7 @@ impl Planner {
     }
 
     /// Checks the change that leads to a site, and returns the response.
-    fn check_site(&self, site: &Site, change: &Change, dry_run: bool) -> Result<Done, Refusal> {
+    fn check_site(&self, site: &Site, change: &Change, request: &Request) -> Result<Done, Refusal> {
         let name = &site.name;
         let existing = self.roster.sites().get(name).filter(|existing| existing.is_like(site));
         if existing.is_none() {
@@ -102,12 +102,12 @@ impl Planner {
         let defined = site.nodes.iter().filter(|node| self.values.node_exists(node)).count();
         let nodes = format!("{} ({defined} defined)", describe_nodes(site));
         let members = describe_members(&self.roster, site);
-        let message = if dry_run {
-            let are = if site.members.len() == 1 { "is" } else { "are" };
-            format!("{name} will own {nodes}. No other member can take them over if {members} {are} lost")
-        } else {
-            format!("site {name} owns {nodes}")
-        };
+        let are = if site.members.len() == 1 { "is" } else { "are" };
+        let effect = format!("{name} will own {nodes}. No other member can take them over if {members} {are} lost");
+        let questions = self.confirmed(request).settle([Question::new(Topic::Site, &effect).covering(&site.nodes)])?;
+
+        let dry_run = request.is_dry_run();
+        let message = if dry_run { effect } else { format!("site {name} owns {nodes}") };
         let present =
             self.roster.sites().get(name).into_iter().flat_map(|present| present.nodes.difference(&site.nodes));
         let released: Vec<_> = present.filter(|node| self.values.node_exists(node)).cloned().collect();
@@ -115,7 +115,7 @@ impl Planner {
         if !released.is_empty() {
             notes.push(Note::notice(format!("handed back to the collective and its network: {}", some_of(&released))));
         }
-        Ok(Done { message, notes, dry_run, changed, ..Done::default() })
+        Ok(Done { message, notes, questions, dry_run, changed, ..Done::default() })
     }
 
     /// Returns the names in a noderange, which need not exist.

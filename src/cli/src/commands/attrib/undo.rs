@@ -1,18 +1,19 @@
 //! `collective attrib undo`: reverts the last change of nodes or of a group, or a change named in the history.
 
 use clap::Args;
-use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, Target, UndoPlan, Undone, call};
+use collective_api::{
+    ErrorCode, NODES_UNASKED_MAX, Question, Request, Response, Target, Topic, UndoPlan, Undone, call,
+};
 use collective_types::name::GroupName;
 use collective_types::person::owner_of;
 
 use super::history::subject;
+use crate::changes::confirm_steps;
 use crate::context::clock::Clock;
 use crate::context::{Context, Failure, refuse};
 use crate::noderanges::is_noderange;
-use crate::prompts::is_interactive;
-use crate::text::{Text, shown};
+use crate::text::Text;
 use crate::timeouts::HISTORY_TIMEOUT;
-use crate::warnings::confirm_warnings;
 
 /// How often an undo is repeated after unrelated changes.
 const RETRIES_MAX: usize = 5;
@@ -65,41 +66,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         }
         return Ok(0);
     }
-    let removes = |request: &&Request| matches!(request, Request::RemoveNodes { .. } | Request::RemoveGroups { .. });
-    if !args.yes && plan.requests.iter().any(|request| removes(&request)) {
-        let message = format!("undoing this change needs confirmation: {}", plan.message);
-        return Err(refuse(ErrorCode::NeedsForce, message, "preview with --dry-run, or confirm with --yes"));
-    }
+
     let is_of_other = plan.undone.as_ref().is_some_and(|it| owner_of(&author(it)) != owner_of(&cx.signature()));
-    let mut reasons = Vec::new();
-    // Scripts cannot confirm, so they proceed.
-    if let Some(undone) = &undone
-        && is_of_other
-        && is_interactive(cx)
-    {
-        reasons.push(format!("this change was made by another user: {undone}"));
-    }
-    // The user has not named the change, and may have another one in mind.
-    if let Some(undone) = &undone
-        && args.change.is_none()
-        && plan.nodes > 1
-        && reasons.is_empty()
-        && is_interactive(cx)
-    {
-        reasons.push(format!("this would undo {undone}"));
-    }
-    if plan.nodes > NODES_UNASKED_MAX {
-        reasons.push(plan.message.clone());
-    }
-    let reasons = reasons.join("; ");
-    if !args.yes && !reasons.is_empty() && !cx.confirm(&format!("{}. Continue?", shown(&reasons)))? {
-        return Err(refuse(ErrorCode::NeedsForce, reasons, "preview with --dry-run, or confirm with --yes"));
-    }
-    for request in &plan.requests {
-        if args.yes || confirm_warnings(cx, request, HISTORY_TIMEOUT)? {
-            break;
-        }
-    }
+    cx.confirm_change(|_| Ok(questions(args, &plan, is_of_other)))?;
+    confirm_steps(cx, &plan.requests, HISTORY_TIMEOUT)?;
+
     let mut is_idle = true;
     for (step, request) in plan.requests.iter().cloned().enumerate() {
         let request = match request {
@@ -132,6 +103,27 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         cx.note(format!("undone: {undone}{whose}"))?;
     }
     Ok(0)
+}
+
+/// Returns the questions that the plan of an undo raises.
+fn questions(args: &UndoArgs, plan: &UndoPlan, is_of_other: bool) -> Vec<Question> {
+    let mut questions = Vec::new();
+    if plan.requests.iter().any(|request| matches!(request, Request::RemoveNodes(_) | Request::RemoveGroups(_))) {
+        let message = format!("undoing this change needs confirmation: {}", plan.message);
+        questions.push(Question::new(Topic::UndoDefinition, message));
+    }
+    if plan.nodes > NODES_UNASKED_MAX {
+        questions.push(Question::new(Topic::ManyNodes, &plan.message));
+    }
+
+    let Some(undone) = plan.undone.as_ref().map(in_words) else { return questions };
+    if is_of_other {
+        questions.push(Question::new(Topic::Undo, format!("this change was made by another user: {undone}")));
+    } else if args.change.is_none() && plan.nodes > 1 {
+        // The user has not named the change, and may have another one in mind.
+        questions.push(Question::new(Topic::Undo, format!("this would undo {undone}")));
+    }
+    questions
 }
 
 /// Removes the notes that were printed with the plan.

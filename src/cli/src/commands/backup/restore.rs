@@ -6,7 +6,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use collective_api::change_line::ChangeLine;
-use collective_api::{Done, ErrorCode, Import, Note, OVERLAY_KEY, Refusal, Response, Status, call};
+use collective_api::{
+    Done, ErrorCode, Import, Level, Note, Notes, OVERLAY_KEY, Question, Refusal, Response, Status, Subject, Topic, call,
+};
 use collective_backup::{Backup, RestoreOptions, RestorePlan};
 use collective_nodes::noderange::exclusions::Cause;
 use collective_provision::layers::read_common_secret;
@@ -19,8 +21,6 @@ use crate::commands::node::import::note_undo;
 use crate::commands::node::import::summary::{shorten, summary};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::hints::shell_word;
-use crate::prompts::{Question, is_interactive};
-use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How long restoring nodes and groups may take. The time grows with the database, so this is the most that the daemon
@@ -84,9 +84,8 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
 
     let backup = &source.backup;
     let noderange = args.noderange.as_deref();
-    if let Some(noderange) = noderange {
-        check_exclusions(cx, backup, noderange)?;
-    }
+    let exclusions = noderange.map(|noderange| check_exclusions(backup, noderange)).transpose()?.unwrap_or_default();
+    exclusions.iter().try_for_each(|note| cx.note(note))?;
 
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let is_elsewhere = here.collective != backup.about.collective;
@@ -97,8 +96,13 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     if is_elsewhere && noderange.is_none() && backup.lacks_key_of_authority() {
         cx.note(Note::caution(WITHOUT_AUTHORITY))?;
     }
-    if is_interactive(cx) && !args.yes && !args.dry_run {
-        confirm_if_needed(cx, &source, noderange, &here)?;
+    if !args.dry_run {
+        cx.confirm_change(|cx| {
+            let slip = Question::about_warnings(Topic::Exclusion, &exclusions);
+            Ok(slip.into_iter().chain(question(cx, &source, noderange, &here)?))
+        })?;
+        // The question has shown the warnings of all requests.
+        cx.accept(&[Topic::SideEffect]);
     }
 
     let (mut done, mut rest) = send(cx, &source, noderange, &here, args.dry_run)?;
@@ -135,51 +139,44 @@ fn other_overlay_key(cx: &mut Context<'_, '_>, backup: &Backup) -> Option<String
     read_common_secret(cx, OVERLAY_KEY).ok()?.filter(|own| *own != saved)
 }
 
-/// Reports the exclusions that match no node of the backup, which the daemon never sees.
-fn check_exclusions(cx: &mut Context<'_, '_>, backup: &Backup, noderange: &str) -> Result<(), Failure> {
+/// Returns notes on the exclusions that match no node of the backup, which the daemon never sees.
+fn check_exclusions(backup: &Backup, noderange: &str) -> Result<Notes, Failure> {
+    let mut notes = Notes::new();
     for term in backup.unmatched_exclusions(noderange) {
+        let text = format!("in the backup, {term}");
         if matches!(term.cause, Cause::WrongCase(_)) && term.group.is_none() {
-            return Err(refuse(ErrorCode::BadData, format!("in the backup, {term}"), "nothing was restored"));
+            return Err(refuse(ErrorCode::BadData, text, "nothing was restored"));
         }
-        cx.report_exclusion(&format!("in the backup, {term}"), term.cause.is_likely_slip())?;
+        let level = if term.cause.is_likely_slip() { Level::Warning } else { Level::Info };
+        notes.push(Note::new(level, text).about(Subject::Exclusion));
     }
-    Ok(())
+    Ok(notes)
 }
 
-/// Previews a restore and asks for confirmation, unless the collective is empty or a single node was named.
-fn confirm_if_needed(
+/// Previews a restore and returns its question; none if the collective is empty or a single node was named.
+fn question(
     cx: &mut Context<'_, '_>,
     source: &Source,
     noderange: Option<&str>,
     here: &Status,
-) -> Result<(), Failure> {
-    let preview = |cx: &mut Context<'_, '_>| {
-        let (would, settings) = send(cx, source, noderange, here, true)?;
-        settings.map(|()| would)
-    };
-    let would = preview(cx)?;
+) -> Result<Option<Question>, Failure> {
+    if !cx.is_open(Topic::Restore) {
+        return Ok(None);
+    }
+    let (would, settings) = send(cx, source, noderange, here, true)?;
+    settings?;
+
     let touched: BTreeSet<_> = would.changes.iter().filter_map(|line| Some(ChangeLine::parse(line)?.subject)).collect();
     // The group `everything` is always there.
     let has_data = here.data.nodes > 0 || here.data.groups > 1;
     if would.warnings().next().is_none() && (!has_data || touched.len() <= usize::from(noderange.is_some())) {
-        return Ok(());
+        return Ok(None);
     }
 
-    let question = |would: Done| {
-        let text = Text::of_lines(would.notes.lines().iter().chain(&summary(&would.changes)));
-        Question {
-            text: format!("{text}Restore these to their state at {}?", source.backup.about.time),
-            subject: (would.changes, would.notes),
-        }
-    };
-    if cx.confirm_current(question(would), |cx| preview(cx).map(question))? {
-        return Ok(());
-    }
-    Err(refuse(
-        ErrorCode::NeedsForce,
-        "nothing was restored",
-        "preview each value with --dry-run -v, or confirm with --yes",
-    ))
+    let mut lines = would.notes;
+    lines.extend(summary(&would.changes));
+    let text = format!("Restore these to their state at {}?", source.backup.about.time);
+    Ok(Some(Question::new(Topic::Restore, "nothing was restored").showing(lines).asking(text).covering(&would.changes)))
 }
 
 /// Restores nodes and groups, and then the settings. Returns the result, and any error from restoring the settings.

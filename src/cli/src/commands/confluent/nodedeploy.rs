@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
-use collective_api::{DeploymentState, EntityAttributes, ErrorCode, NODES_UNASKED_MAX, Request, call};
+use collective_api::{DeploymentState, EntityAttributes, ErrorCode, Question, Request, call};
 use collective_nodes::noderange::fold;
 
 use super::args_from;
@@ -12,8 +12,7 @@ use super::template::{read_nodes, value_of};
 use crate::commands::deploy::{self, DeployArgs};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
-use crate::noderanges::machine_range;
-use crate::prompts::confirm_node_limit;
+use crate::noderanges::{machine_range, nodes_of};
 use crate::render::shortened;
 use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
@@ -90,8 +89,12 @@ fn redeploy(cx: &mut Context<'_, '_>, noderange: &str, words: &ArgMatches) -> Re
     // The limit and the locks apply to all nodes together, so they are checked before the first deployment.
     if noderanges.len() > 1 {
         let options = args_from::<DeployArgs>(words)?.run_options;
-        if !options.yes && !options.dry_run {
-            confirm_node_limit(cx, options.maxnodes.or(Some(NODES_UNASKED_MAX)), &machines)?;
+        if !options.dry_run {
+            cx.confirm_change(|cx| {
+                let nodes = nodes_of(cx, &machines)?;
+                let many = Question::about_many(nodes.len(), "deploy").map(|question| question.covering(&nodes));
+                Ok(cx.node_limit(&machines)?.or(many))
+            })?;
         }
         for (profile, nodes) in noderanges.clone() {
             cx.request(

@@ -9,7 +9,6 @@ use collective_api::{EntityAttributes, ErrorCode, Refusal};
 use super::local::{self, AT_ONCE, Event, LocalCommand};
 use super::template::{Template, read_nodes};
 use crate::context::{Context, Failure, refuse};
-use crate::prompts::confirm_node_limit;
 
 /// The options of `rsync` whose value is a command, or a part of one.
 const COMMAND_OPTIONS: [&str; 3] = ["--rsh", "--rsync-path", "--remote-option"];
@@ -62,13 +61,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &NodersyncArgs) -> Result<u8, 
         destination: Template::parse(destination)?,
     };
 
-    // The exclusions of a noderange are checked only if it was typed as a word.
-    cx.typed.push(noderange.to_owned());
-    cx.guard_change(noderange)?;
-    confirm_node_limit(cx, args.maxnodes, noderange)?;
+    cx.check_exclusions(noderange, true)?;
+    cx.confirm_change(|cx| cx.node_limit(noderange))?;
     let templates = transfer.sources.iter().chain([&transfer.host, &transfer.destination]);
     let nodes = read_nodes(cx, noderange, templates.flat_map(Template::attributes))?;
-    cx.confirm_exclusions()?;
     let commands: Vec<_> =
         nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: transfer.command(node) }).collect();
 

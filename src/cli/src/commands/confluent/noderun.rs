@@ -9,7 +9,6 @@ use super::local::{self, AT_ONCE, Event, LocalCommand};
 use super::nodersync::is_rsync_command;
 use super::template::{Template, read_nodes};
 use crate::context::{Context, Failure};
-use crate::prompts::confirm_node_limit;
 use crate::text::shown;
 
 /// Programs that join their arguments and pass them to a shell, split them again, or take any of them for a script.
@@ -80,11 +79,10 @@ pub(super) struct NoderunArgs {
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &NoderunArgs) -> Result<u8, Failure> {
     let (noderange, command) = (&args.words[0], args.words[1..].join(" "));
     let templates = Template::parse(&command)?.split()?;
-    cx.guard_change(noderange)?;
-    confirm_node_limit(cx, args.maxnodes, noderange)?;
+    cx.check_exclusions(noderange, true)?;
+    cx.confirm_change(|cx| cx.node_limit(noderange))?;
 
     let nodes = read_nodes(cx, noderange, templates.iter().flat_map(Template::attributes))?;
-    cx.confirm_exclusions()?;
     let commands: Vec<_> =
         nodes.iter().map(|node| LocalCommand { label: node.node.clone(), words: fill(&templates, node) }).collect();
 

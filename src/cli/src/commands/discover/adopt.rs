@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{Adoption, DiscoveredMachine, Done, ErrorCode, Note, Response, call};
+use collective_api::{Adoption, DiscoveredMachine, ErrorCode, Note, Response, Topic, call};
 use collective_boot::ASSIGNED;
 use collective_inventory::hardware_address;
 use collective_nodes::noderange;
@@ -15,8 +15,6 @@ use crate::commands::node::import::{note_undo, summary};
 use crate::commands::os::availability::poll_node;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
 use crate::hints::shell_word;
-use crate::prompts::is_interactive;
-use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 
 /// How long the members may take to agree on the managers of adopted nodes.
@@ -80,21 +78,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         })?;
         return cx.print_change(&Response::unchanged("nothing to adopt"));
     }
-    let request = |dry_run| call::Adopt { machines: machines.clone(), replace: args.replace, dry_run };
     let adopted = machines.iter().filter(|machine| machine.sighting.kind.is_bmc());
     let bmcs: BTreeSet<_> = adopted.map(|machine| machine.node.to_string()).collect();
-    if args.new_password && !bmcs.is_empty() && (args.dry_run || !args.yes && is_interactive(cx)) {
+    if args.new_password && !bmcs.is_empty() && (args.dry_run || cx.is_open(Topic::Adoption)) {
         cx.note(format!("after the adoption, these nodes get new BMC passwords: {}", fold(&bmcs)))?;
     }
-    let is_asked = !args.dry_run && !args.yes && is_interactive(cx);
-    if is_asked {
-        let Done { changes, message, notes, changed, .. } = cx.call(request(true), MANY_TIMEOUT)?;
-        let question = format!("{}{message}. Continue?", Text::of_lines(changes.iter().chain(&notes.lines())));
-        if changed != Some(false) && !cx.confirm(&question)? {
-            return Err(refuse(ErrorCode::NeedsForce, "nothing was adopted", "confirm with --yes"));
-        }
-    }
-    let mut done = cx.call(request(args.dry_run), MANY_TIMEOUT)?;
+    let mut done = cx
+        .call(call::Adopt { machines: machines.clone(), replace: args.replace, dry_run: args.dry_run }, MANY_TIMEOUT)?;
     note_undo(&mut done);
     if args.dry_run {
         summary::shorten(cx, &mut done.changes);

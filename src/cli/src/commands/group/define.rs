@@ -6,7 +6,6 @@ use collective_api::{Request, call};
 use crate::attribute_names::expand_short_names;
 use crate::context::{Context, Failure};
 use crate::timeouts::WRITE_TIMEOUT;
-use crate::warnings::confirm_warnings;
 
 #[derive(Debug, Args)]
 #[command(arg = crate::options::anyway_flag())]
@@ -23,11 +22,8 @@ pub(crate) struct DefineArgs {
 
 /// Defines groups.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DefineArgs) -> Result<u8, Failure> {
-    let DefineArgs { groups, mut assignments, yes } = args;
+    let DefineArgs { groups, mut assignments, .. } = args;
     expand_short_names(cx, &mut assignments)?;
     let request = Request::DefineGroups(call::DefineGroups { groups, assignments });
-    if !yes {
-        confirm_warnings(cx, &request, WRITE_TIMEOUT)?;
-    }
     cx.change(&request, WRITE_TIMEOUT)
 }

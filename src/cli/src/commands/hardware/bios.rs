@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use collective_api::operation::output::{BIOS_SETTINGS_ACTION, Entry, entries};
 use collective_api::{
-    ActionResult, BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, ErrorCode, REBOOT, Ran, Request, Target, Wait, call,
+    ActionResult, BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, ErrorCode, REBOOT, Ran, Request, Target, Topic, Wait, call,
 };
 use collective_nodes::schema::{self, BIOS};
 use collective_types::count::count;
@@ -245,7 +245,7 @@ fn store_settings(
         return Err(refuse(ErrorCode::NotFound, message, ""));
     }
     // The BMC has reported these values, and has masked its passwords. A setting may still be named like one.
-    cx.has_anyway = true;
+    cx.accept(&[Topic::PlainSecret]);
     let code = cx.change(&write(Target::Group(group.clone()), assignments, dry_run), MANY_TIMEOUT)?;
     cx.note(format!("to watch for drift: collective attrib --group {group} collective.monitor.bios-drift=1h"))?;
     Ok(code)

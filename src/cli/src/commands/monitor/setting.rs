@@ -49,7 +49,7 @@ impl Setting {
         if !groups.is_empty() {
             // No group is changed if the command fails for one of the nodes.
             cx.call(call::SetAttributes { dry_run: true, ..self.edit().request(target.clone()) }, MANY_TIMEOUT)?;
-            cx.confirm_exclusions()?;
+            cx.confirm_change(|_| Ok(None))?;
         }
 
         let mut written = Vec::new();

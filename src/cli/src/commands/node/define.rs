@@ -7,7 +7,6 @@ use collective_nodes::noderange;
 use crate::attribute_names::expand_short_names;
 use crate::context::{Context, Failure};
 use crate::timeouts::{BULK_TIMEOUT, WRITE_TIMEOUT};
-use crate::warnings::confirm_warnings;
 
 /// The number of nodes from which a definition needs a longer timeout.
 const MANY_NODES: usize = 1_000;
@@ -27,14 +26,11 @@ pub(crate) struct DefineArgs {
 
 /// Defines nodes.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DefineArgs) -> Result<u8, Failure> {
-    let DefineArgs { nodes, mut assignments, yes } = args;
+    let DefineArgs { nodes, mut assignments, .. } = args;
     expand_short_names(cx, &mut assignments)?;
     let names = noderange::parse(&nodes).and_then(|parsed| noderange::expand_names(&parsed));
     let are_many = names.is_ok_and(|names| names.len() > MANY_NODES);
     let limit = if are_many { BULK_TIMEOUT } else { WRITE_TIMEOUT };
     let request = Request::DefineNodes { nodes, assignments };
-    if !yes {
-        confirm_warnings(cx, &request, limit)?;
-    }
     cx.change(&request, limit)
 }

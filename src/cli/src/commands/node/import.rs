@@ -10,13 +10,13 @@ mod progress;
 pub(crate) mod summary;
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use collective_api::text::undo_note;
-use collective_api::{AttributeEffect, Done, ErrorCode, Import, Note, Notes, Response, Subject, ValueChange};
+use collective_api::{
+    AttributeEffect, Done, ErrorCode, Import, Note, Notes, Question, Response, Subject, Topic, ValueChange,
+};
 use collective_inventory::{
     DumpKey, DumpKeyError, FileFormat, Inventory, Reading, WarningKinds, read_classified, reading_notes,
 };
@@ -28,8 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
-use crate::closed_pipe::flush_if_open;
-use crate::context::{Context, Failure, refuse, refuse_unused};
+use crate::context::{Context, Failure, is_interactive, refuse, refuse_unused};
 use crate::options::Format;
 use crate::text::shown;
 
@@ -157,6 +156,9 @@ impl From<ImportArg> for FileFormat {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
     let has_stray_password = args.password_file.is_some() && !args.file.is_dir();
     refuse_unused(&[("--password-file", has_stray_password)], "except with the directory of a Confluent dump")?;
+    if is_piped(args) {
+        cx.answer_on_terminal();
+    }
     cx.guard_change(args.prune.as_deref().unwrap_or_default())?;
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
@@ -165,8 +167,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     // Only the daemon reads the file of a check, which halves its cost.
     let needs_reading = !args.check || cx.verbose || args.save_reading.is_some() || ansible_vars::may_exist(args);
     let review = if needs_reading { review(cx, args, &file, &import, corrections)? } else { Review::default() };
-    if !args.yes && !args.dry_run && can_ask(cx, args) {
-        confirmation::confirm_preview(cx, args, &mut import)?;
+    if !args.dry_run && cx.is_open(Topic::ImportRename) {
+        confirmation::confirm_preview(cx, &mut import)?;
     }
 
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
@@ -213,7 +215,7 @@ fn request_for(
     let document = text.unwrap_or_else(|bytes| BASE64.encode(&bytes));
 
     // A dry run at a terminal shows the renames that the import would offer.
-    let accepts_renames = args.yes || (args.dry_run && can_ask(cx, args));
+    let accepts_renames = args.yes || (args.dry_run && is_interactive(cx));
     let reading = Reading {
         format: corrections.format.map(Into::into),
         file: file.file_name().filter(|name| *name != "-").map(|name| name.to_string_lossy().into_owned()),
@@ -257,7 +259,7 @@ fn review(
 ) -> Result<Review, Failure> {
     // If it cannot be read, the daemon refuses it, too, and says why.
     let Ok((inventory, kinds)) = read_classified(import, &Allowance::default()) else { return Ok(Review::default()) };
-    let shown_notes = show(cx, args, file, &inventory, &kinds)?;
+    let shown_notes = show(cx, file, &inventory, &kinds)?;
     let unread_variables = ansible_vars::check(args, &inventory, &import.document)?;
     if let Some(unread) = &unread_variables {
         cx.warn(&unread.warning)?;
@@ -274,10 +276,8 @@ fn review(
     }
 
     let is_guess = !inventory.guesses.is_empty() || inventory.columns.iter().any(|column| column.is_guess);
-    let asks = (is_guess || inventory.is_misnamed) && !args.yes && !args.dry_run && !cx.quiet;
-    if asks && can_ask(cx, args) && !confirm(cx, args, "Import with this mapping?")? {
-        let hint = "adjust the mapping with --column, --part or --format, or accept it with -y";
-        return Err(refuse(ErrorCode::NeedsForce, "nothing was imported", hint));
+    if (is_guess || inventory.is_misnamed) && !args.dry_run && !cx.quiet {
+        cx.confirm(&Question::new(Topic::Mapping, "nothing was imported").asking("Import with this mapping?"))?;
     }
 
     let nodes = inventory.nodes.into_keys().collect();
@@ -332,17 +332,11 @@ fn effect_lines(effect: &AttributeEffect) -> Vec<String> {
 
 /// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question.
 /// Returns the notes of the response that would only repeat this.
-fn show(
-    cx: &mut Context<'_, '_>,
-    args: &ImportArgs,
-    file: &Path,
-    inventory: &Inventory,
-    kinds: &WarningKinds,
-) -> Result<Notes, Failure> {
+fn show(cx: &mut Context<'_, '_>, file: &Path, inventory: &Inventory, kinds: &WarningKinds) -> Result<Notes, Failure> {
     preview::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
     let mut shown_notes = Notes::from(reading_notes(inventory));
     shown_notes.extend(inventory.skipped_note());
-    if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
+    if !is_interactive(cx) && !cx.io.stdout_is_terminal {
         return Ok(shown_notes);
     }
     // The column mapping shows where secrets go.
@@ -364,25 +358,8 @@ fn cut<Line: From<String>>(cx: &Context<'_, '_>, lines: &mut Vec<Line>, most: us
     }
 }
 
-/// Returns whether a user can answer a prompt. If stdin is the file, the answer comes from the terminal itself.
-fn can_ask(cx: &Context<'_, '_>, args: &ImportArgs) -> bool {
-    if is_piped(args) { cx.io.is_watched } else { cx.io.stdin_is_terminal }
-}
-
 fn is_piped(args: &ImportArgs) -> bool {
     ["-", "/dev/stdin", "/dev/fd/0"].iter().any(|name| args.file == Path::new(name))
-}
-
-/// Asks a question, if [`can_ask`], and returns whether the answer is yes.
-fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Result<bool, Failure> {
-    if !is_piped(args) {
-        return cx.confirm(question);
-    }
-    write!(cx.io.stderr, "{question} [y/N] ")?;
-    flush_if_open(cx.io.stderr)?;
-    let mut answer = String::new();
-    let read = File::open("/dev/tty").and_then(|terminal| BufReader::new(terminal).read_line(&mut answer));
-    Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 /// Adds the command that undoes a change. The daemon names it only for changes of several nodes.

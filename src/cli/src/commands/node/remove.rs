@@ -3,10 +3,9 @@
 use clap::Args;
 use collective_api::{Request, call};
 
-use crate::changes::change_many;
+use crate::changes::change_timeout;
 use crate::context::{Context, Failure};
 use crate::noderanges::note_expansion;
-use crate::prompts::confirm_node_limit;
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
@@ -25,14 +24,9 @@ pub(crate) struct RemoveArgs {
 
 /// Removes nodes.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RemoveArgs) -> Result<u8, Failure> {
-    let RemoveArgs { noderange: nodes, dry_run, yes, maxnodes } = args;
-    let is_allowed = yes || !dry_run && confirm_node_limit(cx, maxnodes, &nodes)?;
-    let code = change_many(
-        cx,
-        &nodes,
-        |yes| Request::RemoveNodes(call::RemoveNodes { nodes: nodes.clone(), dry_run, yes }),
-        is_allowed,
-    )?;
+    let RemoveArgs { noderange: nodes, dry_run, yes, .. } = args;
+    let request = Request::RemoveNodes(call::RemoveNodes { nodes: nodes.clone(), dry_run, yes });
+    let code = cx.change(&request, change_timeout(cx))?;
     if !dry_run {
         // The name of a node also hid the group with the same name.
         note_expansion(cx, &nodes, "now selects")?;

@@ -12,10 +12,10 @@ use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName, SiteName};
 
+use crate::changes::confirm_steps;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::timeouts::WRITE_TIMEOUT;
-use crate::warnings::confirm_warnings;
 
 /// Attributes whose values are names of other nodes.
 const REFERENCES: [&str; 5] = ["net.*switch", "power.*pdu", "enclosure.manager", "enclosure.extends", "ssh.trustnodes"];
@@ -47,12 +47,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Fail
     };
     let request =
         |node: &NodeName, to: &NodeName| Request::RenameNode(call::RenameNode { node: node.clone(), to: to.clone() });
-    for (node, to) in &renames {
-        // One confirmation covers all nodes.
-        if args.yes || confirm_warnings(cx, &request(node, to), WRITE_TIMEOUT)? {
-            break;
-        }
+    if renames.len() > 1 {
+        confirm_steps(cx, &Vec::from_iter(renames.iter().map(|(node, to)| request(node, to))), WRITE_TIMEOUT)?;
     }
+
     let mut done = BTreeMap::new();
     let mut outcome = Ok(0);
     for (node, to) in &renames {

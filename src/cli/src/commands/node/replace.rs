@@ -1,7 +1,7 @@
 //! `collective node replace`: forgets the hardware of a node, and learns that of its new board or machine.
 
 use clap::Args;
-use collective_api::{Done, EntityAttributes, ErrorCode, Note, Ran, Request, Target, Wait, call};
+use collective_api::{Done, EntityAttributes, ErrorCode, Note, Question, Ran, Request, Target, Topic, Wait, call};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema::address::hardware_address;
@@ -11,7 +11,6 @@ use collective_types::name::AttributeName;
 use crate::commands::hardware::{BmcpasswordArgs, bmcpassword, read_macs, store_identities};
 use crate::commands::run::trouble;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
-use crate::prompts::is_interactive;
 use crate::timeouts::MANY_TIMEOUT;
 
 const BMC_CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
@@ -74,11 +73,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
             )))?;
         }
     }
-    if !clear.is_empty() && !args.yes && !args.dry_run && is_interactive(cx) {
-        let question = format!("{name} will lose {}. Continue?", clear.join(", "));
-        if !cx.confirm(&question)? {
-            return Err(refuse(ErrorCode::NeedsForce, "nothing was changed", ""));
-        }
+    if !clear.is_empty() && !args.dry_run {
+        cx.confirm(&Question::new(Topic::Replacement, format!("{name} will lose {}", clear.join(", "))))?;
     }
 
     let mut changes = Vec::new();

@@ -16,11 +16,10 @@ use collective_types::time::millis;
 
 use super::rollout::AtOnce;
 use super::{ActionCall, Run, RunOptions, interrupt, known_actions};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unique_number};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, is_interactive, refuse, unique_number};
 use crate::noderanges::range_of;
 use crate::options::Format;
 use crate::polling::is_transient;
-use crate::prompts::is_interactive;
 use crate::render::Form;
 use crate::timeouts::MANY_TIMEOUT;
 

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, ImportReport, NODES_UNASKED_MAX, Note, Notes, Refusal, Request, Right, call};
+use collective_api::text::fold_for_people;
+use collective_api::{
+    ErrorCode, ImportReport, NODES_UNASKED_MAX, Note, Notes, Question, Refusal, Request, Right, Topic, call,
+};
 use collective_db::{Entity, ReservationRecord};
 use collective_import::{Coverage, Inventory, Pruning, Scope};
 use collective_nodes::attributes::{self, EVERYTHING, GROUPS, Owner, Source, listed};
@@ -134,18 +137,19 @@ impl Planner {
         listed(self.values.node_attribute(node, GROUPS).unwrap_or_default())
     }
 
-    /// Puts the nodes and groups to remove into the report, and notes on those that stay into the inventory.
+    /// Puts the nodes and groups to remove into the report, and notes on those that stay into the inventory. Returns the
+    /// question about the removal.
     ///
     /// # Errors
-    /// [`ErrorCode::NeedsForce`] if the removal needs a confirmation, except in a dry run.
+    /// [`ErrorCode::NeedsForce`] if the request lists the nodes that may be removed, and lacks one.
     pub(super) fn decide_removal(
         &self,
         inventory: &mut Inventory,
         covered: &Covered,
         report: &mut ImportReport,
         dry_run: bool,
-    ) -> Result<(), Refusal> {
-        let Some(pruning) = inventory.pruning.clone() else { return Ok(()) };
+    ) -> Result<Option<Question>, Refusal> {
+        let Some(pruning) = inventory.pruning.clone() else { return Ok(None) };
         let renamed: BTreeSet<_> = report.renames.iter().map(|rename| &rename.from).collect();
         let mut gone: Vec<_> = covered.missing.iter().filter(|node| !renamed.contains(node)).cloned().collect();
 
@@ -153,7 +157,7 @@ impl Planner {
         if inventory.has_dropped_rows {
             let note = Note::caution("--prune removes no nodes, because the file has invalid entries");
             inventory.warnings.push(note);
-            return Ok(());
+            return Ok(None);
         }
 
         if inventory.skip_unreachable {
@@ -175,7 +179,15 @@ impl Planner {
             let names = list_all(&report.removed_nodes);
             inventory.warnings.push(format!("to be removed because they are missing from the file: {nodes}: {names}"));
         }
-        if dry_run { Ok(()) } else { require_confirmation(&pruning, report) }
+        let unconfirmed = report.removed_nodes.iter().find(|node| !pruning.confirmed.contains(*node));
+        if let Some(node) = unconfirmed
+            && !pruning.confirmed.is_empty()
+            && !dry_run
+        {
+            let message = format!("{node} would be removed too, which was not confirmed");
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, "nothing was changed; repeat the import"));
+        }
+        Ok(report.has_removals().then(|| question_on(&pruning, report)))
     }
 
     /// Takes the reserved nodes off the list and returns them, unless the user has asked for their removal.
@@ -278,21 +290,19 @@ impl Planner {
     }
 }
 
-fn require_confirmation(pruning: &Pruning, report: &ImportReport) -> Result<(), Refusal> {
-    if !pruning.confirmed.is_empty() {
-        let Some(node) = report.removed_nodes.iter().find(|node| !pruning.confirmed.contains(*node)) else {
-            return Ok(());
-        };
-        let message = format!("{node} would be removed too, which was not confirmed");
-        return Err(Refusal::new(ErrorCode::NeedsForce, message, "nothing was changed; repeat the import"));
-    }
+fn question_on(pruning: &Pruning, report: &ImportReport) -> Question {
+    let nodes = fold_for_people(report.removed_nodes.iter().map(NodeName::as_str));
+    let groups = fold_for_people(report.removed_groups.iter().map(GroupName::as_str));
+    let lines = [("nodes", nodes), ("groups", groups)].into_iter().filter(|(_, names)| !names.is_empty());
+    let lines = lines.map(|(kind, names)| format!("{kind} that are missing from the file: {names}"));
 
-    match &report.doubt {
-        Some(doubt) if !pruning.yes => {
-            let message = format!("{} would be removed, but {doubt}", report.count_removed());
-            let hint = "nothing was changed; confirm with -y, or import without --prune";
-            Err(Refusal::new(ErrorCode::NeedsForce, message, hint))
-        }
-        _ => Ok(()),
-    }
+    let removed = report.count_removed();
+    let Some(doubt) = &report.doubt else {
+        let question = Question::new(Topic::Pruning, format!("{removed} would be removed"));
+        return question.showing(lines).asking(format!("Remove {removed}?"));
+    };
+    // A sender that lists the nodes has dispelled the doubt.
+    let topic = if pruning.confirmed.is_empty() { Topic::DoubtfulPruning } else { Topic::Pruning };
+    let question = Question::new(topic, format!("{removed} would be removed, but {doubt}"));
+    question.showing(lines).asking(format!("Remove {removed}, although {doubt}?"))
 }
