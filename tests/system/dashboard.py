@@ -222,6 +222,21 @@ def test_double_click_and_refresh(lab: Lab) -> None:
     assert [calls(f"twice{number}") for number in range(4)] == [[], ["power reset", "identify on"]] * 2
 
 
+def test_question_of_the_member(lab: Lab) -> None:
+    lab.define("many[1-501]")
+    tab = lab.sign_in("asked switch", "?filter=many")
+    tab.page.locator("#select-matching").click()
+    tab.choose_power("Power on")
+    tab.confirm.click()
+    tab.shows("dialog", "this would change 501 nodes. Continue?")
+    expect(tab.page.locator("dialog")).not_to_contain_text("--yes")
+    assert calls("many1") == []
+    tab.confirm.click()
+    tab.has_result("done", "many[1-501]")
+    assert calls("many1") == ["power on"]
+    lab.cli("node remove many[1-501] -y")
+
+
 def test_rack_selection(lab: Lab) -> None:
     lab.define("z[1,10]u[08-10]", "'location.rack=z{n1}' 'net.ipv4_address=10.0.{n1}.{n2}'")
     tab = lab.sign_in("racks switch", "?filter=")

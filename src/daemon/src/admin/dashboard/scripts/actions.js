@@ -216,13 +216,13 @@ async function watchRun(number, signal, onProgress) {
   }
 }
 
-async function run(request, { key, subject }, onProgress) {
-  const deadlineMs = BMC_DEADLINE_MS + subject.split(",").length * NODE_DEADLINE_MS;
+async function run(request, state, onProgress) {
+  const deadlineMs = BMC_DEADLINE_MS + state.subject.split(",").length * NODE_DEADLINE_MS;
   const number = Math.floor(Math.random() * Number.MAX_SAFE_INTEGER);
   const watching = new AbortController();
   watchRun(number, watching.signal, onProgress);
   try {
-    return await sendChange({ ...request, number }, key, deadlineMs);
+    return await sendChange({ ...request, number }, state, deadlineMs);
   } finally {
     watching.abort();
   }
@@ -230,14 +230,13 @@ async function run(request, { key, subject }, onProgress) {
 
 // Sends a planned request. Returns the `content` to show, and the ID of a `job` to follow.
 export async function execute(request, state, onProgress) {
-  const { key } = state;
   switch (request.request) {
     case "submit-job": {
-      const submitted = await sendChange({ ...request, idempotency_key: key }, key);
+      const submitted = await sendChange({ ...request, idempotency_key: state.key }, state);
       return { job: submitted.jobs[0].id, content: drawNotes(submitted) };
     }
     case "control-job": {
-      const done = await sendChange(request, key);
+      const done = await sendChange(request, state);
       return { job: request.job, content: drawNotes(done) };
     }
     case "run": {
@@ -245,6 +244,6 @@ export async function execute(request, state, onProgress) {
       return { content: [drawNotes(ran), drawResults(ran.results.map(resultOf))] };
     }
     default:
-      return { content: element("div.message.good", drawDone(await sendChange(request, key))) };
+      return { content: element("div.message.good", drawDone(await sendChange(request, state))) };
   }
 }

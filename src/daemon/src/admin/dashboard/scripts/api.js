@@ -16,9 +16,9 @@ let instances = [];
 
 // A failed request. It has a `code` and a `status` only if the response came from a member.
 export class ApiError extends Error {
-  constructor({ message, hint, code }, status) {
+  constructor({ message, hint, code, questions }, status) {
     super(message);
-    Object.assign(this, { hint, code, status });
+    Object.assign(this, { hint, code, questions, status });
   }
 
   // Whether a change has certainly not been made. Even "no quorum" may be the response to a second attempt, because
@@ -75,9 +75,10 @@ export async function send(request, options = {}) {
   return JSON.parse(text.replace(/"named_at":\s*(\d+)/, '"named_at":"$1"'));
 }
 
-// Sends a change, with the headers by which members refuse it if the browser resends it.
-export function sendChange(request, id, deadlineMs = DEADLINE_MS) {
-  const headers = { "collective-request-id": id };
+// Sends a change with the IDs of the `accepted` questions, and with the headers by which members refuse it if the browser
+// resends it.
+export function sendChange(request, { key, accepted = [] }, deadlineMs = DEADLINE_MS) {
+  const headers = { "collective-request-id": key, "collective-answers": ["user", ...accepted].join(", ") };
   if (new Set(instances).size === 1) headers["collective-instance"] = instances[0];
   return send(request, { headers, deadlineMs });
 }

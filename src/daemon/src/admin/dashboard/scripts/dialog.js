@@ -169,16 +169,33 @@ async function sendOnce(title, request, state, exceptions) {
     result = await execute(request, state, (finished, all) => fill(bar, progress(finished, all)));
   } catch (error) {
     const isUnknown = !error.isRefusal;
-    result = { content: [namesOf(subject), isUnknown ? unknownOutcome(error.message) : problem(error)], isUnknown };
+    result = { content: [namesOf(subject), isUnknown ? unknownOutcome(error.message) : problem(error)], isUnknown, questions: error.questions };
   }
   // A dialog that was closed comes back with its result, but does not replace another one.
   while (dialog.open && !region.isConnected) await sleep(POLL_MS);
   if (result.isUnknown) forgetOnClose([key]);
   else forget([key]);
+  if (result.questions) return askQuestions(title, result.questions, state, (answered) => sendOnce(title, request, answered, exceptions));
   if (result.job) return followJob(title, result.job, [result.content, exceptions], request.order);
   if (!dialog.open) open(title, region);
   fill(region, result.content, exceptions);
   showChanges();
+}
+
+// Shows the questions of a refused change, and repeats it if the user accepts them. Their hints are for the command line.
+function askQuestions(title, questions, state, repeat) {
+  const accepted = [...(state.accepted ?? []), ...questions.map((question) => question.id)];
+  const accept = button(title, () => {
+    accept.disabled = true;
+    repeat({ ...state, accepted, key: newKey() });
+  });
+  Object.assign(accept, { id: "confirm", className: "primary destructive" });
+  const draw = ({ lines, text }) => [lines.map((line) => element("p", line.text)), warning(text)];
+  open(title, [note("Nothing was changed yet."), questions.map(draw)], accept);
+}
+
+function newKey() {
+  return `dashboard-${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
 }
 
 // Forgets requests whose outcome the user has seen.
@@ -232,8 +249,7 @@ async function followJob(title, id, notes, order) {
 
 // `subject` is a job, a member, or the names of nodes with commas between them.
 export function openAction(action, subject) {
-  const key = `dashboard-${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
-  new Confirmation({ action, subject, values: {}, key });
+  new Confirmation({ action, subject, values: {}, key: newKey() });
 }
 
 export async function openJobList() {
