@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 /// The names that are translated to a command of `collective`.
-pub(super) const NAMES: [&str; 29] = [
+pub(super) const NAMES: [&str; 30] = [
     "nodeattrib",
     "nodegroupattrib",
     "nodelist",
@@ -39,10 +39,15 @@ pub(super) const NAMES: [&str; 29] = [
     "nodeconsole",
     "nodedeploy",
     "nodediscover",
+    "nodeapply",
 ];
 
 /// The names of the programs that have no counterpart among the commands of `collective`.
-pub(super) const PROGRAMS: [&str; 5] = ["noderun", "nodersync", "collate", "confluent2hosts", "confluent2ansible"];
+pub(super) const PROGRAMS: [&str; 6] =
+    ["noderun", "nodersync", "collate", "confluent2hosts", "confluent2ansible", "osdeploy"];
+
+/// The names that offer only a small part of Confluent's program. A site that still deploys with Confluent needs the rest.
+pub(super) const PARTIAL: [&str; 2] = ["nodeapply", "osdeploy"];
 
 /// Returns which of these names a command line calls this program by, if any.
 pub(super) fn name_among(names: &[&str], args: &[OsString]) -> Option<String> {
@@ -121,6 +126,7 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
         "nodeconsole" => &["console"],
         "nodedeploy" => &["deploy"],
         "nodediscover" => &["discover", "confluent"],
+        "nodeapply" => &["os", "sync"],
         _ => return args,
     };
     let mut rest = rest.to_vec();

@@ -63,8 +63,6 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "sel,reventlog", "for the BMC event log: collective eventlog NODES"),
     ("", "sol,rcons", "for the serial console: collective console NODE"),
     ("", "rflash", "to update firmware: collective firmware NODES update FILE"),
-    ("", "nodeapply", "to update the files of running nodes: collective os sync NODES; to run a script: \
-        collective shell NODES COMMAND"),
     (
         "",
         "confluent2hosts,confluent2dnsmasq,confluent2ansible,confluent2xcat,confluent2lxca",

@@ -111,3 +111,46 @@ fn hosts_files_and_inventories_are_written_from_the_attributes() {
     shell(&member, &format!("touch target && unshare --mount sh -c '{mounted}'")).good();
     assert!(shell(&member, "cat hosts").good().ends_with(" n3 n3.lan\n"));
 }
+
+#[test]
+fn the_last_step_for_a_new_member_creates_one_authority_and_trusts_it_once() {
+    test_support::require!("ssh-keygen");
+    let member = start();
+    let initialize = |options: &str| shell(&member, &format!("osdeploy initialize {options} --file known_hosts"));
+
+    // A refused option stops the others too.
+    assert!(initialize("-asku").refused(64).contains("does not support -u"));
+    assert!(initialize("-k").refused(105).contains("osdeploy initialize -sk"));
+    let output = initialize("-tp");
+    assert!(output.code == 0 && output.stderr.matches("changes nothing").count() == 2, "{output:?}");
+    assert_eq!(member.run(&["os", "ca"]).code, 105);
+
+    initialize("-ask").good();
+    let key = member.ok(&["os", "ca"]);
+    initialize("-ask").good();
+    assert_eq!(member.ok(&["os", "ca"]), key);
+    assert_eq!(shell(&member, "cat known_hosts").good(), format!("@cert-authority * {key}"));
+
+    assert_eq!(shell(&member, "osdeploy list").good(), "Distributions:\n\nProfiles:\n\n");
+    assert!(shell(&member, "nodeapply rack1").refused(64).contains("needs -F"));
+    assert_eq!(
+        shell(&member, "nodeapply -F rack1 --dry-run").stdout,
+        member.run(&["os", "sync", "rack1", "--dry-run"]).stdout
+    );
+}
+
+#[test]
+fn links_neither_replace_nor_hide_the_deployment_programs_of_confluent() {
+    let dir = tempfile::tempdir().expect("writable");
+    let (links, confluent) = (dir.path().join("links"), dir.path().join("confluent"));
+    for (directory, name) in [(&links, "nodeapply"), (&confluent, "osdeploy")] {
+        fs::create_dir(directory).expect("our own directory");
+        fs::write(directory.join(name), "theirs").expect("our own directory");
+    }
+
+    let output =
+        run(clean(env!("CARGO_BIN_EXE_collective")).env("PATH", &confluent).args(["gen", "links"]).arg(&links));
+    assert!(output.code == 0 && output.stderr.matches("skipped").count() == 2, "{output:?}");
+    assert!(!links.join("osdeploy").exists() && !links.join("nodeapply").is_symlink());
+    assert!(links.join("nodepower").is_symlink());
+}

@@ -27,6 +27,7 @@ const ONE_CONSOLE: &str = "open one console per terminal, for example in tmux";
 const FIRMWARE: &str = "name the component, as nodefirmware lists it, with --component";
 const BIOS: &str =
     "to compare nodes: collective bios NODES; to copy the settings of one: collective bios NODE --store GROUP";
+const AT_ONCE: &str = "to limit the nodes at a time, use --at-once N";
 const PASSWORD: &str = "omit the user and the password to set and store a random one: nodebmcpassword NODES";
 
 /// A placeholder for a short option whose letter has another meaning in `collective`. It matches no argument.
@@ -34,6 +35,12 @@ const NO_LETTER: char = '\0';
 
 /// The command, the letter and the name of each option.
 const OPTIONS: &[(&str, char, &str, Translation)] = &[
+    ("nodeapply", 'k', "security", Translation::Refused("nodeapply -F also renews the host certificates")),
+    ("nodeapply", 'P', "scripts", Translation::Refused("to run a script on the nodes: collective shell NODES COMMAND")),
+    ("nodeapply", 'A', "automation", Translation::Refused("run ansible-playbook with Collective's inventory")),
+    ("nodeapply", 'c', "count", Translation::Refused(AT_ONCE)),
+    ("nodeapply", 'f', "count", Translation::Refused(AT_ONCE)),
+    ("nodeapply", 'F', "sync", Translation::Dropped),
     ("nodebmcpassword", 'p', "prompt", Translation::Refused(PASSWORD)),
     ("nodebmcpassword", 'e', "environment", Translation::Refused(PASSWORD)),
     ("nodedeploy", NO_LETTER, "network", Translation::Becomes("-n")),
@@ -79,7 +86,7 @@ const OPTIONS: &[(&str, char, &str, Translation)] = &[
 /// The letters of options of these commands that take a value, beside those above.
 const WITH_VALUE: [&str; 5] = ["m", "l", "t", "o", "s"];
 /// The short flags that may be combined with a following option, as in `-js`.
-const FLAGS: [char; 5] = ['j', 'c', 'x', 'q', 'y'];
+const FLAGS: [char; 6] = ['j', 'c', 'x', 'q', 'y', 'F'];
 
 /// Translates the options in the command line of one of Confluent's commands. The first word is the program.
 ///
@@ -88,6 +95,7 @@ const FLAGS: [char; 5] = ['j', 'c', 'x', 'q', 'y'];
 pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString>, Refusal> {
     let options = || OPTIONS.iter().filter(|(of, ..)| *of == command);
     let mut translated = args.iter().take(1).cloned().collect::<Vec<_>>();
+    let mut has_dropped = false;
     let mut is_value = false;
     for (at, arg) in args.iter().enumerate().skip(1) {
         let word = arg.to_str().unwrap_or_default();
@@ -117,6 +125,7 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
                 ));
             }
             Some((before, after, name, fate)) => {
+                has_dropped |= matches!(fate, Translation::Dropped);
                 translated.extend((!before.is_empty()).then(|| format!("-{before}").into()));
                 translated.extend(if let Translation::Becomes(ours) = fate { Some(ours.into()) } else { None });
                 let is_value =
@@ -126,6 +135,12 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
             }
         }
         is_value = translated.last().and_then(|last| last.to_str()).is_some_and(takes_value);
+    }
+
+    // Confluent's program does nothing unless an option names the work, and -F is the only one that is supported.
+    if command == "nodeapply" && !has_dropped && !args.iter().any(|arg| arg == "-h" || arg == "--help") {
+        let hint = "to send the nodes their overlays: nodeapply -F NODES";
+        return Err(Refusal::new(ErrorCode::Usage, "nodeapply needs -F; nothing was done", hint));
     }
     Ok(translated)
 }

@@ -10,6 +10,7 @@ mod nodeping;
 mod nodersync;
 mod noderun;
 mod nodesensors;
+mod osdeploy;
 mod template;
 
 use std::ffi::OsString;
@@ -36,6 +37,8 @@ enum Program {
     Confluent2hosts(hosts::HostsArgs),
     /// Write the groups of nodes to an Ansible inventory in INI format
     Confluent2ansible(ansible::AnsibleArgs),
+    /// Set up the SSH certificate authority, or list the OS profiles
+    Osdeploy(osdeploy::OsdeployArgs),
 }
 
 /// Runs the program with this name, which is one of [`crate::aliases::PROGRAMS`].
@@ -71,6 +74,7 @@ pub(crate) fn run_program(
         Program::Collate(args) => collate::run(cx, &args),
         Program::Confluent2hosts(args) => hosts::run(cx, &args),
         Program::Confluent2ansible(args) => ansible::run(cx, &args),
+        Program::Osdeploy(args) => osdeploy::run(cx, &args),
     }
 }
 

@@ -74,6 +74,12 @@ fn create_links(cx: &mut Context<'_, '_>, dir: &Path) -> Result<(), Failure> {
         if std::fs::read_link(&link).is_ok_and(|target| target == program) {
             continue;
         }
+        if aliases::PARTIAL.contains(&name)
+            && let Some(other) = other_program(cx, name, dir, &program)
+        {
+            cx.note(format!("skipped {name}: {} can do more; to replace it, remove it first", other.display()))?;
+            continue;
+        }
         match std::os::unix::fs::symlink(&program, &link) {
             // Sites have their own programs with these names, and Confluent's `collate` works on our output too.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && aliases::PROGRAMS.contains(&name) => {
@@ -83,6 +89,15 @@ fn create_links(cx: &mut Context<'_, '_>, dir: &Path) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Returns a program of this name that a link in `dir` could replace or hide, and that is not `own`.
+fn other_program(cx: &Context<'_, '_>, name: &str, dir: &Path, own: &Path) -> Option<PathBuf> {
+    let path = cx.environment.get("PATH").map_or("", String::as_str);
+    // sudo removes Confluent's directory from PATH.
+    let directories = std::env::split_paths(path).chain([dir.to_owned(), PathBuf::from("/opt/confluent/bin")]);
+    let mut candidates = directories.map(|directory| directory.join(name));
+    candidates.find(|candidate| candidate.canonicalize().is_ok_and(|target| target != own))
 }
 
 fn write_subcommand_pages(parent: &clap::Command, dir: &Path) -> io::Result<()> {

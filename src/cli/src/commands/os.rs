@@ -1,7 +1,7 @@
 //! `collective os`: manages OS profiles and images, and runs the boot service.
 
 mod add;
-mod authority;
+pub(super) mod authority;
 mod certificates;
 mod dns;
 mod exposure;

@@ -53,8 +53,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
     };
     match args.action {
         CaAction::Show => {
-            let request = call::ProfileSettings { profile: None, version: None, nodes: None };
-            let key = cx.call(request, ANSWER_TIMEOUT)?.ssh_authority.ok_or_else(missing)?;
+            let key = public_key(cx)?.ok_or_else(missing)?;
             cx.print_document(&json!({ "schema": "collective.os-ca/1", "public_key": key }), &format!("{key}\n"))?;
         }
         CaAction::Rotate => {
@@ -73,6 +72,12 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
         CaAction::Retire => retire(cx, args.force)?,
     }
     Ok(0)
+}
+
+/// Returns the public key of the authority, if there is one.
+pub(crate) fn public_key(cx: &mut Context<'_, '_>) -> Result<Option<String>, Failure> {
+    let request = call::ProfileSettings { profile: None, version: None, nodes: None };
+    Ok(cx.call(request, ANSWER_TIMEOUT)?.ssh_authority)
 }
 
 /// Syncs all nodes, and asks the member to delete the old authority.
@@ -127,7 +132,7 @@ fn sync_all(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
 }
 
 /// Generates the authority of all nodes, unless there is one. A blank value turns this off.
-pub(super) fn create(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+pub(crate) fn create(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     if create_common_secret(cx, SSH_AUTHORITY, generate_key)? {
         cx.note(format!("created an SSH certificate authority: {SSH_AUTHORITY} of the group {EVERYTHING}"))?;
     }
