@@ -33,6 +33,20 @@ fn new_names_in_the_file_are_refused_until_the_named_renames_are_made() {
 }
 
 #[test]
+fn a_bmc_that_is_named_after_its_node_stays_under_a_new_prefix() {
+    let file = FILE.replace("10.1.0.{n1}", "{node}-bmc");
+    let mut bench = Bench::new();
+    prune(&mut bench, &file).expect("valid");
+    bench.prepare(&["set-group rack1 bmcpass=factory", "set n[1-2] bmcpass=hush"]);
+
+    let refusal = prune(&mut bench, &file.replace("n[1-2]", "cn[01-02]")).expect_err("a loss");
+    assert!(refusal.message.contains("node rename n2 cn02"), "{refusal:?}");
+
+    // One machine is retired, and another one is added.
+    assert_eq!(outcome(prune(&mut bench, &file.replace("n[1-2]", "n2,n3"))), OK);
+}
+
+#[test]
 fn a_node_that_an_earlier_import_has_defined_does_not_excuse_the_loss() {
     let mut bench = imported(&["set-group rack1 bmcpass=factory", "set n1 bmcpass=hush"]);
     let file = FILE.replace("n[1-2]", "cn1,n2");

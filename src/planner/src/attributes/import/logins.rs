@@ -79,16 +79,43 @@ struct Bmcs<'a> {
     new: BTreeMap<&'a NodeName, Usage<'a>>,
     /// The nodes that have each address afterwards.
     users: BTreeMap<Address, Vec<&'a NodeName>>,
+    /// The new nodes whose BMCs are named after them.
+    namesakes: BTreeMap<NamePattern, Vec<&'a NodeName>>,
+}
+
+/// What a new prefix leaves of a BMC's host name that contains the name of its node, as with `bmc={node}-bmc`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NamePattern {
+    /// The host name without that of the node.
+    rest: String,
+    /// The numbers in the name of the node.
+    numbers: Vec<u64>,
+}
+
+impl NamePattern {
+    fn of(bmc: &Usage<'_>) -> Option<Self> {
+        let node = bmc.node.as_str().to_ascii_lowercase();
+        let host = bmc.address.to_string().to_ascii_lowercase();
+        let (before, after) = host.split_once(&node)?;
+        let numbers = node.split(|letter: char| !letter.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+        Some(Self { rest: format!("{before} {after}"), numbers: numbers.collect() })
+    }
 }
 
 impl<'a> Bmcs<'a> {
     fn new(before: &'a impl Source, after: &'a impl Source, placement: &'a RosterPlacement) -> Self {
         let new = bmcs_of(after, placement);
         let mut users = BTreeMap::<_, Vec<_>>::new();
+        let mut namesakes = BTreeMap::<_, Vec<_>>::new();
         for (node, bmc) in &new {
             users.entry(bmc.address.clone()).or_default().push(*node);
+            if !before.node_exists(node)
+                && let Some(pattern) = NamePattern::of(bmc)
+            {
+                namesakes.entry(pattern).or_default().push(*node);
+            }
         }
-        Self { placement, old: bmcs_of(before, placement), new, users }
+        Self { placement, old: bmcs_of(before, placement), new, users, namesakes }
     }
 
     /// Returns the uses of a stored node's BMC after the import. A node that stays may have a new address for it.
@@ -102,6 +129,13 @@ impl<'a> Bmcs<'a> {
             if bmc.collides_with(&self.new[other]) && !is_elsewhere {
                 heirs.push(&self.new[other]);
             }
+        }
+
+        // Such a host name changes with the node's name, so a new address does not show that the BMC leaves.
+        if heirs.is_empty()
+            && let Some(namesakes) = NamePattern::of(bmc).and_then(|pattern| self.namesakes.get(&pattern))
+        {
+            heirs.extend(namesakes.iter().map(|other| &self.new[other]));
         }
         heirs
     }
