@@ -315,6 +315,10 @@ struct Evaluation<'u> {
     spelt: Vec<Rc<str>>,
     places: BTreeMap<Rc<str>, u32>,
     unknown: Vec<String>,
+    /// The removed nodes that the expression adds and has not excluded yet, each with the position of its part.
+    gaps: Vec<(String, usize)>,
+    /// How much of the expression's text is left at the current part.
+    left: usize,
     several: Vec<Several>,
     /// The words in `several`, which has each of them once.
     noted: BTreeSet<(String, Meaning)>,
@@ -333,6 +337,8 @@ impl<'u> Evaluation<'u> {
             spelt: Vec::new(),
             places: BTreeMap::new(),
             unknown: Vec::new(),
+            gaps: Vec::new(),
+            left: 0,
             several: Vec::new(),
             noted: BTreeSet::new(),
             work: 0,
@@ -346,8 +352,12 @@ impl<'u> Evaluation<'u> {
     }
 
     fn all(&mut self, expression: &Expression) -> Result<Vec<u32>, NoderangeError> {
-        let selected = self.select(&expression.selection, true);
-        selected.map_err(|(left, problem)| NoderangeError::new(&expression.text, expression.text.len() - left, problem))
+        let at = |(left, problem)| NoderangeError::new(&expression.text, expression.text.len() - left, problem);
+        let selected = self.select(&expression.selection, true).map_err(at)?;
+        if let Some(((name, left), universe)) = self.gaps.first().cloned().zip(self.universe) {
+            self.miss(&name, universe.kind()).map_err(|problem| at((left, problem)))?;
+        }
+        Ok(selected)
     }
 
     fn name(&self, place: u32) -> &str {
@@ -362,6 +372,7 @@ impl<'u> Evaluation<'u> {
         let mut set = Set::default();
         for Step { operator, left, atom, .. } in &selection.steps {
             let is_added = is_added && *operator != Operator::Exclude;
+            self.left = *left;
             let found = match atom {
                 Atom::Parentheses(inner) => self.select(inner, is_added)?,
                 _ => self.find(atom, *operator, &set, is_added).map_err(|problem| (*left, problem))?,
@@ -500,7 +511,7 @@ impl<'u> Evaluation<'u> {
                 found.extend(0..self.names.len() as u32);
                 return self.spend(self.names.len());
             }
-            _ if !is_added && universe.was_removed(name) => return Ok(()),
+            _ if universe.was_removed(name) => return self.take_removed(name, is_added),
             Err(problem) if !self.lenient => return Err(problem),
             Ok(None) | Err(_) => return self.miss(name, universe.kind()),
         };
@@ -510,14 +521,29 @@ impl<'u> Evaluation<'u> {
             if let Some(place) = this.place(name) {
                 found.push(place);
                 Ok(())
-            } else if this.take_group(name, found)? || (!is_added && universe.was_removed(name)) {
+            } else if this.take_group(name, found)? {
                 Ok(())
+            } else if universe.was_removed(name) {
+                this.take_removed(name, is_added)
             } else {
                 this.miss(name, universe.kind())
             }
         })?;
         if !is_complete {
             found.extend(self.existing_among(&pieces));
+        }
+        Ok(())
+    }
+
+    /// Handles the name of a removed node. Adding it is an error only if no later part excludes it, as in `n[1-9],-n5`.
+    fn take_removed(&mut self, name: &str, is_added: bool) -> Result<(), NoderangeProblem> {
+        if !is_added {
+            self.spend(self.gaps.len())?;
+            self.gaps.retain(|(gap, _)| gap != name);
+        } else if self.lenient {
+            self.miss(name, "node")?;
+        } else {
+            self.gaps.push((name.to_owned(), self.left));
         }
         Ok(())
     }

@@ -237,7 +237,7 @@ fn excluding_a_node_that_was_removed_is_no_slip() {
     member.ok(&words("group define batch noderange=everything,-n[3-4]"));
     member.ok(&words("node rename n6 n7"));
     succeeds_without_warning(&member, "node remove n3,n5");
-    for nodes in ["batch", "everything,-n5", "everything,-(n4-n5)"] {
+    for nodes in ["batch", "everything,-n5", "everything,-(n4-n5)", "n[1-5],-n3,-n5"] {
         for line in ["power NODES off", "attrib NODES info.note=x", "reserve NODES --for 1h why", "release NODES"] {
             succeeds_without_warning(&member, &line.replace("NODES", nodes));
         }
@@ -247,6 +247,7 @@ fn excluding_a_node_that_was_removed_is_no_slip() {
     // A node that has another name now would lose its protection, and so would one whose name is mistyped.
     reports(&member, "attrib everything,-n6 info.note=y", 105, "n6");
     reports(&member, "attrib everything,-n8 info.note=y", 105, "n8");
+    reports(&member, "attrib n[1-5],-n3 info.note=y", 105, "n5");
     reports(&member, "attrib n1,n5 info.note=y", 105, "n5");
     reports(&member, "node rename n4 n9", 0, "does not exclude n4");
     reports(&member, "attrib batch info.note=y", 107, "does not exclude n4");
