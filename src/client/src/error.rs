@@ -113,7 +113,7 @@ impl From<ClientError> for Refusal {
             ClientError::ReadOnly { .. } => (ErrorCode::Permission, "use sudo or join the group `collective`"),
             ClientError::AsksNothing => (
                 ErrorCode::VersionMismatch,
-                "use an upgraded member or the client of this one, or accept all confirmations with --yes",
+                "use an upgraded member or the client of this one, or add --yes if the command has it",
             ),
             ClientError::Version { .. } => {
                 (ErrorCode::VersionMismatch, "install the same version of both, then restart collectived")

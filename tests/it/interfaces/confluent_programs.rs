@@ -118,6 +118,7 @@ fn the_last_step_for_a_new_member_creates_one_authority_and_trusts_it_once() {
     let member = start();
     let initialize = |options: &str| shell(&member, &format!("osdeploy initialize {options} --file known_hosts"));
 
+    assert!(initialize("").refused(64).contains("no step"));
     // A refused option stops the others too.
     assert!(initialize("-asku").refused(64).contains("does not support -u"));
     assert!(initialize("-k").refused(105).contains("osdeploy initialize -sk"));

@@ -30,7 +30,6 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-#[command(arg_required_else_help = true)]
 struct InitializeArgs {
     /// Let the members log in to nodes; creates the SSH certificate authority if there is none
     #[arg(short = 'a')]
@@ -78,6 +77,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OsdeployArgs) -> Result<u8, F
 
 fn initialize(cx: &mut Context<'_, '_>, args: &InitializeArgs) -> Result<(), Failure> {
     refuse_unsupported_options(args)?;
+    if !(args.automation || args.authority || args.known_hosts || args.tls || args.pxe) {
+        return Err(refuse(ErrorCode::Usage, "no step is named; nothing was changed", "osdeploy initialize -ask"));
+    }
 
     // All members share one authority, which signs both their logins and the host keys of the nodes.
     if args.automation || args.authority {
