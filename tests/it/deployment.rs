@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::operations::jobs::{Machines, detach, interrupt, outcome};
-use crate::support::commands::{at_terminal, in_background};
+use crate::support::commands::{answer, at_terminal, in_background, until_asked};
 use crate::support::scripts::script;
 use crate::support::test_member::{
     COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, three_on_lan, wait_for, wait_until,
@@ -448,6 +448,15 @@ fn an_installation_prompts_even_for_one_node_and_names_the_disks() {
         let (code, screen) = at_terminal(&member, line, "n\n");
         assert!(code == Some(107) && screen.contains(disks) && screen.contains("[y/N]"), "{line}: {screen}");
     }
+
+    // The answer is for the disk that was shown.
+    for (line, other) in [("deploy n1 tiny", "/dev/sdc"), ("deploy n1 tiny --prepare", "/dev/sdd")] {
+        let (asking, _) = until_asked(&member, line);
+        ok(&member, &format!("attrib n1 deployment.storage={other}"));
+        let (code, screen) = answer(asking, "y\nn\n");
+        assert!(code == Some(107) && screen.contains(&format!("erases disk {other} on n1")), "{line}: {screen}");
+    }
+
     assert!(ok(&member, "deploy").is_empty() && machines.calls().is_empty());
     assert_eq!(at_terminal(&member, "deploy n1 tiny", "y\n").0, Some(0));
     assert_eq!(state(&member, "n1"), "waiting ");

@@ -37,7 +37,8 @@ fn a_power_command_warns_once_of_an_armed_installer_even_in_a_dry_run() {
     test_support::require!("curl");
     let (member, _service, _machines) = one_member_with_machines();
     ok(&member, "deploy n1 tiny --prepare");
-    for line in ["power n1 on --dry-run", "power n[1-2] reset --at-once 1 --dry-run"] {
+    for line in ["power n1 on --dry-run", "-q run --dry-run n1 power cycle", "power n[1-2] reset --at-once 1 --dry-run"]
+    {
         let text = screen(&member, line);
         assert_eq!(text.matches("--cancel").count(), 1, "{text}");
     }

@@ -74,22 +74,31 @@ fn a_confirmation_applies_only_to_the_listed_nodes() {
 
     let (asking, screen) = until_asked(member, "run custom.state=old flash");
     assert!(screen.contains("would affect 2 nodes") && screen.contains("skipped   1 node: n3"), "{screen}");
+    let (code, screen) = answer(asking, "y\n");
+    assert!(code == Some(107) && screen.contains("n3: hold is already running"), "{screen}");
+    let switched_nodes = || {
+        let mut nodes = lines_of(&switched);
+        nodes.sort();
+        nodes
+    };
+    assert_eq!(switched_nodes(), ["n1", "n2"]);
+
+    // Meanwhile, one node joins the selection and another becomes free.
+    let (asking, _) = until_asked(member, "run custom.state=old flash");
     member.ok(&["attrib", "n4", "custom.state=old"]);
     std::fs::write(&go, "").expect("a file");
     assert_eq!(answer(holding, "").0, Some(0));
+    let (code, screen) = answer(asking, "y\nn\n");
+    assert!(code == Some(107) && screen.contains("selection changed") && screen.contains("affect 4 nodes"), "{screen}");
+    assert_eq!(switched_nodes(), ["n1", "n2"]);
 
-    let (code, screen) = answer(asking, "y\n");
-    assert!(code == Some(107) && screen.contains("n3: hold is already running"), "{screen}");
-    let mut nodes = lines_of(&switched);
-    nodes.sort();
-    assert_eq!(nodes, ["n1", "n2"]);
-
+    // A name gets another meaning, which the user then accepts.
     let (asking, _) = until_asked(member, "run n1,n2 flash");
     member.ok(&["node", "remove", "n2"]);
     member.ok(&["group", "define", "n2", "noderange=n[3-4]"]);
-    let (code, screen) = answer(asking, "y\n");
-    assert!(code == Some(107) && screen.contains("changed while waiting for confirmation"), "{screen}");
-    assert_eq!(lines_of(&switched).len(), 2);
+    let (code, screen) = answer(asking, "y\ny\n");
+    assert!(code == Some(0) && screen.contains("selection changed") && screen.contains("affect 3 nodes"), "{screen}");
+    assert_eq!(switched_nodes(), ["n1", "n1", "n2", "n3", "n4"]);
 }
 
 #[test]

@@ -196,7 +196,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     // Without a prompt, the disks are listed after the member has accepted the deployment.
     let mut erases = None;
     if is_installer && (run_options.dry_run || cx.is_open(Topic::Action)) {
-        run_options.warning = Some(erased_disks(cx, &machines, mode)?.to_string());
+        run_options.erases = Some(mode);
     } else if mode != DeployMode::Boot {
         erases = Some(erased_disks(cx, &machines, mode)?);
     }
@@ -281,7 +281,7 @@ fn arm(
 }
 
 /// Returns the line that names the disks which an installer erases on these nodes.
-fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<Note, Failure> {
+pub(super) fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<Note, Failure> {
     let is_wipe = mode == DeployMode::Wipe;
     let attribute = if is_wipe { WIPE_DISKS } else { STORAGE };
     let is_image = mode == DeployMode::Disk;
@@ -339,20 +339,25 @@ fn confirm_arming(
     noderange: &str,
     profile: &str,
 ) -> Result<Vec<NodeName>, Failure> {
-    let nodes = nodes_of(cx, noderange)?;
-    let message =
-        format!("this would deploy {profile} to {}: {}", count(nodes.len(), "node"), shortened(&fold(&nodes)));
-    let question = if !cx.is_open(Topic::Action) {
-        cx.node_limit(noderange)?.or_else(|| Question::about_many(nodes.len(), format_args!("deploy {profile} to")))
-    } else if nodes.len() <= options.nodes_unasked() {
-        None
-    } else if let Some(warning) = &options.warning {
-        Some(Question::new(Topic::Action, &message).showing([&message, warning]).asking("Continue?"))
-    } else {
-        Some(Question::new(Topic::Action, message))
-    };
-    cx.confirm_change(|_| Ok(question.clone()))?;
-    Ok(nodes)
+    let mut agreed = Vec::new();
+    cx.confirm_change(|cx| {
+        agreed = nodes_of(cx, noderange)?;
+        let nodes = agreed.len();
+        if !cx.is_open(Topic::Action) {
+            let many = || Question::about_many(nodes, format_args!("deploy {profile} to"));
+            return Ok(cx.node_limit(noderange)?.or_else(many));
+        }
+        if nodes <= options.nodes_unasked() {
+            return Ok(None);
+        }
+
+        let message = format!("this would deploy {profile} to {}: {}", count(nodes, "node"), shortened(&fold(&agreed)));
+        let question = Question::new(Topic::Action, &message).covering(&agreed);
+        let Some(mode) = options.erases else { return Ok(Some(question)) };
+        let disks = erased_disks(cx, noderange, mode)?;
+        Ok(Some(question.showing([Note::info(message), disks]).asking("Continue?")))
+    })?;
+    Ok(agreed)
 }
 
 /// Returns the URL below which a boot service with a profile has the images for virtual media.

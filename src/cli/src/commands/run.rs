@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
+use collective_api::operation::{DeployMode, Operation};
 use collective_api::{
     ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Note, Ran, Refusal, Request,
     Response, call, only_read,
@@ -33,6 +34,7 @@ use self::rollout::AtOnce;
 pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
 use crate::aliases::formats::ConfluentFormat;
+use crate::commands::hardware::power::warn_of_armed_nodes;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::noderanges::{expand_machines, is_node, range_of};
 use crate::options::{Format, Global, duration};
@@ -87,9 +89,12 @@ pub(crate) struct RunOptions {
     /// The action that precedes the one which the user confirms.
     #[arg(skip)]
     after: Option<ActionCall>,
-    /// The line that says what is at stake, such as the disks that the command erases. It then asks even for one node.
+    /// The line that says what is at stake, such as a reboot. The command then asks even for one node.
     #[arg(skip)]
     pub(crate) warning: Option<String>,
+    /// The deployment whose disks the summary names. The command then asks even for one node.
+    #[arg(skip)]
+    pub(crate) erases: Option<DeployMode>,
     #[arg(skip)]
     rollout: RolloutOptions,
     /// The operation of the command's job, if that is not just the action which the user confirms.
@@ -109,7 +114,7 @@ impl RunOptions {
 
     /// Returns how many nodes a user may change without confirming a summary.
     pub(crate) fn nodes_unasked(&self) -> usize {
-        self.maxnodes.unwrap_or(usize::from(self.warning.is_none()))
+        self.maxnodes.unwrap_or(usize::from(self.warning.is_none() && self.erases.is_none()))
     }
 
     /// Returns what the user sees before the prompt, or in a dry run.
@@ -123,6 +128,9 @@ impl RunOptions {
         }
         if let Some(warning) = &self.warning {
             text.line(warning);
+        }
+        if let Some(disks) = &preview.erased_disks {
+            text.line(disks);
         }
         preview.text(&self.words_for(order)) + &text.finish()
     }
@@ -187,6 +195,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
         return list_actions(cx, nodes);
     }
     let order = ActionCall { nodes, action: action.unwrap_or_default(), arguments };
+    if Operation::from_call(&order.action, &order.arguments).boots() {
+        warn_of_armed_nodes(cx, &order.nodes)?;
+    }
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
     let ran = run.ask(cx, &order)?;
@@ -274,8 +285,9 @@ impl Run {
         }
         if run_options.dry_run {
             order.check_rights(cx)?;
-            let (nodes, known) = (expand_machines(cx, &order.nodes)?, known_actions(cx));
-            let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
+            let known = known_actions(cx);
+            let mut preview = Preview::of(cx, order, &known, &run_options)?;
+            preview.add_power_states(cx, &known);
             cx.print_document(&preview, &run_options.describe(order, &preview))?;
             return Ok(None);
         }

@@ -76,6 +76,11 @@ impl Context<'_, '_> {
         topic.is_open(&self.answers)
     }
 
+    /// Returns whether this very question has been accepted.
+    pub(crate) fn is_answered(&self, question: &Question) -> bool {
+        !question.is_open(&self.answers)
+    }
+
     /// Accepts the questions of these topics for the rest of the command.
     pub(crate) fn accept(&mut self, topics: &[Topic]) {
         topics.iter().for_each(|topic| topic.accept(&mut self.answers));
@@ -98,11 +103,19 @@ impl Context<'_, '_> {
 
     fn refusal_of(&self, question: &Question) -> Refusal {
         let mut refusal = question.refusal();
-        // `--yes` would also accept a mistyped exclusion.
-        if question.topic == Topic::ManyNodes && self.takes_node_limit() {
-            "preview with --dry-run, or allow that many nodes with -m N".clone_into(&mut refusal.hint);
+        if question.topic == Topic::ManyNodes {
+            refusal.hint = self.hint_for_many_nodes();
         }
         refusal
+    }
+
+    /// Returns how to accept a large selection in advance.
+    pub(crate) fn hint_for_many_nodes(&self) -> String {
+        // `--yes` would also accept a mistyped exclusion.
+        if self.takes_node_limit() {
+            return "preview with --dry-run, or allow that many nodes with -m N".to_owned();
+        }
+        Topic::ManyNodes.rule().hint.to_owned()
     }
 
     fn takes_node_limit(&self) -> bool {

@@ -120,7 +120,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
 }
 
 /// Warns before the prompt if some of the nodes would be reinstalled at their next network boot.
-pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
+pub(crate) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
     let request = call::Deployments { nodes: Some(noderange.to_owned()) };
     let warning = cx.call_optional(request, WARNING_TIMEOUT).and_then(|found| armed_note(&found.nodes, noderange));
     warning.map_or(Ok(()), |warning| cx.note(warning))

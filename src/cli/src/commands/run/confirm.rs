@@ -2,7 +2,7 @@
 //!
 //! A command may send several requests, and names nodes in them. So it asks once, before the first.
 
-use collective_api::{ActionSummary, ErrorCode, Question, Topic, call};
+use collective_api::{ActionSummary, ErrorCode, NODES_UNASKED_MAX, Note, Question, Topic, call};
 
 use super::preview::Preview;
 use super::{ActionCall, RunOptions, known_actions};
@@ -15,58 +15,75 @@ pub(super) fn confirm_if_needed(
     order: &ActionCall,
     run_options: &RunOptions,
 ) -> Result<Option<Preview>, Failure> {
-    let preview = if run_options.yes || !cx.is_open(Topic::Action) { None } else { preview(cx, order, run_options)? };
-    match &preview {
-        Some(preview) => confirm_preview(cx, order, run_options, preview)?,
-        None => confirm_selection(cx, order, run_options)?,
-    }
+    let has_summary = !run_options.yes && cx.is_open(Topic::Action) && needs_summary(cx, order, run_options)?;
+    let preview = if has_summary {
+        Some(confirm_summary(cx, order, run_options)?)
+    } else {
+        confirm_selection(cx, order, run_options)?;
+        None
+    };
 
     // The member would raise these again for each request, and for the values that the command stores on its way.
     cx.accept(&[Topic::ManyNodes, Topic::NodeLimit, Topic::SideEffect]);
     Ok(preview)
 }
 
-/// Returns the summary to confirm, if the action changes more nodes than a user may change without seeing it.
-fn preview(cx: &mut Context<'_, '_>, order: &ActionCall, run_options: &RunOptions) -> Result<Option<Preview>, Failure> {
-    let nodes = match expand_machines(cx, &order.nodes) {
-        Ok(found) if found.nodes.len() > run_options.nodes_unasked() => found,
+/// Returns whether the action changes more nodes than a user may change without seeing a summary.
+fn needs_summary(cx: &mut Context<'_, '_>, order: &ActionCall, run_options: &RunOptions) -> Result<bool, Failure> {
+    match expand_machines(cx, &order.nodes) {
+        Ok(found) if found.nodes.len() > run_options.nodes_unasked() => {
+            Ok(may_change(order, run_options, &known_actions(cx)))
+        }
         // A read-only action also runs without quorum, and needs no confirmation.
-        Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
+        Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => Ok(false),
         // A member that cannot list the nodes now might run the action a moment later, without confirmation.
-        Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::NotFound => return Err(refusal.into()),
+        Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::NotFound => Err(refusal.into()),
         // The response to the action itself reports an invalid noderange.
-        _ => return Ok(None),
-    };
-
-    let known = known_actions(cx);
-    if !may_change(order, run_options, &known) {
-        return Ok(None);
+        _ => Ok(false),
     }
-    order.check_rights(cx)?;
-    Preview::of(cx, order, nodes, &known, run_options.anyway).map(Some)
 }
 
-/// Shows the summary. The action then gets only the nodes in it, whatever the noderange selects by that time.
-fn confirm_preview(
+/// Shows the summary until the user has accepted the current one. The action then gets only the nodes in it.
+fn confirm_summary(cx: &mut Context<'_, '_>, order: &ActionCall, run_options: &RunOptions) -> Result<Preview, Failure> {
+    order.check_rights(cx)?;
+    let known = known_actions(cx);
+
+    let mut accepted = None;
+    cx.confirm_change(|cx| {
+        let mut preview = Preview::of(cx, order, &known, run_options)?;
+        if preview.nodes.is_empty() {
+            return Err(refuse_empty(cx, order, run_options, &preview)?);
+        }
+
+        // Power states change by themselves, so the answer does not depend on them.
+        let mut question =
+            Question::new(Topic::Action, "nothing was done").asking("Continue?").covering(&preview.scope());
+        if !cx.is_answered(&question) {
+            preview.add_power_states(cx, &known);
+            question.lines = run_options.describe(order, &preview).lines().map(Note::info).collect();
+        }
+        if preview.nodes.len() > NODES_UNASKED_MAX {
+            question.hint = cx.hint_for_many_nodes();
+        }
+        accepted = Some(preview);
+        Ok([question])
+    })?;
+    Ok(accepted.expect("the plan has run"))
+}
+
+/// Returns the refusal for a summary without nodes.
+fn refuse_empty(
     cx: &mut Context<'_, '_>,
     order: &ActionCall,
     run_options: &RunOptions,
     preview: &Preview,
-) -> Result<(), Failure> {
-    let summary = run_options.describe(order, preview);
-    if preview.nodes.is_empty() {
-        cx.io.stderr.write_all(summary.as_bytes())?;
-        let message = "nothing was done: all selected nodes are reserved";
-        return Err(refuse(ErrorCode::NeedsForce, message, "override the reservations with --anyway"));
+) -> Result<Failure, Failure> {
+    if preview.refusals.is_empty() {
+        return Ok(refuse(ErrorCode::NotFound, "nothing was done: the noderange matches no nodes any more", ""));
     }
-
-    let question = Question::new(Topic::Action, "nothing was done").showing(summary.lines()).asking("Continue?");
-    cx.confirm_change(|_| Ok([question.clone()]))?;
-    if !preview.still_holds(cx, run_options.anyway)? {
-        let message = "nothing was done: the nodes or their reservations changed while waiting for confirmation";
-        return Err(refuse(ErrorCode::NeedsForce, message, "run the command again"));
-    }
-    Ok(())
+    cx.io.stderr.write_all(run_options.describe(order, preview).as_bytes())?;
+    let message = "nothing was done: all selected nodes are reserved";
+    Ok(refuse(ErrorCode::NeedsForce, message, "override the reservations with --anyway"))
 }
 
 /// Asks about the number of nodes and about the exclusions, for an action without a summary.

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::operation::output::apparent_power_state;
-use collective_api::{ActionResult, ActionSummary, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call};
+use collective_api::{ActionResult, ActionSummary, Nodes, Note, ReservedNodes, STATE_UNKNOWN, Target, call};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
 use collective_types::person::owner_of;
 use serde::Serialize;
 
-use super::{ActionCall, trouble};
+use super::{ActionCall, RunOptions, trouble};
+use crate::commands::deploy::erased_disks;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::noderanges::{expand, range_of};
+use crate::noderanges::{expand_machines, range_of};
 use crate::render::{machines, shortened};
 use crate::reservations::running_changes;
 use crate::text::Text;
@@ -53,27 +54,34 @@ pub(super) struct Preview {
     /// The error results of the nodes in `left_out`.
     #[serde(skip)]
     pub(super) refusals: Vec<ActionResult>,
+    /// The line that names the disks which a deployment erases.
+    #[serde(skip)]
+    pub(super) erased_disks: Option<Note>,
     /// Whether this member has the action.
     #[serde(skip)]
     is_known: bool,
 }
 
 impl Preview {
-    /// Builds the preview of a call. `known` are the actions of this member.
+    /// Builds the preview of a call, without power states. `known` are the actions of this member.
     pub(super) fn of(
         cx: &mut Context<'_, '_>,
         order: &ActionCall,
-        Nodes { mut nodes, named_at, .. }: Nodes,
         known: &[ActionSummary],
-        anyway: bool,
+        options: &RunOptions,
     ) -> Result<Self, Failure> {
+        let Nodes { mut nodes, named_at, .. } = expand_machines(cx, &order.nodes)?;
         let reserved = reserved(cx, &order.nodes)?;
-        let is_held_back = !anyway && order.changes(known) != Some(false);
+        let is_held_back = !options.anyway && order.changes(known) != Some(false);
         let mut refusals = if is_held_back { refusals(cx, &reserved) } else { BTreeMap::new() };
         let refusals: Vec<_> = nodes.iter().filter_map(|node| refusals.remove(node)).collect();
         let left_out: BTreeSet<_> = refusals.iter().map(|result| result.node.clone()).collect();
         nodes.retain(|node| !left_out.contains(node));
-        let (power, last_known) = power(cx, &nodes, known);
+
+        let erased_disks = match options.erases {
+            Some(mode) if !nodes.is_empty() => Some(erased_disks(cx, &range_of(&nodes), mode)?),
+            _ => None,
+        };
         Ok(Self {
             schema: "collective.preview/1",
             action: order.action.clone(),
@@ -81,8 +89,9 @@ impl Preview {
             places: places(cx, &nodes),
             nodes,
             named_at,
-            power,
-            last_known,
+            power: BTreeMap::new(),
+            last_known: 0,
+            erased_disks,
             reserved,
             left_out: left_out.into_iter().collect(),
             refusals,
@@ -90,17 +99,15 @@ impl Preview {
         })
     }
 
-    /// Returns whether the names still mean the same machines in the same places. With `anyway`, no reservation may
-    /// have come since, either.
-    pub(super) fn still_holds(&self, cx: &mut Context<'_, '_>, anyway: bool) -> Result<bool, Failure> {
-        let range = range_of(&self.nodes);
-        let now = expand(cx, &range)?;
-        let has_same_names = now.nodes.iter().collect::<BTreeSet<_>>() == self.nodes.iter().collect();
-        if !has_same_names || now.named_at > self.named_at || places(cx, &self.nodes) != self.places {
-            return Ok(false);
-        }
-        let was_shown = |found: &ReservedNodes| self.reserved.iter().any(|old| old.reservation == found.reservation);
-        Ok(!anyway || reserved(cx, &range)?.iter().all(was_shown))
+    /// Counts the nodes that are on and off, which may query their BMCs.
+    pub(super) fn add_power_states(&mut self, cx: &mut Context<'_, '_>, known: &[ActionSummary]) {
+        (self.power, self.last_known) = power(cx, &self.nodes, known);
+    }
+
+    /// Returns what a confirmation applies to: the machines, their places and reservations, and the disks to erase.
+    pub(super) fn scope(&self) -> impl Serialize {
+        let reserved: Vec<_> = self.reserved.iter().map(|found| (&found.folded, &found.reservation.by)).collect();
+        (&self.nodes, self.named_at, &self.places, reserved, &self.erased_disks)
     }
 
     /// Formats the preview. `what` is the action as the user named it.
