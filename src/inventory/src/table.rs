@@ -331,6 +331,16 @@ mod tests {
     }
 
     #[test]
+    fn a_row_for_each_nic_keeps_the_host_name_of_that_nic() {
+        let table =
+            "node,interface,ip,hostname\ne1,eno1,10.0.0.1,e1-pub\ne1,ib0,10.1.0.1,e1-fast\ne1,bmc,10.0.1.1,e1-sp\n";
+        let found = read(table).concat();
+        for name in ["net.hostname=e1-pub", "net.ib0.hostname=e1-fast", "net.bmc.hostname=e1-sp"] {
+            assert!(found.contains(name), "{found}");
+        }
+    }
+
+    #[test]
     fn an_mtu_may_have_a_thousands_separator_and_an_invalid_number_is_skipped() {
         for mtu in ["9000", "9,000", "9.000", "9 000", "9000.0"] {
             assert_eq!(read(&format!("name;MTU;VLAN\nn1;{mtu};Prod\n")), ["node n1: custom.VLAN=Prod net.mtu=9000"]);

@@ -66,7 +66,10 @@ impl Layout {
 impl Table<'_> {
     /// Turns the rows about parts into rows about their nodes.
     pub(super) fn find_parts(&mut self, naming: usize, builder: &mut InventoryBuilder) {
-        let layout = self.layout(naming, builder);
+        let mut layout = self.layout(naming, builder);
+        if layout.nics.is_some() && layout.aliases.is_none() {
+            layout.aliases = self.adopt_names_of_nics(naming, builder);
+        }
         let parts = parts_of(&self.rows, &layout);
         if parts.is_empty() {
             return;
@@ -82,6 +85,22 @@ impl Table<'_> {
             self.move_part(&mut rows[position], &part, has_default_name, &layout, builder);
         }
         self.rows = rows;
+    }
+
+    /// In a table with a row for each NIC, a second column of host names has those of the NICs. Moves its cells to the
+    /// column of that attribute, and returns the position of that one.
+    fn adopt_names_of_nics(&mut self, naming: usize, builder: &InventoryBuilder) -> Option<usize> {
+        let has_host_names = |name: &String| {
+            let is_for_dns = matches!(&*fields::plain(name), "hostname" | "dnsname" | "fqdn" | "alias" | "aliases");
+            is_for_dns && builder.reading.told(name).is_none()
+        };
+        let from = (0..self.names.len()).find(|at| *at != naming && has_host_names(&self.names[*at]))?;
+
+        let to = self.column(HOSTNAME);
+        for cell in self.rows.iter_mut().flat_map(|row| &mut row.cells).filter(|cell| cell.column == from) {
+            cell.column = to;
+        }
+        Some(to)
     }
 
     fn layout(&self, naming: usize, builder: &InventoryBuilder) -> Layout {
