@@ -75,7 +75,7 @@ impl Role {
 /// Returns whether the addresses of a node, or their conflicts, depend on an attribute.
 pub fn is_indexed(attribute: &str) -> bool {
     Role::of(attribute).is_some()
-        || matches!(attribute, BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES)
+        || matches!(attribute, BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES | names::DOMAIN)
         // These decide which interface has the node's name, and so which others have a derived one.
         || login::depends_on(attribute)
 }
@@ -267,6 +267,7 @@ impl<'a, S: Source> AddressReader<'a, S> {
         }
         usages.retain(|usage| !is_placeholder(usage));
         if is_wanted("net.hostname") {
+            usages.extend(short_forms(&usages, value(names::DOMAIN)));
             for (attribute, name) in derived_names(node, &values, &usages) {
                 usages.extend(Address::host(&name).map(|name| usage(attribute, name, Role::Interface)));
             }
@@ -278,6 +279,22 @@ impl<'a, S: Source> AddressReader<'a, S> {
         let key = [self.placement.owner(node).unwrap_or_default(), manager, candidates].map(str::to_owned);
         self.sites.borrow_mut().entry(key).or_insert_with(|| self.placement.managers(node, manager, candidates)).clone()
     }
+}
+
+/// Returns `www` for each host name such as `www.DOMAIN`, because another node with the name `www` has that one too.
+fn short_forms<'a>(usages: &[Usage<'a>], domain: &str) -> Vec<Usage<'a>> {
+    let mut found = Vec::new();
+    for usage in usages.iter().filter(|usage| usage.role == Role::Interface) {
+        let Address::Name(name) = &usage.address else { continue };
+        let Some((short, rest)) = name.split_once('.') else { continue };
+        if rest.eq_ignore_ascii_case(domain.trim_end_matches('.'))
+            && let Some(address) = Address::host(short)
+            && usages.iter().all(|other| other.address != address)
+        {
+            found.push(Usage { address, ..usage.clone() });
+        }
+    }
+    found
 }
 
 /// Returns the host names such as `n1-ib0` and `n1-bmc` that no attribute lists, each with the attribute of its address.
@@ -455,6 +472,8 @@ mod tests {
             ("net.ipv4_address=10.0.0.2/24", "groups=rack", "IP address 10.0.0.2"),
             ("net.ib0.ipv6_address=FD00:0::1", "collective.service.vip=fd00::1/64", "IP address fd00::1"),
             ("net.hostname=www,N2", "", "host name n2"),
+            ("dns.domain=hpc.test net.hostname=www", "dns.domain=HPC.test. net.hostname=www.hpc.test", "host name www"),
+            ("dns.domain=hpc.test net.hostname=n2.hpc.test", "dns.domain=hpc.test", "host name n2"),
             ("net.ipv4_address=10.0.0.1 net.ib0.ipv4_address=10.1.0.1", "net.hostname=n1-ib0", "host name n1-ib0"),
             ("bmc=10.0.0.1", "net.hostname=n1-bmc", "host name n1-bmc"),
             (
@@ -475,6 +494,7 @@ mod tests {
             ("bmc=b1 hardwaremanagement.deviceid=1", "bmc=https://b1/redfish/v1/Systems/2"),
             ("bmc=b1:6230", "bmc=b1:6231"),
             ("bmc=n2", ""),
+            ("dns.domain=hpc.test net.hostname=n2.campus.test", "dns.domain=hpc.test"),
             ("bmc=n1-bmc net.ib0.ipv4_address=10.1.0.1", "net.hostname=n1-ib0,n1-bmc"),
             ("net.a.ipv4_address=10.0.0.1 net.b.ipv4_address=10.1.0.1 net.b.bootable=true", "net.hostname=n1-b"),
             ("net.ipv4_address=10.0.0.9", "bmc=10.0.0.9 hardwaremanagement.deviceid=2"),
