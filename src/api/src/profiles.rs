@@ -222,6 +222,9 @@ pub struct Profiles {
     /// The addresses of the boot services in their boot networks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub boot_addresses: BTreeMap<MemberName, Vec<crate::BootAddress>>,
+    /// The members that replace one with a boot service, and whose own service has not registered its addresses yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited_servers: Vec<MemberName>,
     /// The sites of the members that belong to one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sites: BTreeMap<MemberName, SiteName>,

@@ -81,6 +81,9 @@ pub(crate) fn decide(bytes: &[u8], client: Client, records: Option<&Records>) ->
     }
     // Without the inventory, a forwarded query could get a wrong answer for one of our names.
     let Some(records) = records else { return reject(ResponseCode::ServFail) };
+    if records.is_awaited(&query.queries[0].name) {
+        return reject(ResponseCode::ServFail);
+    }
 
     let mut response = empty_response(&query, client);
     if records.answer(&query.queries[0], client, &mut response) {

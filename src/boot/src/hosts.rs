@@ -57,6 +57,7 @@ pub(crate) struct HostsVersion {
     servers: BTreeMap<MemberName, Vec<SocketAddr>>,
     name_servers: BTreeMap<MemberName, NameServer>,
     boot_addresses: BTreeMap<MemberName, Vec<BootAddress>>,
+    awaited_servers: Vec<MemberName>,
     sites: BTreeMap<MemberName, SiteName>,
 }
 
@@ -68,6 +69,7 @@ impl HostsVersion {
             servers: profiles.servers.clone(),
             name_servers: profiles.name_servers.clone(),
             boot_addresses: profiles.boot_addresses.clone(),
+            awaited_servers: profiles.awaited_servers.clone(),
             sites: profiles.sites.clone(),
         }
     }

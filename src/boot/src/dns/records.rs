@@ -4,11 +4,12 @@ use std::iter::successors;
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::Profiles;
+use collective_nodes::interfaces::names::qualified;
 use collective_types::name::MemberName;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, NS, PTR, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
@@ -25,6 +26,8 @@ pub(crate) struct Records {
     /// A usual key and its address lie within the table, which saves a query two cache misses.
     names: FxHashMap<SmolStr, Entry>,
     zones: FxHashMap<String, Zone>,
+    /// The names of replaced members whose new addresses are not known yet.
+    awaited: FxHashSet<String>,
     /// Whether the inventory has any node.
     pub(super) has_nodes: bool,
 }
@@ -73,6 +76,14 @@ impl Records {
                 records.add(address, host.network, &host.all_names);
             }
         }
+
+        // The domain of such a member is not known either.
+        let domains: Vec<_> = profiles.name_servers.values().filter_map(|server| server.domain()).collect();
+        for member in &profiles.awaited_servers {
+            let name = member.as_str().to_ascii_lowercase();
+            records.awaited.extend(domains.iter().filter_map(|domain| qualified(&name, domain)));
+            records.awaited.insert(name);
+        }
         records
     }
 
@@ -107,6 +118,15 @@ impl Records {
 
     pub(super) fn find(&self, key: &str) -> Option<&Entry> {
         self.names.get(key)
+    }
+
+    /// Returns whether a name exists, although its address is not known yet.
+    pub(super) fn is_awaited(&self, name: &Name) -> bool {
+        if self.awaited.is_empty() {
+            return false;
+        }
+        let key = key_of(name);
+        self.awaited.contains(&key) && self.find(&key).is_none()
     }
 
     /// Returns the innermost zone that contains a name.

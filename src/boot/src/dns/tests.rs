@@ -67,6 +67,22 @@ fn describe(records: &Records, name: &str, kind: RecordType, client: Client) -> 
 }
 
 #[test]
+fn the_name_of_a_replaced_member_is_not_denied_before_its_boot_service_runs() {
+    let awaited_servers = vec!["Mgt2".parse().expect("a name"), "n1".parse().expect("a name")];
+    let records = records_with(&[node("n1", 11, 0)], &Profiles { awaited_servers, ..member(&ZONES) });
+    for (name, expected) in [
+        ("mgt2", "ServFail"),
+        ("MGT2.hpc.test", "ServFail"),
+        ("mgt3.hpc.test", "NXDomain aa in hpc.test."),
+        ("mgt2.campus.test", "forwarded"),
+        // A node may describe the member.
+        ("n1.hpc.test", "NoError aa 10.0.0.11"),
+    ] {
+        assert_eq!(describe(&records, name, RecordType::A, NODE), expected, "{name}");
+    }
+}
+
+#[test]
 fn only_the_listed_zones_are_authoritative() {
     let campus = BootNode { domain: "campus.test".to_owned(), ..node("n2", 12, 0) };
     let records = records_of(&[node("n1 a.b.hpc.test", 11, 0), campus], &ZONES);

@@ -1,6 +1,6 @@
 //! Answers queries about OS profiles and deployments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::Right::{Deploy, Look, Programs};
 use collective_api::revision::Revision;
@@ -15,6 +15,7 @@ use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_nodes::ssh::public_key;
 use collective_protocols::election::Expressions;
+use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, NodeName};
 use zeroize::Zeroizing;
 
@@ -149,15 +150,23 @@ impl Query for call::Profiles {
             }
             found.versions.push(ProfileVersion { version, role, profile });
         }
-        for member in snapshot.election.roster.members() {
-            if let Some(text) = snapshot.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
+
+        let roster = &snapshot.election.roster;
+        let server_of = |id: MemberId| snapshot.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{id}"));
+        let former_servers = roster.removed_ids().filter(|id| server_of(*id).is_some());
+        let former_names: BTreeSet<_> = former_servers.filter_map(|id| Some(&roster.removed(id)?.name)).collect();
+        for member in roster.members() {
+            if let Some(text) = server_of(member.id) {
                 found.servers.insert(member.name.clone(), text.split(' ').filter_map(|it| it.parse().ok()).collect());
+            } else if former_names.contains(&member.name) {
+                found.awaited_servers.push(member.name.clone());
             }
-            if let Some(site) = snapshot.election.roster.sites().of_member(member.id) {
+            if let Some(site) = roster.sites().of_member(member.id) {
                 found.sites.insert(member.name.clone(), site.name.clone());
             }
         }
-        for member in MemberNetworks::all(&snapshot.values, &snapshot.election.roster, &BTreeMap::new()) {
+
+        for member in MemberNetworks::all(&snapshot.values, roster, &BTreeMap::new()) {
             let addresses = member.boot_addresses();
             if !addresses.is_empty() {
                 found.boot_addresses.insert(member.name.clone(), addresses);
