@@ -20,7 +20,7 @@ const STEP_BYTES: u64 = 128 * 1024;
 /// The newest redb file format that this program can read.
 pub(super) const REDB_FORMAT: u8 = 3;
 /// The first bytes of every redb database.
-const REDB_MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
+pub(super) const REDB_MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
 /// The offsets of the two commit slots. Each slot begins with the format of the file.
 const REDB_SLOTS: [usize; 2] = [64, 192];
 

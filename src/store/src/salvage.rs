@@ -16,7 +16,7 @@ use redb::{
     StorageBackend,
 };
 
-use super::backend::disk;
+use super::backend::{REDB_MAGIC, disk};
 use super::format::Operation;
 use super::journal::{self, JOURNAL_FILE};
 use super::metadata_copy::{MetadataCopy, Records};
@@ -35,16 +35,19 @@ impl Remains {
     /// Reads what is left of the database in a state directory, without changing anything.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] when nothing can be read.
+    /// [`StoreError::Damaged`] when neither the database nor the copy of its small records can be read.
     pub fn read(dir: &Path) -> Result<Self, StoreError> {
         let path = dir.join(DATABASE_FILE);
+        let copy = MetadataCopy::read(dir)?;
         let mut records = match read_database(&path) {
             Ok(records) => records,
+            // The member keeps its place in the collective, and the journal or a non-voter may have the documents.
+            Err(_) if copy.is_some() => Records::new(),
             Err(reason) => return Err(StoreError::Damaged { path, reason, known: None }),
         };
         add_journaled_changes(&mut records, &dir.join(JOURNAL_FILE));
         // The second copy has the latest small records, whatever happened to those in the database.
-        if let Some(copy) = MetadataCopy::read(dir)? {
+        if let Some(copy) = copy {
             records.retain(|key, _| !format::is_small(key));
             records.extend(copy.records().clone());
         }
@@ -206,6 +209,11 @@ impl StorageBackend for AsItIs {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)?;
+
+        // redb rejects a file whose magic number is damaged, although that tells nothing about the records.
+        let magic = usize::try_from(offset).ok().and_then(|at| REDB_MAGIC.get(at..)).unwrap_or_default();
+        out.iter_mut().zip(magic).for_each(|(byte, right)| *byte = *right);
+
         let flags = FLAGS_AT.checked_sub(offset).and_then(|at| usize::try_from(at).ok()).and_then(|at| out.get_mut(at));
         if let Some(flags) = flags {
             *flags &= !WAS_OPEN;

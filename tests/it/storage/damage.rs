@@ -129,6 +129,22 @@ fn a_single_member_without_a_backup_continues_with_salvaged_data() {
 }
 
 #[test]
+fn the_only_voter_gets_everything_back_from_a_non_voter_if_its_own_file_is_unreadable() {
+    let mut voter = Plan::new("mgt1").lan().start();
+    let other = Plan::new("mgt2").lan().start();
+    other.join_with(&voter, "--nonvoting");
+    voter.ok(&["node", "define", "n1", "custom.x=1"]);
+    other.sees("n1", "custom.x", "1");
+    voter.stop();
+
+    std::fs::write(voter.state_dir().join("collective.redb"), [7; 8_192]).expect("our own file");
+    refuses(&voter, "collective.redb", &["collective recover --keep 'mgt[1:2]'"]);
+    recover(&voter, &["--keep", "mgt[1:2]", "--others-are-gone"]).good();
+    voter.start();
+    voter.sees("n1", "custom.x", "1");
+}
+
+#[test]
 fn a_member_of_three_keeps_its_key_and_is_refilled_by_the_others() {
     let mut members = three();
     members[0].ok(&["node", "define", "n1", "custom.x=1"]);

@@ -129,7 +129,7 @@ fn refusal(what: &str, known: Option<&Restored>, path: &Path) -> anyhow::Error {
         Some(_) => "There is no other voter to restore the data from",
         None => "It is unknown whether other members have the data",
     };
-    let has_database = fs_err::metadata(path.join(DATABASE_FILE)).is_ok_and(|file| file.len() > 0);
+    let has_database = fs_err::metadata(path.join(DATABASE_FILE)).is_ok();
     // A recovery replaces a lost key only if there are no other members.
     let has_key = collective_store::load_key(path).is_ok_and(|key| key.is_some());
     let is_last_resort = |kept, roster: &Roster| roster.len() == 1 || (has_key && !can_be_refilled(kept));

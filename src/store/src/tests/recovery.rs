@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::damage::{loaded, small};
 use super::*;
 use crate::damage_report::DamageReport;
+use crate::journal::JOURNAL_FILE;
 use crate::metadata_copy::COPY_FILE;
 
 pub(super) fn stored(records: &[StoredRecord]) -> tempfile::TempDir {
@@ -61,10 +62,27 @@ fn a_second_damaged_database_does_not_overwrite_the_first() {
     let dir = stored(&small());
     for content in ["first", "second"] {
         write_private(&dir.path().join(DATABASE_FILE), content.as_bytes());
-        assert!(matches!(Remains::read(dir.path()), Err(StoreError::Damaged { .. })));
+        assert_eq!(Remains::read(dir.path()).expect("the copy is intact").load(), loaded(&small()));
         RedbStore::open(dir.path(), OnDamage::SetAside).expect("the copy is intact");
     }
     assert_eq!(aside_in(dir.path()).expect("readable").len(), 2);
+}
+
+#[test]
+fn a_damaged_magic_number_costs_no_record_and_only_a_file_without_its_copy_is_beyond_salvage() {
+    let records = [&small()[..], &[change(1, 1, 1, b"value")]].concat();
+    let dir = stored(&records);
+    let path = dir.path().join(DATABASE_FILE);
+    std::fs::remove_file(dir.path().join(JOURNAL_FILE)).expect("is there");
+
+    let mut bytes = std::fs::read(&path).expect("is there");
+    bytes[..4].fill(0x55);
+    write_private(&path, &bytes);
+    assert_eq!(Remains::read(dir.path()).expect("readable").load(), loaded(&records));
+
+    write_private(&path, b"nothing");
+    std::fs::remove_file(dir.path().join(COPY_FILE)).expect("is there");
+    assert!(matches!(Remains::read(dir.path()), Err(StoreError::Damaged { .. })));
 }
 
 #[test]
