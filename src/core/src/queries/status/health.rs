@@ -71,8 +71,8 @@ impl CoreView<'_> {
             let message = format!("{} members vote, so every write waits for {} of them", votes.expected, votes.needed);
             health.push(Check::ManyVoters.finding(message, "collective voters --ideal 5"));
         }
-        // Two voters never tolerate a failure, and there is a separate alert for that.
-        if votes.expected > 2 {
+        // Two voters never tolerate a failure, and there is a separate alert for that. A role changes only with quorum.
+        if votes.expected > 2 && votes.quorate {
             health.extend(self.even_votes(&BTreeSet::new()));
         }
         health.sort_by_key(Health::level);

@@ -28,16 +28,21 @@ impl CoreView<'_> {
             return None;
         }
 
+        let ends = if self.cx.is_voter() || self.cx.site().is_some() {
+            "its vote counts again"
+        } else {
+            "its copy is complete"
+        };
         let until = match (lacking.voters, self.cx.site()) {
             (0, Some(site)) if site.members.len() == 1 => {
                 format!("it may have had the only copy of changes that site {} made during a partition", site.name)
             }
             (0, Some(site)) => format!(
-                "its vote counts again after it has resynced with {} more members of site {} that have all data",
+                "{ends} after it has resynced with {} more members of site {} that have all data",
                 lacking.site_members, site.name
             ),
             (voters, _) => {
-                format!("its vote counts again after it has resynced with {voters} more voters that have all data")
+                format!("{ends} after it has resynced with {voters} more voters that have all data")
             }
         };
 
