@@ -254,8 +254,12 @@ fn a_large_write_ends_when_the_lock_is_lost_and_repeating_it_completes_it() {
 }
 
 impl Lone {
-    fn import(&mut self, inventory: &str) {
-        let inventory = Box::new(collective_inventory::parse(FileFormat::Csv, inventory).expect("an inventory"));
+    fn import(&mut self, table: &str) {
+        self.import_as(FileFormat::Csv, table);
+    }
+
+    fn import_as(&mut self, format: FileFormat, inventory: &str) {
+        let inventory = Box::new(collective_inventory::parse(format, inventory).expect("an inventory"));
         let request = Request::from(internal::ImportParsed { inventory, dry_run: false });
         self.request(request);
     }
@@ -289,7 +293,8 @@ fn importing_an_unchanged_inventory_changes_nothing() {
 #[test]
 fn nothing_of_an_inventory_is_stored_when_its_last_line_is_wrong() {
     let mut lone = Lone::start_migrated();
-    lone.import(&inventory("n1001,racks,nobody"));
+    let file = "collective: 1\nnodes:\n  n[1-1000]: {location.rack: r1}\n  n1001: {collective.manager: nobody}\n";
+    lone.import_as(FileFormat::Yaml, file);
     assert!(lone.saves.is_empty());
     let [Response::Error(refused)] = &lone.replies[..] else { panic!("{:?}", lone.replies) };
     assert!(refused.error.message.contains("nobody"), "{refused:?}");
