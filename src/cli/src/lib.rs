@@ -14,6 +14,7 @@ mod commands;
 mod completion;
 mod context;
 mod destination;
+mod erasures;
 mod examples;
 mod format;
 mod hardware_output;

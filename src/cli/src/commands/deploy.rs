@@ -11,14 +11,13 @@ use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS};
 use collective_api::revision::Channel;
 use collective_api::{
     DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, Note, OsProfile, Phase, Question, Ran,
-    Request, Response, Target, Topic, call,
+    Request, Response, Topic, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
 use collective_provision::availability::require_server;
 use collective_provision::preflight::BootMethod;
 use collective_provision::preview::stored_profile;
-use collective_provision::readiness::{STORAGE, WIPE_DISKS};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::time::millis;
@@ -27,6 +26,7 @@ use serde_json::json;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::aliases::formats::ConfluentFormat;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
+use crate::erasures::erased_disks;
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
 use crate::noderanges::{machine_range, nodes_of};
@@ -39,7 +39,6 @@ use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
-const DISKS_NAMED_MAX: usize = 8;
 
 /// The arguments of `collective deploy`.
 #[derive(Debug, Args)]
@@ -278,32 +277,6 @@ fn arm(
         cx.print_change(&Response::Done(done))?;
     }
     Ok(agreed)
-}
-
-/// Returns the line that names the disks which an installer erases on these nodes.
-pub(super) fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<Note, Failure> {
-    let is_wipe = mode == DeployMode::Wipe;
-    let attribute = if is_wipe { WIPE_DISKS } else { STORAGE };
-    let is_image = mode == DeployMode::Disk;
-    let (target, names) = (Target::Nodes(noderange.to_owned()), vec![attribute.to_owned()]);
-    let found = cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?;
-    let mut disks: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for node in &found.nodes {
-        let disk = node.attributes.iter().find(|(name, _)| name.as_str() == attribute);
-        disks.entry(disk.and_then(|(_, it)| it.value.as_deref()).unwrap_or_default()).or_default().push(&node.node);
-    }
-    let describe = |(disk, nodes): (&str, Vec<&str>)| {
-        let nodes = shortened(&fold_for_people(nodes));
-        match disk {
-            "" | "local" if is_wipe => format!("all local disks of {nodes}"),
-            "" if is_image => format!("the only disk of {nodes}"),
-            "" => format!("the disks that the profile selects, possibly all, on {nodes} ({STORAGE} is not set)"),
-            disk => format!("disk {disk} on {nodes}"),
-        }
-    };
-    let more = disks.len().checked_sub(DISKS_NAMED_MAX + 1).map(|more| format!("{} other disks", more + 1));
-    let named: Vec<_> = disks.into_iter().take(DISKS_NAMED_MAX).map(describe).chain(more).collect();
-    Ok(Note::caution(format!("{} erases {}", if is_wipe { "this" } else { "the installer" }, named.join("; "))))
 }
 
 /// Names the nodes that did not reboot although their deployment was armed.

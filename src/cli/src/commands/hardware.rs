@@ -10,7 +10,7 @@ mod eventlog;
 mod firmware;
 mod inventory;
 mod media;
-pub(super) mod power;
+mod power;
 mod sensors;
 mod setboot;
 mod shell;

@@ -5,18 +5,15 @@ use std::time::Duration;
 
 use clap::Args;
 use collective_api::operation::output::power_transition;
-use collective_api::text::armed_note;
-use collective_api::{ErrorCode, REBOOT, Ran, call};
+use collective_api::{ErrorCode, REBOOT, Ran};
 use collective_types::power::PowerCommand;
 
 use super::{MachineArgs, run_with_synonyms};
 use crate::aliases::formats::ConfluentFormat;
 use crate::commands::run::{ActionCall, RolloutOptions, Run, trouble};
 use crate::context::{Context, Failure, refuse};
+use crate::erasures::warn_of_armed_nodes;
 use crate::options::duration;
-
-/// How long the warning about armed nodes may delay a power command.
-const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
 
 const OPERATIONS_SHORT: &str = "status, on, off, shutdown, reboot, reset, cycle, boot or diag [default: status]";
 /// Each operation is a paragraph, because a man page joins other lines.
@@ -117,11 +114,4 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
         }
     }
     run.finish(cx, &ran)
-}
-
-/// Warns before the prompt if some of the nodes would be reinstalled at their next network boot.
-pub(crate) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
-    let request = call::Deployments { nodes: Some(noderange.to_owned()) };
-    let warning = cx.call_optional(request, WARNING_TIMEOUT).and_then(|found| armed_note(&found.nodes, noderange));
-    warning.map_or(Ok(()), |warning| cx.note(warning))
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use clap::Args;
 use collective_api::{ErrorCode, JobSpec};
 
-use super::power::warn_of_armed_nodes;
 use super::{MachineArgs, act, run_with_synonyms};
 use crate::aliases::formats::ConfluentFormat;
 use crate::commands::run::{ActionCall, Run, trouble};
 use crate::context::{Context, Failure, refuse};
+use crate::erasures::warn_of_armed_nodes;
 
 /// The arguments of `collective setboot`.
 #[derive(Debug, Args)]

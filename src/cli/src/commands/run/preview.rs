@@ -12,8 +12,8 @@ use collective_types::person::owner_of;
 use serde::Serialize;
 
 use super::{ActionCall, RunOptions, trouble};
-use crate::commands::deploy::erased_disks;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::erasures::erased_disks;
 use crate::noderanges::{expand_machines, range_of};
 use crate::render::{machines, shortened};
 use crate::reservations::running_changes;
