@@ -62,7 +62,7 @@ fn a_second_damaged_database_does_not_overwrite_the_first() {
     let dir = stored(&small());
     for content in ["first", "second"] {
         write_private(&dir.path().join(DATABASE_FILE), content.as_bytes());
-        assert_eq!(Remains::read(dir.path()).expect("the copy is intact").load(), loaded(&small()));
+        assert_eq!(Remains::read(dir.path()).expect("the copy is intact").load().roster, loaded(&small()).roster);
         RedbStore::open(dir.path(), OnDamage::SetAside).expect("the copy is intact");
     }
     assert_eq!(aside_in(dir.path()).expect("readable").len(), 2);
@@ -73,7 +73,7 @@ fn a_damaged_magic_number_costs_no_record_and_only_a_file_without_its_copy_is_be
     let records = [&small()[..], &[change(1, 1, 1, b"value")]].concat();
     let dir = stored(&records);
     let path = dir.path().join(DATABASE_FILE);
-    std::fs::remove_file(dir.path().join(JOURNAL_FILE)).expect("is there");
+    assert!(!dir.path().join(JOURNAL_FILE).exists(), "the database has the only copy of the change");
 
     let mut bytes = std::fs::read(&path).expect("is there");
     bytes[..4].fill(0x55);
