@@ -89,16 +89,7 @@ pub struct SalvageReport {
     pub had_unmerged_changes: bool,
 }
 
-/// The features that release 0.10 expects of its peers. It would elect by other rules beside a member without them.
-const CAPABILITIES: [&str; 6] =
-    ["can-rollouts", "can-revisions", "can-releases", "can-fitness", "can-promotion", "can-sync"];
-
 impl Facts {
-    /// Marks all capabilities of this release.
-    pub fn announce_capabilities(&mut self) {
-        self.setup.extend(CAPABILITIES.map(|capability| (capability.to_owned(), true)));
-    }
-
     /// Marks the voters and learners to which this member has no working link.
     pub fn announce_unreached(&mut self, members: &BTreeSet<MemberId>) {
         self.setup.extend(members.iter().map(|id| (unreached_mark(*id), true)));
@@ -114,9 +105,7 @@ impl Facts {
 
     /// Returns the items of the local setup, without the marks.
     pub fn local_setup(&self) -> impl Iterator<Item = (&String, &bool)> {
-        let items =
-            self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX) && !item.starts_with(KEY_PREFIX));
-        items.filter(|(item, _)| !CAPABILITIES.contains(&item.as_str()))
+        self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX) && !item.starts_with(KEY_PREFIX))
     }
 }
 
@@ -294,7 +283,6 @@ mod tests {
         let members = || (0..=u8::MAX).map(|number| MemberId([number; 16]));
         let unreached = members().take(UNREACHED_MAX).collect();
         let mut facts = Facts { setup: [("boot".to_owned(), true)].into(), ..Facts::default() };
-        facts.announce_capabilities();
         facts.announce_unreached(&unreached);
         let keys = facts.to_keys();
         let read = Facts::from_keys(keys.iter().map(|(key, value)| (key.as_str(), value.as_str()))).expect("complete");

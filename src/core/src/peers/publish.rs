@@ -100,7 +100,6 @@ impl Peers {
         };
         let condition = cx.fitness.condition().clone();
         condition.announce(&mut facts);
-        facts.announce_capabilities();
         facts.announce_unreached(&self.unreached);
 
         if self.published.as_ref().is_none_or(|published| published.facts != facts) {

@@ -31,7 +31,6 @@ pub(super) fn handed_to(core: &Core) -> Option<MemberName> {
 
 pub(super) fn report_fitness(core: &mut Core, member: u8, fitness: Fitness, fault: Option<Fault>) {
     let mut facts = facts();
-    facts.announce_capabilities();
     let faults = fault.into_iter().map(|fault| (fault, String::new())).collect();
     Condition { fitness, refuses_writes: fault == Some(Fault::DiskFull), faults }.announce(&mut facts);
     gossip(core, member, facts);

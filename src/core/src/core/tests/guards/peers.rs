@@ -52,7 +52,7 @@ fn each_change_of_the_own_state_is_published_at_once_and_only_once() {
     for (index, change) in changes.iter().enumerate() {
         assert_eq!(publish(&mut core, own), None);
         change(&mut core, &mut own);
-        assert!(publish(&mut core, own).is_some_and(|it| it.setup["can-fitness"]), "change {index}");
+        assert!(publish(&mut core, own).is_some(), "change {index}");
     }
 }
 
