@@ -441,9 +441,9 @@ struct Page {
     nodes: Vec<Progress>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     facts: Vec<NodeFacts>,
-    /// The nodes that are leaving the job, by their places. A driver of release 0.6 would take their `after` for the
-    /// end of a successful operation, so `nodes` has them as failed.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    /// The nodes that are leaving the job, by their places, in a page of release 0.11 or older. They replace those in
+    /// `nodes`.
+    #[serde(default, skip_serializing)]
     exits: BTreeMap<usize, Progress>,
 }
 
@@ -526,20 +526,12 @@ impl JobName {
     }
 
     pub fn put_page(&self, number: usize, term: u64, states: NodeStates) -> Put {
-        let NodeStates { progress: mut nodes, mut facts } = states;
+        let NodeStates { progress: nodes, mut facts } = states;
         if facts.iter().all(|facts| *facts == NodeFacts::default()) {
             facts.clear();
         }
-        let mut exits = BTreeMap::new();
-        for (place, progress) in nodes.iter_mut().enumerate() {
-            if let Progress::Running(RunningStep { exit: Some(exit), .. }) = progress {
-                let stopped = Failure { step: 0, status: Some(1), code: None, message: "stopped".to_owned() };
-                // A retry after a failed check must not repeat the installation.
-                let shown = if exit.rejects { (*exit.progress).clone() } else { Progress::Failed(stopped) };
-                exits.insert(place, std::mem::replace(progress, shown));
-            }
-        }
-        self.put(&format!("{PROGRESS}{number}"), Some(to_json(&Page { term, nodes, facts, exits })))
+        let page = Page { term, nodes, facts, exits: BTreeMap::new() };
+        self.put(&format!("{PROGRESS}{number}"), Some(to_json(&page)))
     }
 
     /// Returns the writes that delete all values of the job.

@@ -156,10 +156,20 @@ fn a_mark_of_release_0_6_is_a_cancellation() {
 }
 
 #[test]
-fn release_0_6_reads_an_exit_as_a_failure_that_is_safe_to_retry() {
-    for (step, retried_from) in [("setboot network", 0), ("check: probe", 4)] {
-        let job = Harness::new(1, with_check(deployment(1))).at(step).and(|job| job.exit_with(1));
-        assert_eq!(job.into_page()["nodes"][0]["failed"]["step"], retried_from, "{step}");
+fn a_node_that_is_leaving_its_job_is_read_from_either_place_in_a_page() {
+    for step in ["setboot network", "check: probe"] {
+        let leaving = || Harness::new(1, with_check(deployment(1))).at(step).and(|job| job.exit_with(1));
+        let mut store = Store::of([leaving()]);
+        let expected = store.job(0).states(store.values()).progress;
+        assert!(matches!(&expected[0], Progress::Running(running) if running.exit.is_some()), "{step}");
+
+        // Release 0.11 stores such a node as failed, and its real progress beside that.
+        let mut page = leaving().into_page();
+        page["exits"] = json!({"0": page["nodes"][0].take()});
+        page["nodes"][0] = json!(Progress::Failed(Failure::new(0, ErrorCode::Indeterminate, "stopped")));
+        let put = leaving().into_puts(0).pop().expect("a page");
+        store.write(vec![Put { value: Some(page.to_string()), ..put }]);
+        assert_eq!(store.job(0).states(store.values()).progress, expected, "{step}");
     }
 }
 
