@@ -164,3 +164,68 @@ fn save(state_dir: &Path, entries: &BTreeMap<String, Entry>) -> io::Result<()> {
     file.persist(state_dir.join(FILE))?;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use collective_api::{ErrorCode, Refusal, Rights, Tokens};
+    use serde_json::json;
+
+    use super::*;
+
+    /// Lets the watcher look once, and answers its reports with `outcome`. Returns how many it has made.
+    async fn count_reports(watcher: &mut Watcher, token: &ApiToken, outcome: Option<Response>) -> usize {
+        let (requests, mut received) = mpsc::channel(1);
+        watcher.requests = requests;
+        let mut reports = 0;
+
+        let member = async {
+            while let Some(PendingRequest { request, answer, .. }) = received.recv().await {
+                let response = match request {
+                    Request::Tokens => Some(Tokens { tokens: vec![token.clone()], ..Tokens::default() }.into()),
+                    Request::Rights(_) => Some(Rights::default().into()),
+                    _ => {
+                        reports += 1;
+                        outcome.clone()
+                    }
+                };
+                if let Some(response) = response {
+                    let _ = answer.send(response.into());
+                }
+            }
+        };
+        tokio::select! {
+            () = watcher.update() => {}
+            () = member => {}
+        }
+        reports
+    }
+
+    #[tokio::test]
+    async fn a_removed_account_is_reported_until_the_collective_has_stored_that() {
+        let state_dir = tempfile::tempdir().expect("a temporary directory");
+        let token = ApiToken {
+            name: "ci".to_owned(),
+            owner: "no-such-user".to_owned(),
+            expires_ms: u64::MAX,
+            expired: false,
+            rights: Vec::new(),
+            administrator: false,
+        };
+        let mut account = json!(KnownAccount::default());
+        account["is_local"] = json!(true);
+        let entry = Entry { expires_ms: u64::MAX, account: serde_json::from_value(account).expect("an account") };
+        let mut watcher = Watcher {
+            requests: mpsc::channel(1).0,
+            state_dir: state_dir.path().to_owned(),
+            administrators: 0,
+            entries: [(token.name.clone(), entry)].into(),
+        };
+
+        let refused = |code| Some(Response::from(Refusal::new(code, "not stored", "")));
+        for outcome in [refused(ErrorCode::NoQuorum), refused(ErrorCode::Indeterminate), None] {
+            assert_eq!(count_reports(&mut watcher, &token, outcome).await, 1);
+        }
+        assert_eq!(count_reports(&mut watcher, &token, Some(Response::done("stored"))).await, 1);
+        assert_eq!(count_reports(&mut watcher, &token, None).await, 0);
+    }
+}

@@ -119,6 +119,23 @@ fn a_noderange_may_name_a_node_that_is_gone_but_none_that_never_existed() {
 }
 
 #[test]
+fn a_noderange_keeps_every_group_that_a_complete_file_lacks() {
+    let file = "collective: 1\ngroups:\n  rack1:\nnodes:\n  n[1-2]: {groups: rack1}\n";
+    let complete = json!({"prune": true, "yes": true});
+    let limited = json!({"prune": true, "yes": true, "prune_nodes": "everything"});
+
+    for (keys, expected) in [(complete, "everything rack1"), (limited, "dynamic empty everything rack1 rack2")] {
+        let mut bench = Bench::with_racks();
+        bench.prepare(&["define-group empty custom.a=1", "define-group dynamic noderange=n1"]);
+        bench.import(ADMIN, file, keys).expect("confirmed");
+
+        let mut groups = Vec::from_iter(bench.core.view().documents().values().groups().map(ToString::to_string));
+        groups.sort();
+        assert_eq!((bench.node_names().as_str(), groups.join(" ").as_str()), ("n1 n2", expected));
+    }
+}
+
+#[test]
 fn a_native_file_covers_everything_but_secrets_and_the_default_candidates() {
     let mut bench = Bench::with_racks();
     bench.prepare(&["set n1 custom.a=1 bmcpass=hush", "define spare", "set-group rack1 custom.a=1"]);

@@ -35,6 +35,7 @@ const VALUES: &[(&str, &[&str])] = &[
         &["", "10.0.0.1", "10.0.0.{n1}", "10.0.0.{custom.x}", "https://b{custom.x}/redfish/v1/Systems/{n1}"],
     ),
     ("hardwaremanagement.deviceid", &["", "", "{n1}"]),
+    ("hardwaremanagement.port", &["", "", "62{n1}"]),
     ("hardwaremanagement.passwordpending", &["", "true"]),
     ("console.logging", &["", "full"]),
     ("net.ipv4_address", &["", "10.0.0.2/24", "10.0.1.{n1}/24", "10.0.1.{custom.x}/24"]),
@@ -254,6 +255,32 @@ fn incremental_results_equal_a_full_recomputation() {
                 run.check_monitors(&context);
                 run.check_boot_table(&context);
             }
+        }
+    }
+}
+
+#[test]
+fn each_attribute_alone_updates_the_results_for_nodes_that_collide() {
+    let mut run = Run::new(0);
+    let set_on_group = |run: &mut Run, attribute: &str, value: &str| {
+        let group = Entity::Group("a".parse().expect("a name"));
+        let value = Some(value.to_owned()).filter(|value| !value.is_empty());
+        run.mesh.member(1).core.write_unchecked(vec![Put::new(group, attribute, value)]);
+        run.mesh.pass(TICK * 2);
+    };
+
+    for (attribute, options) in VALUES {
+        set_on_group(&mut run, schema::CONTROLLER, "10.0.0.1");
+        for value in options.iter().chain(&[""]) {
+            // An index that has read the previous value must notice the next one.
+            run.bmcs = BmcIndex::default();
+            run.check_shared_bmcs("before");
+            set_on_group(&mut run, attribute, value);
+
+            let context = format!("{attribute}={value}");
+            run.check_health(&context);
+            run.check_shared_bmcs(&context);
+            run.check_boot_table(&context);
         }
     }
 }
