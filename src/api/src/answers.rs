@@ -1,7 +1,7 @@
 //! The responses about a member's settings, about revisions, and about the files of the audit log.
 //!
 //! Each type is named after its request. Those that [`call::At`](crate::call::At) relays between members have the JSON of
-//! a [`Done`], which is also their serde form: a member of 0.10 would take anything else for an empty audit log.
+//! a [`Done`], which is also their serde form.
 
 mod audit_log;
 mod members;

@@ -155,15 +155,12 @@ pub struct Log {
     /// The members that did not respond. Records that only they store are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<MemberName>,
-    /// Actions, changes and failovers, oldest first. Related records share one line. Earlier releases omit this.
+    /// Actions, changes and failovers, oldest first. Related records share one line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lines: Option<Vec<LogLine>>,
     /// What is left out.
     #[serde(default)]
     pub cut: LogCut,
-    /// The members that run an earlier release, which neither records nor reports changes.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub earlier: Vec<MemberName>,
     /// The input from which [`Self::joined`] builds the lists.
     #[serde(skip)]
     pub gathered: Option<Box<Gathered>>,

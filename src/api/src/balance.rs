@@ -62,7 +62,7 @@ pub struct Forecast {
     pub schema: ForecastSchema,
     /// The members that are lost.
     pub lost: Vec<MemberName>,
-    /// The votes that would remain. Without a quorum, no failover happens. None from a member of an older release.
+    /// The votes that would remain. Without a quorum, no failover happens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<Votes>,
     /// The nodes that others take over.

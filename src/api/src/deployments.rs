@@ -126,7 +126,7 @@ pub struct Deployment {
     pub member: Option<MemberName>,
     /// The node's last note, or why the deployment ended.
     pub detail: String,
-    /// The exact state. None from release 0.4.
+    /// The exact state.
     #[serde(default)]
     pub phase: Option<Phase>,
     /// Whether the profile runs from memory.

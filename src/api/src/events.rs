@@ -13,7 +13,7 @@ pub struct Events {
     pub schema: EventsSchema,
     /// Oldest first.
     pub events: Vec<LoggedEvent>,
-    /// The value of `after` for the next request. None from release 0.4.
+    /// The value of `after` for the next request.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub cursor: Option<u64>,
     /// An event of the kind `gap`, if events after the requested one may be missing.

@@ -51,7 +51,7 @@ pub struct Status {
     /// Whether its daemon answers and has quorum.
     #[serde(default)]
     pub has_quorum: bool,
-    /// Whether it answers DHCP itself. A service of release 0.10 does not report that.
+    /// Whether it answers DHCP itself.
     #[serde(default)]
     pub serves_dhcp: bool,
     /// Its boot networks.

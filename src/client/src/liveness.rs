@@ -95,8 +95,8 @@ impl Probe {
     }
 }
 
-/// Sends the probe request. The daemon responds once its event loop has responded; release 0.4 responds immediately. The
-/// deadline keeps the daemon from reporting a timeout of its own, which would count as a reaction.
+/// Sends the probe request. The daemon responds once its event loop has responded. The deadline keeps the daemon from
+/// reporting a timeout of its own, which would count as a reaction.
 async fn await_reaction(mut stream: impl AsyncRead + AsyncWrite + Unpin, host: &str) {
     let request = format!(
         "GET /livez?loop HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncollective-deadline-ms: 30000\r\n\r\n"

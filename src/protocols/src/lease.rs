@@ -182,7 +182,7 @@ pub struct LeaseRequest {
     /// Whether the sender is seated in its site (R20); none if it is in no site.
     #[n(8)]
     pub site_seated: Option<bool>,
-    /// The sender's wall clock, to report clock skew; none from releases before 0.5.
+    /// The sender's wall clock, to report clock skew.
     #[n(9)]
     pub wall: Option<WallTime>,
 }
@@ -227,10 +227,10 @@ pub struct LeaseAck {
     /// The voter's logical clock (R18).
     #[n(7)]
     pub clock: Option<LogicalTime>,
-    /// Whether the voter is seated, so that its logical clock is the collective's (R18); none from releases before 0.5.
+    /// Whether the voter is seated, so that its logical clock is the collective's (R18).
     #[n(8)]
     pub seated: Option<bool>,
-    /// The voter's wall clock, to report clock skew; none from releases before 0.5.
+    /// The voter's wall clock, to report clock skew.
     #[n(9)]
     pub wall: Option<WallTime>,
 }

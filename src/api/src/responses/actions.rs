@@ -112,7 +112,7 @@ pub struct Actions {
     /// The scripts of the hooks that all members share, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared_hooks: BTreeMap<String, String>,
-    /// The member's own files, and the shipped actions; none from an earlier release.
+    /// The member's own files, and the shipped actions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<Box<Sources>>,
 }

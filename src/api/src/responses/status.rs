@@ -56,10 +56,10 @@ pub struct Status {
     /// How many member failures can be tolerated, considering both votes and managers; none if unknown.
     #[serde(default)]
     pub tolerance: Option<Tolerance>,
-    /// The length of a lease, in milliseconds; 0 from an older release.
+    /// The length of a lease, in milliseconds.
     #[serde(default)]
     pub lease_ms: u32,
-    /// The timing profile in force: `local`, `lan` or `wan`; none from an older release.
+    /// The timing profile in force: `local`, `lan` or `wan`.
     #[serde(default)]
     pub profile: Option<String>,
     /// The length of longer leases that may still be in use after a change of the timing, in milliseconds.

@@ -1,8 +1,7 @@
 //! Counts the votes that each member reaches. Leases are never relayed, so where some links are missing, members differ
 //! in how many voters they can lose.
 //!
-//! Each member gossips the voters and learners that it does not reach. One that reports none, as release 0.6 does, is
-//! assumed to reach all.
+//! Each member gossips the voters and learners that it does not reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -88,7 +88,7 @@ impl Planner {
     }
 
     /// Returns the record that lets a node return to the member from which it has failed over. Its manager would write
-    /// that too, but only after the command has ended, and not if it runs release 0.6.
+    /// that too, but only after the command has ended.
     fn end_failover(&self, node: &NodeName, member: &MemberName) -> Option<Put> {
         let entity = Entity::Node(node.clone());
         if self.values.entity(&entity).is_none() || self.is_unreachable(node) {

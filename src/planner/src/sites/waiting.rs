@@ -1,9 +1,9 @@
 //! Makes the nodes of a lost site wait for it, and keeps them waiting.
 //!
 //! Any other member would reach other machines at their addresses. A waiting node therefore has a blank
-//! `collective.manager`, and the candidates `@site.NAME`, which select no member. The elections of release 0.10 read
-//! these values in the same way. A site overrides candidates that name none of its members, so the values can be
-//! written before the site ends, and removed after it was added again. At no moment may another member take the node.
+//! `collective.manager`, and the candidates `@site.NAME`, which select no member. A site overrides candidates that
+//! name none of its members, so the values can be written before the site ends, and removed after it was added again.
+//! At no moment may another member take the node.
 
 use std::collections::BTreeMap;
 

@@ -54,7 +54,6 @@ struct Summary {
     problems: Vec<Problem>,
     cut: LogCut,
     silent: Vec<MemberName>,
-    earlier: Vec<MemberName>,
 }
 
 /// Something that is broken now.
@@ -121,7 +120,6 @@ pub(super) fn print(
         problems,
         cut: log.cut.clone(),
         silent: log.silent.clone(),
-        earlier: log.earlier.clone(),
     };
     let sections = summary.sections(table, since_ms, &votes(status.quorum, status.tolerance.as_ref()));
     let text = if table.is_wide {

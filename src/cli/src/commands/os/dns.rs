@@ -45,7 +45,6 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &DnsArgs) -> Result<u8, Failur
     require_boot_network(cx)?;
 
     let before = resolvers(cx)?;
-    // The file of a member without DNS has no keys, so that release 0.10 can read it.
     let text = if is_on { format!("boot_dns = true\nboot_dns_zones = {zones:?}\n") } else { String::new() };
     reconfigure(DNS_CONFIG, &text)?;
     let addresses = await_publication(cx, is_on.then_some(&zones))?;

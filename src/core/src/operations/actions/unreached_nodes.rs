@@ -81,7 +81,7 @@ impl UnreachedNodes {
         }
     }
 
-    /// Handles a response, if it is the result of a standby's ping. Release 0.9 answers with an error.
+    /// Handles a response, if it is the result of a standby's ping.
     pub(super) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(Arrived::Last(node, results)) = self.calls.on_response(cx, from, response)
             && results.first().is_some_and(|result| result.status == Some(0))
