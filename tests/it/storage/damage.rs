@@ -12,7 +12,7 @@ use rand_core::{Rng, SeedableRng};
 
 use crate::storage::repair::has_finding;
 use crate::support::test_member::{
-    COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until,
+    COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, settle, three, wait_until,
 };
 
 /// Flips one bit in each page that holds records, where it must be detected.
@@ -224,8 +224,9 @@ fn a_member_name_that_differs_from_the_configuration_is_reported() {
 
 #[test]
 fn a_voter_that_lost_a_write_makes_no_majority_without_it() {
-    let mut members = three();
+    let mut members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     members[0].ok(&["node", "define", "n1", "custom.x=1"]);
+    assemble(&members);
     members[2].sees("n1", "custom.x", "1");
     // The write is on the second and the third member, which are a majority.
     members[0].pause();
