@@ -2,7 +2,7 @@
 
 use std::thread::spawn;
 
-use crate::support::test_member::{PATIENCE, TestMember, three, wait_until};
+use crate::support::test_member::{PATIENCE, TestMember, three, three_on_lan, wait_until};
 
 /// Gives all members an action, from the first one.
 fn share(members: &[TestMember], name: &str, text: &str) {
@@ -121,7 +121,7 @@ fn on_a_terminal_results_are_shown_while_others_take_long() {
 
 #[test]
 fn an_action_keeps_the_state_of_its_node_and_other_files_are_noticed() {
-    let members = three();
+    let members = three_on_lan();
     let state =
         format!("{} -q attrib \"$COLLECTIVE_NODE\" \"custom.state=$1\"", crate::support::test_member::COLLECTIVE);
     let script = format!("script = '''\n#!/bin/sh\nstate() {{ {state}; }}\nstate preparing && state in-service\n'''\n");

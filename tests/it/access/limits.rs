@@ -129,7 +129,7 @@ fn the_history_names_the_user_who_acted_as_root() {
 #[test]
 fn a_request_that_needs_more_memory_than_is_left_is_refused_and_others_are_served() {
     test_support::require!("curl");
-    let member = TestMember::on_loopback("mgt1");
+    let member = Plan::new("mgt1").lan().start();
     member.ok(&["node", "define", "n[1-2000]", "collective.managercandidates=nobody"]);
     member.leave_memory(100);
     let post = |name: &str, body: &str| {

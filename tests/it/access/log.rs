@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::support::socket_http::get;
 use crate::support::test_member::{
-    COLLECTIVE, Output, PATIENCE, TestMember, assemble, clean, run, three, wait_for, wait_until,
+    COLLECTIVE, Output, PATIENCE, TestMember, assemble, clean, run, three, three_on_lan, wait_for, wait_until,
 };
 
 /// Returns the lines of the log that begin with a command.
@@ -50,7 +50,7 @@ fn share_light(member: &TestMember) {
 
 #[test]
 fn a_removed_rack_is_found_after_the_loss_of_the_asked_member_and_comes_back() {
-    let mut members = three();
+    let mut members = three_on_lan();
     let rows: String = (1..=120).map(|number| format!("r09n{number},r09,S{number}\n")).collect();
     members[0].ok(&[
         "node",
@@ -87,7 +87,7 @@ fn a_removed_rack_is_found_after_the_loss_of_the_asked_member_and_comes_back() {
 
 #[test]
 fn an_action_is_one_line_across_managers_and_a_failover_is_another() {
-    let mut members = three();
+    let mut members = three_on_lan();
     share_light(&members[0]);
     members[0].ok(&["node", "define", "n[1-30]"]);
     members[1].ok(&["wait", "--managed", "--converged"]);
