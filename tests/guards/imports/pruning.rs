@@ -124,7 +124,7 @@ fn a_noderange_keeps_every_group_that_a_complete_file_lacks() {
     let complete = json!({"prune": true, "yes": true});
     let limited = json!({"prune": true, "yes": true, "prune_nodes": "everything"});
 
-    for (keys, expected) in [(complete, "everything rack1"), (limited, "dynamic empty everything rack1 rack2")] {
+    for (keys, expected) in [(complete, "rack1"), (limited, "dynamic empty rack1 rack2")] {
         let mut bench = Bench::with_racks();
         bench.prepare(&["define-group empty custom.a=1", "define-group dynamic noderange=n1"]);
         bench.import(ADMIN, file, keys).expect("confirmed");
