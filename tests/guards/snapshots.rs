@@ -38,6 +38,7 @@ pub(super) fn planner_of(bench: &Bench) -> Planner {
         member_addresses: BTreeMap::new(),
         id: RequestId(bench.requests + 1),
         may_files_differ: false,
+        pending_upgrades: Default::default(),
         voter_pool: Default::default(),
         actor: state.actor,
         requester: None,

@@ -3,6 +3,7 @@
 pub mod capacity;
 pub mod footprint;
 pub mod independence;
+pub mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -38,6 +39,7 @@ use crate::placement::manager_records::{keep_newest_records, record_by_id};
 use crate::placement::voters::VoterPool;
 use crate::planner::capacity::check_capacity;
 use crate::planner::independence::Claims;
+use crate::planner::upgrade::PendingUpgrades;
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, RequestId, Resolved, Subject};
 use crate::plans::{PlannedWrite, describe};
 use crate::refusals::refuse_write;
@@ -74,6 +76,7 @@ pub struct Planner {
     pub id: RequestId,
     /// Whether another member may have other files of actions.
     pub may_files_differ: bool,
+    pub pending_upgrades: PendingUpgrades,
     pub voter_pool: VoterPool,
     pub actor: Actor,
     pub requester: Option<Requester>,

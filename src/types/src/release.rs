@@ -8,6 +8,11 @@ pub fn is_supported(software: &str) -> bool {
     major_and_minor(software).is_none_or(|release| release >= OLDEST)
 }
 
+/// Returns whether a member runs the previous release, and so lacks the features of this one.
+pub fn is_previous(software: &str) -> bool {
+    major_and_minor(software).is_some_and(|release| release <= OLDEST)
+}
+
 fn major_and_minor(software: &str) -> Option<(u32, u32)> {
     let mut numbers = software.split('.');
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
@@ -27,6 +32,11 @@ pub fn incompatibility(name: &str, software: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn this_release_and_later_ones_are_not_the_previous_one() {
+        assert_eq!(["0.11.3", env!("CARGO_PKG_VERSION"), "1.0.0"].map(is_previous), [true, false, false]);
+    }
 
     #[test]
     fn only_releases_before_the_previous_one_are_refused() {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use collective_db::{LogicalTime, Values};
 use collective_planner::placement::voters::VoterPool;
 use collective_planner::planner::Planner;
+use collective_planner::planner::upgrade::PendingUpgrades;
 use collective_planner::planning::Owners;
 use collective_planner::sites::access::SiteAccess;
 use collective_planner::stored_values::Stored;
 use collective_types::memory::Allowance;
+use collective_types::release;
 
 use crate::event::RequestId;
 use crate::queries::plain_writes::PlainWrite;
@@ -32,9 +34,22 @@ impl CoreView<'_> {
             sites: self.site_access(locked),
             member_addresses,
             may_files_differ: self.may_files_differ(),
+            pending_upgrades: self.pending_upgrades(),
             voter_pool: self.voter_pool(),
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
+    }
+
+    fn pending_upgrades(&self) -> PendingUpgrades {
+        let mut pending = PendingUpgrades::default();
+        for id in self.cx.roster.ids().filter(|id| *id != self.cx.me) {
+            match self.peers.facts.get(&id) {
+                Some((facts, _)) if release::is_previous(&facts.software) => pending.outdated.push(self.cx.name_of(id)),
+                Some(_) => {}
+                None => pending.unknown.push(self.cx.name_of(id)),
+            }
+        }
+        pending
     }
 
     /// Returns the planner for a plain write. It replaces this member's earlier writes, even unsaved ones.
@@ -62,6 +77,7 @@ impl CoreView<'_> {
             member_addresses: BTreeMap::new(),
             id,
             may_files_differ: false,
+            pending_upgrades: PendingUpgrades::default(),
             voter_pool: VoterPool::default(),
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),
