@@ -442,7 +442,7 @@ def test_removed_node(lab: Lab) -> None:
 def test_jobs(lab: Lab) -> None:
     lab.define("g[1-3]")
     fault = write("machines/g1.error", "broken\n")
-    job = lab.document("power g[1-3] reset --at-once 1 --max-failures 1 --detach -y")["jobs"][0]["id"]
+    job = lab.document("power g[1-3] reset --at-once 1 --check health --detach -y")["jobs"][0]["id"]
     stranger = lab.sign_in("stranger switch")
     stranger.click(f"Cancel {job}")
     stranger.is_refused("other users")
@@ -570,7 +570,7 @@ def test_drain_is_calm(lab: Lab) -> None:
 def test_paused_job_is_followed_behind_a_proxy(lab: Lab) -> None:
     lab.define("p[1-2]")
     write("machines/p1.error", "connection refused\n")
-    job = lab.document("power p[1-2] reset --at-once 1 --max-failures 1 --detach -y")["jobs"][0]["id"]
+    job = lab.document("power p[1-2] reset --at-once 1 --check health --detach -y")["jobs"][0]["id"]
     tab = lab.open(PROXIED + "?theme=dark")
     tab.sign_in(lab.token("follower all"))
     tab.shows("#alerts", f"{job} (power reset) is paused")

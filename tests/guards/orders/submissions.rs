@@ -90,18 +90,6 @@ fn a_preview_warns_of_host_firmware_that_no_reboot_tries() {
 }
 
 #[test]
-fn a_preview_says_when_a_job_continues_without_evidence_of_a_boot() {
-    let mut bench = deployable();
-    for (operation, options, when) in [
-        ("power reset", json!({"max_failures": 1}), "after 20 s"),
-        ("power reboot", json!({"at_once": 1}), "once they are powered on"),
-    ] {
-        let shown = preview(&mut bench, job(operation, options), &["power"]);
-        assert!(shown.contains(when), "{shown}");
-    }
-}
-
-#[test]
 fn a_preview_names_an_older_job_on_the_same_node_once() {
     for (older, warning) in [("power on", "this withdraws n1"), ("repair", "has not finished 1 node")] {
         let mut bench = deployable();

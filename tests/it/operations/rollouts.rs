@@ -72,12 +72,18 @@ fn a_check_is_told_about_the_reboot_also_after_a_failover_and_a_retry() {
 }
 
 #[test]
-fn a_pace_without_a_check_causes_a_warning() {
+fn a_node_that_was_off_stops_a_rollout_unless_it_answers_after_its_boot() {
     let (member, _machines) = one_member();
-    let warns = |line| member.run(&words(line)).stderr.contains("add: --check alive");
-    assert!(warns("power n[1-3] reboot --at-once 1 --dry-run"));
-    assert!(!warns("power n[1-3] reboot --at-once 1 --check check --dry-run"));
-    assert!(!warns("power n[1-3] reboot --canary 1 --dry-run"));
+    let replace =
+        |program: &str, text: &str| crate::support::scripts::script(&member.home().join("bin").join(program), text);
+    let started = format!("{}/started-$COLLECTIVE_NODE", member.home().display());
+    replace("bmc", &format!("[ $2 != on ] || touch {started}; [ -e {started} ] && echo on || echo off"));
+    replace("ping", "exit 1");
+    // Only n1 comes up, and its firewall drops pings.
+    replace("ssh", &format!("[ $COLLECTIVE_NODE = n1 ] && [ -e {started} ] && echo booted"));
+    let id = detach(&member, "power n[1-3] reboot --at-once 1 --max-failures 1 --boot-timeout 15s");
+    assert_eq!(outcome(&member, &id), "paused: done failed waiting");
+    assert!(member.ok(&["jobs", "show", &id]).contains("neither ping nor SSH"));
 }
 
 #[test]

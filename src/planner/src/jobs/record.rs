@@ -338,12 +338,12 @@ pub struct NodeFacts {
     /// Whether its OS has identified a boot. From then on, only the OS can show that the node is back.
     #[serde(rename = "os", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) shows_boots: bool,
-    /// Set if it has answered ping as a canary without better evidence.
+    /// Set if it has answered ping, or was off, without better evidence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ping: Option<Ping>,
-    /// Whether it is a canary in place of one that could give no evidence.
-    #[serde(rename = "canary", skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_canary: bool,
+    /// Whether it was off, so that nothing is known of how its OS answers.
+    #[serde(rename = "off", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_off: bool,
     #[serde(rename = "retried", skip_serializing_if = "std::ops::Not::not")]
     pub is_retried: bool,
     /// Whether it is done without the operation, and so is no canary.
@@ -368,13 +368,13 @@ pub struct NodeFacts {
     pub convergence: Convergence,
 }
 
-/// What a job has seen of a canary that proves its new boot by ping.
+/// What a job has seen of a node that proves its new boot by ping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Ping {
     /// Its old system may still be the one that answers.
     Up,
-    /// It was silent or restarting after its reboot began.
+    /// It was off, or it was silent or restarting after its reboot began.
     Down,
 }
 

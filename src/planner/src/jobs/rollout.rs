@@ -55,8 +55,8 @@ pub struct Rollout {
     at_once: usize,
     canary: usize,
     successes: Successes,
-    /// Whether the user has given a check.
-    has_check: bool,
+    /// Whether a node that boots succeeds only if its OS shows life afterwards. A check is such evidence by itself.
+    requires_life: bool,
     every: Option<Duration>,
     max_failures: Option<usize>,
     lease: Duration,
@@ -176,9 +176,9 @@ impl Rollout {
             next_batch_at: now.boot + rest_of_pause.unwrap_or_default(),
             client_seen_at: now.boot,
             has_seen_client: is_new && age_ms < JOB_CLIENT_GRACE_MS,
+            requires_life: spec.is_rollout() && spec.check.is_none() && nodes.len() > 1,
             nodes,
             facts,
-            has_check: spec.check.is_some(),
             ..Self::default()
         };
         for node in 0..rollout.nodes.len() {
@@ -289,7 +289,6 @@ impl Rollout {
         for node in self.select(now.boot) {
             if selected.binary_search(&node).is_ok() {
                 let step = if let Progress::Retrying(step) = self.nodes[node] { step } else { 0 };
-                self.facts[node].is_canary = false;
                 // A node that is armed again gets the present versions.
                 self.facts[node].is_outdated &= self.steps[..step].iter().any(Step::is_arming);
 
@@ -399,10 +398,6 @@ impl Rollout {
             self.stop_node(node, running, now);
             return None;
         }
-        if !must_finish && self.awaits_verified_canary(node, running.step) {
-            self.postpone(node, now);
-            return None;
-        }
         let step = &self.steps[running.step];
         if step.needs_clearance() && !must_finish && !self.running[&node].is_cleared {
             return Some(TaskKind::Clear);
@@ -481,7 +476,7 @@ impl Rollout {
             _ => matches!(progress, Progress::Failed(_)),
         };
         self.status.failures += usize::from(is_failure);
-        if self.is_canary(node) {
+        if self.awaits_canaries() {
             self.pause_after_failure("a canary did not succeed");
         } else if is_failure && self.max_failures.is_some_and(|limit| self.status.failures >= limit) {
             self.pause_after_failure(&format!("{} failed, which is the limit", count(self.status.failures, "node")));

@@ -1,5 +1,5 @@
 //! Finds the evidence that a node has booted again: its own report, its boot ID, the boot progress of its BMC, or
-//! for a canary a reply to a ping.
+//! in a rollout a reply to a ping.
 
 use collective_api::{ActionResult, ErrorCode, JobAction, Refusal};
 use collective_planner::deployment::short_hash;

@@ -149,7 +149,6 @@ impl Core {
                 return Some(query(probe.action()));
             }
             if matches!(driver.rollout.steps[task.step], Step::Arm(_))
-                && driver.definition.spec.canary.is_some()
                 && driver.rollout.steps.iter().any(Step::is_wait)
                 && self.view().boot_data().deploys_silent_profile(&driver.definition.spec)
                 && driver.rollout.begin_probes(task.node, self.cx.now)

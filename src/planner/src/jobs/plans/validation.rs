@@ -10,8 +10,7 @@ use collective_types::name::NodeName;
 use crate::deployment::value_of;
 use crate::jobs::plans::{stored_form, waits_for_other_jobs};
 use crate::jobs::record::{JobName, Progress, StoredJob, one_line};
-use crate::jobs::rollout::outcomes::RESET_WITHIN;
-use crate::jobs::steps::{Layout, Role, Step, steps_of};
+use crate::jobs::steps::{Layout, Step, steps_of};
 use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::some_of;
 use crate::placement::manager_records::record_of;
@@ -89,21 +88,6 @@ impl Planner {
         }
         if spec.is_rollout() && steps.iter().any(Step::is_wait) {
             notes.extend(self.boot_data().note_on_failed_units(nodes));
-        }
-        let awaits_boot = steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }));
-        let has_check = steps.iter().any(|step| matches!(step, Step::Run(Role::Check(_), _)));
-        let is_timed = steps.iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. }));
-        let when = if is_timed {
-            format!("after {} s", RESET_WITHIN.as_secs())
-        } else {
-            "once they are powered on".to_owned()
-        };
-        // A canary must prove its boot, so after it only the pace can depend on a guess.
-        if awaits_boot && !has_check && (spec.is_paced() || (is_timed && spec.canary.is_none())) {
-            notes.push(Note::warning(format!(
-                "Collective may be unable to tell whether these nodes have booted, and then continues {when}. To \
-                 wait for each one, add: --check alive --check-timeout 10m"
-            )));
         }
         notes
     }

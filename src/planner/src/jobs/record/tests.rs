@@ -24,7 +24,7 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
         rebooted_at: Some(u32::MAX.into()),
         shows_boots: true,
         ping: Some(Ping::Down),
-        is_canary: true,
+        was_off: true,
         is_retried: true,
         is_skipped: true,
         is_in_service: true,

@@ -2,15 +2,12 @@
 
 use crate::jobs::record::{Progress, Versions};
 use crate::jobs::rollout::Rollout;
-use crate::jobs::steps::{Role, Step};
 
-/// How many nodes have succeeded, by the strength of their evidence.
+/// How many nodes have tested the change.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Successes {
-    /// Those that have gone through the operation.
-    pub(super) changed: usize,
-    /// Those of them that have shown its effect.
-    pub(super) verified: usize,
+    /// Those that have gone through the operation, and have succeeded.
+    pub(super) nodes: usize,
     /// For each overlay that a sync changes: how many further canaries must receive it.
     untested: Vec<usize>,
 }
@@ -33,8 +30,7 @@ impl Rollout {
             && !self.facts[node].is_skipped
             && !self.facts[node].convergence.proves_nothing
         {
-            self.successes.changed += 1;
-            self.successes.verified += usize::from(self.can_verify(node));
+            self.successes.nodes += 1;
             for change in &self.facts[node].received {
                 if let Some(missing) = self.successes.untested.get_mut(*change) {
                     *missing = missing.saturating_sub(1);
@@ -64,22 +60,14 @@ impl Rollout {
         self.facts_mut(node).received = changes;
     }
 
-    /// Returns whether the job would notice if the node did not survive the operation.
-    fn can_verify(&self, node: usize) -> bool {
-        self.facts[node].shows_boots
-            || self.facts[node].ping.is_some()
-            || !self.steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }))
-            || self.has_check
-    }
-
     fn missing_canaries(&self) -> usize {
         let untested = self.successes.untested.iter().copied().max().unwrap_or_default();
-        self.canary.saturating_sub(self.successes.changed).max(untested)
+        self.canary.saturating_sub(self.successes.nodes).max(untested)
     }
 
-    /// Returns whether the job pauses unless this node succeeds.
-    pub(super) fn is_canary(&self, node: usize) -> bool {
-        self.missing_canaries() > 0 || (self.successes.verified < self.canary && self.can_verify(node))
+    /// Returns whether the nodes in progress are canaries, so that the job pauses unless they succeed.
+    pub(super) fn awaits_canaries(&self) -> bool {
+        self.missing_canaries() > 0
     }
 
     /// Returns how many nodes may be in progress. A bad change must reach only the canaries.
@@ -94,24 +82,7 @@ impl Rollout {
     /// job.
     pub(super) fn awaits_retried_canaries(&self) -> bool {
         self.status.is_retrying
-            && self.missing_canaries() > 0
+            && self.awaits_canaries()
             && self.status.counts.failed + self.status.counts.unknown > 0
-    }
-
-    /// Returns whether a node must wait before its reboot. If the canaries could not be verified but this node can, the
-    /// canary gate applies again among the verifiable nodes.
-    pub(super) fn awaits_verified_canary(&mut self, node: usize, step: usize) -> bool {
-        let missing = self.canary.saturating_sub(self.successes.verified);
-        let is_reboot = self.steps[step].may_leave_off() && !matches!(self.steps[step], Step::Run(Role::After, _));
-        if missing == 0 || self.missing_canaries() > 0 || !is_reboot || !self.can_verify(node) {
-            return false;
-        }
-        if !self.facts[node].is_canary {
-            let in_progress = self.running.keys().filter(|other| self.facts[**other].is_canary).count();
-            if in_progress < missing {
-                self.facts_mut(node).is_canary = true;
-            }
-        }
-        !self.facts[node].is_canary
     }
 }

@@ -119,7 +119,7 @@ impl Rollout {
 
     /// Ends a node that no longer exists.
     pub fn on_removed(&mut self, node: usize, now: Now) {
-        if self.has_begun(node) && self.is_canary(node) {
+        if self.has_begun(node) && self.awaits_canaries() {
             self.pause_after_failure("a canary was removed");
         }
         self.facts_mut(node).is_skipped = true;

@@ -60,7 +60,7 @@ impl Rollout {
     /// is a canary only if no other is left.
     pub(super) fn next_waiting(&self, room: usize) -> Vec<usize> {
         let waiting = self.waiting.iter().copied();
-        if self.converges() && self.successes.changed < self.canary {
+        if self.converges() && self.successes.nodes < self.canary {
             let is_staged = |node: &usize| self.facts[*node].convergence.found == Some(Conformance::Pending);
             let canaries: Vec<_> = waiting.clone().filter(|node| !is_staged(node)).take(room).collect();
             if !canaries.is_empty() {
@@ -238,7 +238,7 @@ impl Rollout {
         if self.facts[node].convergence.pinned.as_deref() == Some(hash) || self.has_begun(node) {
             return true;
         }
-        let advice = if self.successes.changed > 0 { "; change them back, or start a new job" } else { "" };
+        let advice = if self.successes.nodes > 0 { "; change them back, or start a new job" } else { "" };
         self.pause(&format!("the attributes bios.NAME were changed{advice}"));
         self.attempt(node).sent_at = None;
         self.postpone(node, now);
@@ -247,7 +247,7 @@ impl Rollout {
 
     /// Lets a job that is resumed roll out the present desired values, unless a node has had the former ones.
     pub(super) fn accept_desired(&mut self) {
-        if self.successes.changed > 0 || !self.running.is_empty() {
+        if self.successes.nodes > 0 || !self.running.is_empty() {
             return;
         }
         for node in 0..self.nodes.len() {

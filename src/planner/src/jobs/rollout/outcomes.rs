@@ -101,6 +101,7 @@ impl Rollout {
         } else if has_timed_out {
             let message = match (state, &running.old_boot) {
                 (BootState::OldBootRuns, _) if awaits_ping => "the node did not reboot: it has answered every ping",
+                _ if awaits_ping && self.facts[node].was_off => "the node answered neither ping nor SSH in time",
                 _ if awaits_ping => "the node did not answer ping in time",
                 (BootState::OldBootRuns, _) => "the node did not reboot: it still has the same boot ID",
                 (_, Some(BootMark::Id(_))) => "the node did not answer over SSH in time",
@@ -109,13 +110,12 @@ impl Rollout {
             self.abandon(node, Progress::Failed(Failure::new(running.step, ErrorCode::TimedOut, message)), now);
         } else {
             // A poll that runs an action costs far more than one that reads a report.
+            let between_actions = CHECK_INTERVAL.max(Duration::from_millis(20) * self.booting as u32);
             let interval = match running.old_boot {
                 // The silence of a quick reboot must not be missed.
                 _ if awaits_ping && !self.was_seen_down(node) && waited < RESET_WITHIN => RETRY_PAUSE,
-                _ if awaits_ping => CHECK_INTERVAL,
-                Some(BootMark::Id(_) | BootMark::Bmc(_)) => {
-                    CHECK_INTERVAL.max(Duration::from_millis(20) * self.booting as u32)
-                }
+                _ if awaits_ping => between_actions,
+                Some(BootMark::Id(_) | BootMark::Bmc(_)) => between_actions,
                 _ => RETRY_PAUSE.max(Duration::from_millis(self.booting as u64)),
             };
             self.due.insert((now.boot + interval, node));

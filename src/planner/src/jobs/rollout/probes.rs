@@ -1,9 +1,9 @@
-//! Lets a canary that has neither boot reports nor a boot ID prove its new boot by ping.
+//! Lets a node of a rollout that has neither boot reports nor a boot ID show life after its boot.
 //!
 //! ```text
-//!   before its reboot:  ping ─┬─ answers ─> reboot ─> seen off, silent or restarting ─> answers again ─> next step
-//!                             └─ silent ──> power state ─┬─ off ─> reboot, which proves nothing
-//!                                                        └─ on ──> the job pauses
+//!   before its boot:  ping ─┬─ answers ─> reboot ─> seen off, silent or restarting ─> answers again ─> next step
+//!                           └─ silent ─┬─ off ─> start ─> answers ping or SSH ─> next step
+//!                                      └─ on ──> the job pauses
 //! ```
 //! The probes are part of the steps around a reboot and not steps of their own, because stored progress refers to steps
 //! by their numbers. They only read, so a new driver simply repeats them.
@@ -18,18 +18,20 @@ use collective_types::name::NodeName;
 use collective_types::time::Now;
 
 use crate::jobs::boot_reports::Report;
+use crate::jobs::outcome::Outcome;
 use crate::jobs::record::{BootMark, Failure, Ping};
 use crate::jobs::rollout::Rollout;
 use crate::jobs::rollout::outcomes::{BootState, RESET_WITHIN};
-use crate::jobs::steps::Step;
+use crate::jobs::steps::{BootSource, Step};
 
 /// The exit status of `alive` if a ping was sent and got no reply. Any other failure says nothing about the node.
 const NO_REPLY: i32 = 1;
 
-/// A query about a canary.
+/// A query about a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
     Ping,
+    BootId,
     PowerState,
 }
 
@@ -37,6 +39,7 @@ impl Probe {
     pub fn action(self) -> JobAction {
         match self {
             Self::Ping => JobAction::new(ALIVE_ACTION, &[]),
+            Self::BootId => BootSource::Os.action(),
             Self::PowerState => JobAction::new(POWER_ACTION, &["status"]),
         }
     }
@@ -48,10 +51,10 @@ impl Rollout {
         self.running.get(&node)?.probe
     }
 
-    /// Pings a node that is about to be rebooted without other evidence, if the job still needs a verified canary.
+    /// Pings a node that is about to be rebooted without other evidence, if it is a canary or must show life.
     /// Returns whether its step must wait for that.
     pub fn begin_probes(&mut self, node: usize, now: Now) -> bool {
-        let is_needed = self.successes.verified < self.canary && !self.facts[node].shows_boots;
+        let is_needed = (self.requires_life || self.awaits_canaries()) && !self.facts[node].shows_boots;
         if !is_needed || self.running[&node].is_probed {
             return false;
         }
@@ -59,13 +62,19 @@ impl Rollout {
         true
     }
 
-    /// Returns whether the wait for a node's boot ends only with a reply to a ping.
+    /// Returns whether the wait for a node's boot ends only when it answers a probe.
     pub fn awaits_ping(&self, node: usize) -> bool {
         self.facts[node].ping.is_some() && !self.facts[node].shows_boots
     }
 
     /// Chooses the next poll of such a node. Returns none if it is the turn of the BMC's boot progress.
     pub fn next_poll(&mut self, node: usize, now: Now) -> Option<Probe> {
+        // Its OS may answer only one of the two.
+        if self.facts[node].was_off && self.probe(node) == Some(Probe::Ping) {
+            self.attempt(node).probe = Some(Probe::BootId);
+            return Some(Probe::BootId);
+        }
+
         let has_progress = self.running_step(node).is_some_and(|it| matches!(it.old_boot, Some(BootMark::Bmc(_))));
         // The silence of a short boot may have been missed. Until the reset is certain, only pings are sent.
         let asks_bmc = has_progress
@@ -107,13 +116,21 @@ impl Rollout {
             Probe::Ping if status == Some(0) || self.facts[node].ping.is_some() => {
                 self.facts_mut(node).ping = Some(Ping::Up);
             }
-            Probe::Ping if self.has_check || !self.has_nodes_behind_canaries() => {}
-            Probe::Ping => {
+            Probe::Ping if !self.requires_life => {}
+            Probe::Ping | Probe::BootId => {
                 self.schedule_probe(node, Some(Probe::PowerState), now);
                 return None;
             }
-            // A node that is off has no running system to lose. It does not count as a verified canary.
-            Probe::PowerState if status == Some(0) && power_outcome(result) == Some(PowerOutcome::Off) => {}
+            // The BMC is at fault, which is a failure of this node like any other.
+            Probe::PowerState if let Outcome::Failed(failure) = Outcome::of_action(step, result, None) => {
+                self.refuse(node, failure, now);
+                return None;
+            }
+            Probe::PowerState if power_outcome(result) == Some(PowerOutcome::Off) => {
+                let facts = self.facts_mut(node);
+                facts.was_off = true;
+                facts.ping = Some(Ping::Down);
+            }
             Probe::PowerState => {
                 self.stop_before_blind_reboot(node, step, &result.node, now);
                 return None;
@@ -128,7 +145,7 @@ impl Rollout {
         Some(Report::Up)
     }
 
-    /// Evaluates the exit status of a ping after the reboot.
+    /// Evaluates the exit status of a probe after the reboot.
     fn on_polled(&mut self, node: usize, step: usize, status: Option<i32>, now: Now) -> Report {
         // A deployment is pinged only once the node has fetched its profile, which shows the restart.
         let is_old_system_gone = !matches!(self.steps[step], Step::AwaitBoot { was_off: false, .. });
@@ -146,20 +163,15 @@ impl Rollout {
         }
     }
 
-    /// Returns whether any node depends on the result of the canaries.
-    fn has_nodes_behind_canaries(&self) -> bool {
-        !self.waiting.is_empty() || self.running.len() > self.canary
-    }
-
     fn schedule_probe(&mut self, node: usize, probe: Option<Probe>, now: Now) {
         self.attempt(node).probe = probe;
         self.due.insert((now.boot, node));
     }
 
-    /// Pauses the job, because nothing could show whether this canary survives.
+    /// Pauses the job, because nothing could show whether this node survives.
     fn stop_before_blind_reboot(&mut self, node: usize, step: usize, name: &NodeName, now: Now) {
         let reason = format!(
-            "the canary {name} was not rebooted, because it answers neither SSH nor ping; correct that, or cancel the \
+            "{name} was not rebooted, because it answers neither SSH nor ping; correct that, or cancel the \
              job and start it again with --check"
         );
         if self.has_begun(node) {

@@ -37,19 +37,6 @@ fn a_canary_that_no_longer_answers_fails_its_retry() {
 }
 
 #[test]
-fn a_canary_without_a_boot_id_unblocks_only_nodes_without_a_boot_id() {
-    let mut job = rolling_reboot(4);
-    job.succeed(0);
-    job.reboot_silently(0);
-    assert_eq!(job.identify(1), ["1 power shutdown"]);
-    assert_eq!(job.identify(2), NONE);
-    assert_eq!(job.succeed(3), ["3 power shutdown"]);
-    job.succeed(1);
-    job.succeed(1);
-    assert_eq!(job.succeed(1), ["2 power shutdown"]);
-}
-
-#[test]
 fn the_retry_of_one_canary_lets_no_other_node_replace_the_second() {
     let mut job = Harness::new(3, JobSpec { canary: NonZeroUsize::new(2), ..paced("flash", "bios", 3) });
     job.tasks();
@@ -80,35 +67,6 @@ fn the_failure_of_a_canary_without_a_boot_id_pauses_the_job() {
 }
 
 #[test]
-fn a_later_node_is_an_additional_canary_only_if_it_has_better_evidence_than_the_first() {
-    let reboot = paced("power", "reboot", 1);
-    for (spec, last_step, has_boot_id, state) in [
-        (reboot.clone(), "wait for the new boot", true, JobState::Paused),
-        (reboot.clone(), "wait for the new boot", false, JobState::Running),
-        (with_check(reboot), "check: probe", true, JobState::Running),
-        (deployment(1), "install", true, JobState::Running),
-    ] {
-        let mut job = Harness::rollout(3, tolerant(with_canary(spec))).at(last_step);
-        job.succeed(0);
-        if has_boot_id {
-            job.identify(1);
-        }
-        job.fail(1);
-        assert_eq!(job.status.state(), state, "{last_step} {has_boot_id}");
-    }
-}
-
-#[test]
-fn only_the_reboot_of_a_node_waits_for_the_additional_canary() {
-    let mut job = Harness::rollout(3, with_canary(paced("power", "cycle", 3))).at("wait for the new boot");
-    job.succeed(0);
-    assert_eq!(job.identify(1), ["1 power status"]);
-    assert_eq!(job.identify(2), ["2 power status"]);
-    assert_eq!(job.succeed(2), ["2 power off"]);
-    assert_eq!(job.succeed(1), NONE);
-}
-
-#[test]
 fn a_retry_reads_the_boot_id_again() {
     let mut job = rolling_reboot(1);
     job.identify(0);
@@ -134,17 +92,4 @@ fn no_other_node_replaces_a_canary_whose_check_is_refused() {
     job.rollout.refuse(0, job.failure(0, ErrorCode::Permission), job.now);
     assert_eq!(job.tasks(), NONE);
     assert_eq!(job.status.state(), JobState::Paused);
-}
-
-#[test]
-fn a_retried_additional_canary_waits_for_the_node_that_has_replaced_it() {
-    let mut job = rolling_reboot(3);
-    job.succeed(0);
-    job.reboot_silently(0);
-    job.identify(1);
-    job.fail(1);
-    job.order(JobOrder::Resume);
-    assert_eq!(job.identify(2), ["2 power shutdown"]);
-    assert_eq!(job.order(JobOrder::Retry), ["1 identify the present boot"]);
-    assert_eq!(job.identify(1), NONE);
 }

@@ -1,4 +1,4 @@
-//! Tests that a canary without a boot ID proves its new boot by ping, or is not rebooted.
+//! Tests that a node without a boot ID shows life after its boot, or is not rebooted.
 
 use collective_api::ActionResult;
 use collective_types::name::NodeName;
@@ -63,7 +63,7 @@ fn a_canary_that_was_off_succeeds_only_once_it_answers_again() {
         assert_eq!(job.states(), ["running", "waiting", "waiting"]);
         job.ping_for(2, ANSWERS);
         assert_eq!(job.states(), ["done", "running", "running"]);
-        assert!(!job.rollout.begin_probes(1, job.now), "the other nodes need no evidence");
+        assert!(job.rollout.begin_probes(1, job.now), "the other nodes must show life, too");
     }
 }
 
@@ -118,10 +118,10 @@ fn the_boot_progress_of_the_bmc_replaces_a_silence_that_was_missed() {
 #[test]
 fn a_running_canary_without_evidence_is_not_rebooted_also_after_a_resume() {
     let mut job = without_boot_id(2, paced("power", "reboot", 2));
-    for (status, line) in [(0, "on"), (69, "off")] {
+    for _ in 0..2 {
         job.answer_probe(0, SILENT, "");
         assert_eq!(job.rollout.probe(0), Some(Probe::PowerState));
-        assert_eq!(job.answer_probe(0, status, line), NONE);
+        assert_eq!(job.answer_probe(0, 0, "on"), NONE);
         assert_eq!((job.states(), job.status.state()), (vec!["waiting", "waiting"], JobState::Paused));
         assert!(job.status.stopped.as_ref().is_some_and(|reason| reason.contains("--check")));
 
@@ -147,13 +147,76 @@ fn a_canary_needs_no_evidence_with_a_check_or_as_the_only_node() {
     }
 }
 
-#[test]
-fn a_canary_that_is_off_is_rebooted_but_leaves_the_proof_to_the_next_node() {
-    let mut job = without_boot_id(3, paced("power", "reboot", 1));
+/// Returns a job that has powered on its first node, which was off.
+fn starting(spec: JobSpec) -> Harness {
+    let mut job = Harness::rollout(3, spec).at("identify the present boot");
+    assert!(job.rollout.begin_probes(0, job.now));
+    job.tasks();
     job.answer_probe(0, SILENT, "");
-    assert_eq!(job.answer_probe(0, 0, "off"), ["0 power shutdown"]);
-    job.succeed(0);
-    job.succeed(0);
-    assert_eq!(job.poll(0, BootState::Unseen, Duration::ZERO), ["1 identify the present boot"]);
-    assert!(job.rollout.begin_probes(1, job.now));
+    let mut tasks = job.answer_probe(0, 0, "off");
+    while tasks != [WAIT] {
+        tasks = job.succeed(0);
+    }
+    job
+}
+
+fn limited(command: &str) -> JobSpec {
+    JobSpec { max_failures: Some(1), ..paced("power", command, 1) }
+}
+
+#[test]
+fn a_node_that_was_off_fails_unless_it_shows_life() {
+    for command in ["reboot", "cycle", "reset", "boot"] {
+        for spec in [limited(command), with_canary(paced("power", command, 3))] {
+            let mut job = starting(spec);
+            job.fail_over();
+            job.tasks();
+            while job.states()[0] == "running" {
+                job.rollout.next_poll(0, job.now);
+                job.answer_probe(0, SILENT, "");
+            }
+            assert_eq!((job.states(), job.status.state()), (vec!["failed", "waiting", "waiting"], JobState::Paused));
+        }
+    }
+}
+
+#[test]
+fn a_node_that_was_off_may_answer_either_ping_or_ssh() {
+    for answered in [Probe::Ping, Probe::BootId] {
+        let mut job = starting(limited("reboot"));
+        while job.states()[0] == "running" {
+            let probe = job.rollout.next_poll(0, job.now);
+            job.answer_probe(0, if probe == Some(answered) { ANSWERS } else { SILENT }, "");
+        }
+        assert_eq!(job.states(), ["done", "running", "waiting"]);
+    }
+}
+
+#[test]
+fn a_running_node_without_evidence_pauses_a_job_with_a_failure_limit() {
+    let mut job = Harness::rollout(2, limited("reboot")).at("identify the present boot");
+    assert!(job.rollout.begin_probes(0, job.now));
+    job.tasks();
+    job.answer_probe(0, SILENT, "");
+    assert_eq!(job.answer_probe(0, 0, "on"), NONE);
+    assert_eq!((job.states(), job.status.state()), (vec!["waiting", "waiting"], JobState::Paused));
+}
+
+#[test]
+fn a_silent_node_whose_bmc_fails_counts_towards_the_failure_limit() {
+    let mut job = Harness::rollout(2, tolerant(limited("reboot"))).at("identify the present boot");
+    assert!(job.rollout.begin_probes(0, job.now));
+    job.tasks();
+    job.answer_probe(0, SILENT, "");
+    assert_eq!(job.answer_probe(0, 69, "no route to host"), ["1 identify the present boot"]);
+    assert_eq!(job.states(), ["failed", "running"]);
+}
+
+#[test]
+fn a_single_node_a_job_with_a_check_and_a_plain_reboot_are_not_probed() {
+    let plain = JobSpec { at_once: None, ..paced("power", "reboot", 1) };
+    for (nodes, spec) in [(1, limited("reboot")), (2, with_check(limited("reboot"))), (2, plain)] {
+        let mut job = Harness::rollout(nodes, spec).at("identify the present boot");
+        assert!(!job.rollout.begin_probes(0, job.now));
+    }
 }
