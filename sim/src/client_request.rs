@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{Person, Request, Response, call};
+use collective_api::revision::Channel;
+use collective_api::{Answers, Person, Request, Response, Topic, call};
 use collective_client::{Client, ClientError};
 use collective_db::{Precondition, Requester};
 
@@ -25,6 +26,15 @@ impl ClientRequest {
     /// Returns who sends it, if that matters: reservations and undos belong to one user, and an action is an
     /// administrator's unless its last argument is `user:NAME`.
     pub(crate) fn requester(&self) -> Option<Requester> {
+        // An operator who deploys the released versions means their overlays, too.
+        if let Request::Deploy(call::Deploy { profile, .. }) = &self.request
+            && Channel::split(profile).1 == Channel::Released
+        {
+            let mut answers = Answers::default();
+            Topic::OlderOverlay.accept(&mut answers);
+            return Some(Requester { answers: Some(Arc::new(answers)), ..Requester::new("anna", self.request.kind()) });
+        }
+
         let precondition = self.precondition.as_deref().and_then(Precondition::parse).map(Arc::new);
         let (user, limited) = match &self.request {
             Request::Run(call::Run { arguments, .. }) => {

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, FileFormat, Needs, Person, Refusal, Request, Response};
+use collective_api::{Answers, ErrorCode, FileFormat, Needs, Person, Refusal, Request, Response};
 use collective_core::core::Core;
 use collective_core::core::testing::{Driver, initial_state, roster_of_one};
 use collective_core::event::{Effect, Event, RequestId, Work};
@@ -69,6 +69,8 @@ struct Bench {
     driver: Driver,
     /// How often the member has started.
     runs: u8,
+    /// The answers that all further requests come with.
+    answers: Answers,
 }
 
 impl Bench {
@@ -79,7 +81,7 @@ impl Bench {
 
     /// Starts the only member for the `run`-th time.
     fn start(documents: Documents, run: u8, now: Now) -> Self {
-        Self { driver: Driver::new(initial_state(roster_of_one(), documents, run), now), runs: run }
+        Self { driver: Driver::new(initial_state(roster_of_one(), documents, run), now), runs: run, answers: Answers::default() }
     }
 
     /// Starts with n1 and n2 in rack1, and n3 and n4 in rack2.
@@ -130,7 +132,8 @@ impl Bench {
         }
         self.requests += 1;
         let (id, command) = (RequestId(self.requests), request.kind().to_owned());
-        let requester = Some(Requester { limited, ..Requester::new(user, command) });
+        let answers = Some(Arc::new(self.answers.clone()));
+        let requester = Some(Requester { limited, answers, ..Requester::new(user, command) });
         let entropy = Box::new(std::array::from_fn(|index| self.requests.to_le_bytes()[index % 8]));
         self.handle(Event::Request { id, request, requester, within_ms: 10_000, entropy });
         while self.replies.is_empty() {

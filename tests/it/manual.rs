@@ -117,6 +117,7 @@ fn the_reference_says_what_each_question_does() {
             AcceptedBy::Yes => "`-y` ",
             AcceptedBy::YesOrLimit => "`-y`, `-m` ",
             AcceptedBy::Anyway => "`--anyway` ",
+            AcceptedBy::Overlay => "`--overlay` ",
             AcceptedBy::Nothing => "",
         };
         format!("`{}` | {terminal} | {script} | {options}|", rule.name)

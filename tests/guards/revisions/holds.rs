@@ -124,7 +124,7 @@ fn a_cancelled_installation_takes_its_staged_version_back() {
 #[test]
 fn a_node_keeps_its_staged_overlay_until_a_deployment_of_the_released_one_reaches_it() {
     play(&[
-        "stage slurm 2; roll-out n[1-2] os-sync; sync n1; sync n2",
+        "stage slurm 2; roll-out n[1-2] os-sync; sync n1; sync n2; accept-older-overlays",
         "roll-out n[1-2] compute@released; served => original slurm2 original; cancel-job; served n2 => slurm2",
     ]);
 }

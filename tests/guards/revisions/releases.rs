@@ -48,7 +48,7 @@ fn a_canary_that_hangs_blocks_its_version_until_it_comes_up() {
 #[test]
 fn the_released_versions_can_be_deployed_while_others_are_staged() {
     play_each_after(
-        "stage system2+overlay2; stage slurm 2; deploy n1 compute; fail-boot n1",
+        "stage system2+overlay2; stage slurm 2; deploy n1 compute; fail-boot n1; accept-older-overlays",
         &[
             "grant user:ann deploy rack1; as ann deploy n1 compute@released; served => original original original",
             "roll-out n[1-2] compute@released; stage system3+overlay2; boot n1; job => done running; \
@@ -94,6 +94,8 @@ fn a_sync_names_each_overlay_that_it_withholds() {
         "stage system2; unsent n1 => none; stage system2+overlay2; unsent n1 ~ os overlay compute DIR --all",
         r#"stage slurm 2; unsent n1 ~ "slurm","reason":"it is staged; deploy n1 compute; unsent n1 ~ pending deployment"#,
         "import slurm 2; unsent n2 => none; roll-out; unsent n2 ~ has not reached the node",
+        "stage slurm 2; unsent n1 !~ is_released",
+        r#"import slurm 2; roll-out; unsent n2 ~ "is_released":true; stage slurm 3; unsent n2 ~ "is_released":true"#,
     ]);
 }
 

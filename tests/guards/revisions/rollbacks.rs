@@ -168,13 +168,16 @@ fn a_staged_key_stays_on_the_nodes_of_all_images_if_one_image_is_rolled_back() {
 }
 
 #[test]
-fn a_deployment_of_the_released_versions_warns_about_each_staged_overlay_that_it_takes_back() {
-    let warning = |name| format!("this returns n[1:2] from the staged overlay of {name}");
+fn a_deployment_of_the_released_versions_takes_a_staged_overlay_back_only_if_that_is_accepted() {
+    let job = r#"submit-job {"job":{"nodes":"n1","deploy":{"profile":"compute@released"}}}"#;
+    let preview = r#"deploy {"nodes":"n[1-3]","profile":"compute@released","dry_run":true}"#;
     play_each_after(
         "stage overlay2; stage slurm 2; deploy n[1-2] compute; boot n1,n2",
         &[
-            &format!("deploy n[1-3] compute@released ~ {}; served => original original original", warning("compute")),
-            &format!("deploy n[1-3] compute@released ~ {}", warning("slurm")),
+            &format!("deploy n[1-3] compute@released => NeedsForce; {job} => NeedsForce; served n1 ~ overlay2"),
+            &format!("{preview} ~ this returns n[1:2] from the staged overlay of slurm; preview {job} ~ older-overlay"),
+            "accept-older-overlays; deploy n[1-3] compute@released; served => original original original",
+            &format!("accept-older-overlays; {job}"),
             "deploy n3 compute@released !~ staged; deploy n[1-3] compute !~ staged",
             "rollback compute original --overlay; rollback slurm; deploy n[1-3] compute@released !~ staged",
         ],

@@ -137,6 +137,7 @@ impl Player {
             ["fail-check", nodes] => return self.write_for_job(nodes, JobWrite::Reject),
 
             // Circumstances.
+            ["accept-older-overlays"] => collective_api::Topic::OlderOverlay.accept(&mut self.bench.answers),
             ["clock", hours, "hours"] => {
                 let change_ms = hours.parse::<i64>().expect("a number") * 3_600_000;
                 self.bench.now.wall.0 = self.bench.now.wall.0.saturating_add_signed(change_ms);

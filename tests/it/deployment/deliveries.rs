@@ -137,3 +137,28 @@ fn heavy_a_delivery_is_withdrawn_when_its_node_is_sent_to_the_next_member() {
     fs::remove_file(hold).expect("our directory");
     assert_eq!(send(format!("{own}/sync"), "poll").1, "queued\n", "it begins a new delivery");
 }
+
+#[test]
+fn a_sync_fails_if_it_withholds_a_released_overlay_but_not_for_a_staged_one() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("site", &[("role", "first")]);
+    ok(member, "attrib n[1-2] deployment.overlays=site");
+    ok(member, "deploy n[1-2] compute");
+    assert!(rack.boot(1) && rack.boot(2));
+    let store = |text: &str, options: &str| {
+        let dir = member.home().join(text);
+        fs::create_dir(&dir).expect("our directory");
+        fs::write(dir.join("role"), text).expect("our directory");
+        ok(member, format!("os overlay site {} {options}", dir.display()).trim());
+    };
+
+    store("second", "--stage");
+    assert_eq!(member.run(&["os", "sync", "n2"]).code, 0);
+
+    store("third", "");
+    detach(member, "deploy n[1-2] compute --canary 1");
+    let sync = member.run(&["os", "sync", "n2"]);
+    assert!(sync.code == 1 && sync.stderr.contains("released overlay of site is withheld"), "{sync:?}");
+    assert!(rack.has_sent_secrets());
+}

@@ -63,6 +63,9 @@ pub struct UnsentOverlay {
     pub name: String,
     /// The cause and its remedy, on one line.
     pub reason: String,
+    /// Whether a released version is withheld, and not only a staged one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_released: bool,
 }
 
 impl fmt::Display for UnsentOverlay {

@@ -32,6 +32,8 @@ pub enum AcceptedBy {
     YesOrLimit,
     /// `--anyway`.
     Anyway,
+    /// `--overlay`, which accepts the topic by its name.
+    Overlay,
     /// No option.
     Nothing,
 }
@@ -116,6 +118,9 @@ topics! {
     /// Deleting the old SSH certificate authority while nodes may trust only that one.
     OldAuthority => "old-authority", Yes, Refuses, Stops, &["set-attributes", "set-attributes-if"],
         "sync these nodes, which needs their pubkeys.ssh, or lock them out: collective os ca retire --force";
+    /// Bringing back an older overlay, whose secrets may have been replaced since.
+    OlderOverlay => "older-overlay", Overlay, Refuses, Stops, &["deploy", "submit-job"],
+        "to bring that overlay back, add --overlay";
     /// Removing the nodes of `everything`.
     Everything => "everything", YesOrLimit, Refuses, Stops, &["remove-nodes"], PREVIEW;
     /// Removing the nodes of a group.
@@ -180,7 +185,7 @@ impl Topic {
             AcceptedBy::Yes => answers.yes,
             AcceptedBy::YesOrLimit => answers.yes || answers.max_nodes.is_some(),
             AcceptedBy::Anyway => answers.anyway,
-            AcceptedBy::Nothing => false,
+            AcceptedBy::Overlay | AcceptedBy::Nothing => false,
         };
         let concerns_sender = match rule.unattended {
             Unattended::Proceeds | Unattended::Omits => answers.audience == Audience::User,

@@ -67,6 +67,9 @@ pub(crate) struct DeployArgs {
     /// Deploy the released versions of the image and its overlays, even if newer ones are staged
     #[arg(long, requires = "profile", conflicts_with = "wipe")]
     released: bool,
+    /// With --released, also take staged overlays from the nodes that run them
+    #[arg(long, requires = "released")]
+    overlay: bool,
     /// Print the end of the log of each failed boot or installation, or the causes of failed units
     #[arg(long, requires = "noderange", conflicts_with_all = ["profile", "cancel", "wait"])]
     log: bool,
@@ -131,6 +134,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         disk,
         wipe,
         released,
+        overlay,
         log,
         revisions,
         prepare,
@@ -175,6 +179,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         Some(_) => BootMethod::VirtualMedia,
         None => BootMethod::Pxe,
     };
+    if overlay {
+        cx.accept(&[Topic::OlderOverlay]);
+    }
     let selection = if released { Channel::Released } else { Channel::Newest }.name_for(&profile);
     let dry_run = arming(&noderange, &selection, &run_options, true);
     check_permission(cx, dry_run.clone())?;

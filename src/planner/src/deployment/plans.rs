@@ -107,6 +107,7 @@ impl Write for call::Deploy {
         let (profile, channel) = Channel::split(profile);
         let mut plan = deployer.arm(&nodes, profile, channel, *anyway, *dry_run)?;
         planner.check_versions(&nodes, profile, channel, false)?;
+        plan.questions.extend(planner.question_on_older_overlays(&nodes, profile, channel));
         if *dry_run {
             // The preview of that job names the older jobs itself.
             plan.changes.extend(deployer.data.preview_versions(&nodes, profile, channel));
@@ -388,10 +389,7 @@ impl Deployer<'_> {
         self.check_wipe(nodes, &profile)?;
         self.refuse_undeployable(nodes, anyway)?;
 
-        let mut notes = Notes::from_iter(profiles::note_on_reports(&profile));
-        if channel == Channel::Released && profile.mode() != DeployMode::Wipe {
-            notes.extend(assignments::warn_about_staged_overlays(&self.data.revisions(), nodes, name));
-        }
+        let notes = Notes::from_iter(profiles::note_on_reports(&profile));
         Ok((profile, notes))
     }
 

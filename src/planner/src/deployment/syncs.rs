@@ -100,7 +100,9 @@ impl Revisions<'_> {
         let mut unsent = Vec::new();
         for (name, version) in sent.parts() {
             if let Some(releases) = self.releases(name).filter(|it| !is_same_overlay(&it.newest, version)) {
-                unsent.push(UnsentOverlay { name: name.clone(), reason: self.why_unsent(node, &releases, version) });
+                let is_released = !releases.is_staged() || releases.has_newer_overlay(&releases.default, version);
+                let reason = self.why_unsent(node, &releases, version);
+                unsent.push(UnsentOverlay { name: name.clone(), reason, is_released });
             }
         }
         unsent

@@ -156,6 +156,7 @@ impl Planner {
         let site = owners.sites.first();
         self.check_actions(spec, actions, &nodes)?;
         let mut notes = Notes::new();
+        let mut questions = Vec::new();
         let mut stored_spec = stored_form(spec);
         if let Some(deployment) = &mut stored_spec.deploy {
             deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
@@ -167,6 +168,8 @@ impl Planner {
             self.refuse_shared_bmcs(&nodes)?;
             notes = self.check_arming(&nodes, &deployment.profile, channel, spec.anyway)?;
             self.check_versions(&nodes, &deployment.profile, channel, spec.canary.is_some())?;
+            let question = self.question_on_older_overlays(&nodes, &deployment.profile, channel);
+            questions = self.confirmed(request).settle(question)?;
         }
         let mut layout = self.layout_of(spec, actions);
         if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
@@ -208,7 +211,8 @@ impl Planner {
         let holds = self.boot_data().plan_holds(&job, &reachable, &disarmed, self.sites.alone_at.is_some());
         if request.is_dry_run() {
             notes.extend(withdrawals.notes.into_iter().chain(holds.warning));
-            return Ok(self.preview_job(&job.definition, &nodes, channel, notes));
+            let preview = self.preview_job(&job.definition, &nodes, channel, notes);
+            return Ok(Plan::Reply(Response::Done(Done { questions, ..preview })));
         }
         owners.collective |= !holds.version_puts.is_empty();
         if self.lacks_locks_of(&owners) {
@@ -226,7 +230,7 @@ impl Planner {
         self.write_job(puts, nodes, message, &job)
     }
 
-    fn preview_job(&self, job: &Definition, nodes: &[NodeName], channel: Channel, mut notes: Notes) -> Plan {
+    fn preview_job(&self, job: &Definition, nodes: &[NodeName], channel: Channel, mut notes: Notes) -> Done {
         let message = format!("a job would start: {}", count(nodes.len(), "node"));
         notes.extend(self.notes_on_job(&job.spec, job.layout, nodes));
         let steps: Vec<_> = job.steps().iter().map(Step::label).collect();
@@ -236,8 +240,7 @@ impl Planner {
             notes.extend(versions.iter().map(|line| Note::info(line).about(collective_api::Subject::Version)));
             changes.extend(versions);
         }
-        let done = Done { changes, changed: Some(true), message, notes, dry_run: true, ..Done::default() };
-        Plan::Reply(Response::Done(done))
+        Done { changes, changed: Some(true), message, notes, dry_run: true, ..Done::default() }
     }
 
     fn versions_of(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName], channel: Channel) -> Versions {

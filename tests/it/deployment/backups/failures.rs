@@ -68,8 +68,9 @@ fn an_overlay_with_private_files_is_restored_elsewhere_only_with_its_key() {
     ok(&old.member, &format!("backup --complete --no-secrets {without}"));
 
     let (new, _service) = one_member();
-    assert!(fails(&new, &format!("restore {without} --profile compute"), 65).contains("--secrets"));
-    ok(&new, &format!("restore {with_keys} --profile compute"));
+    assert!(fails(&new, &format!("restore {without} --profile compute --overlay"), 65).contains("--secrets"));
+    assert!(fails(&new, &format!("restore {with_keys} --profile compute"), 107).contains("--overlay"));
+    ok(&new, &format!("restore {with_keys} --profile compute --overlay"));
     let key = "attrib --group everything --reveal secret.overlaykey";
     assert_eq!(ok(&new, key), ok(&old.member, key));
     assert!(!new.run(&["restore", &with_keys]).stderr.contains("another key"));

@@ -138,7 +138,7 @@ impl Site {
             ok(&self.member, &format!("restore {} everything", path.display()));
             self.content.nodes = saved.nodes;
         } else if let Some((name, kernel)) = missing {
-            ok(&self.member, &format!("restore {} --profile {name}", path.display()));
+            ok(&self.member, &format!("restore {} --profile {name} --overlay", path.display()));
             self.content.images.insert(name.clone(), kernel.clone());
         }
         assert_eq!(content_of(&self.member), self.content);

@@ -2,7 +2,7 @@
 
 use collective_api::revision::{VersionState, is_same_overlay};
 use collective_api::{
-    Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Response, VersionRole, call, older_overlay_warning,
+    Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Question, Response, Topic, VersionRole, call, older_overlay_warning,
 };
 use collective_backup::Backup;
 use collective_boot::overlay::Overlay;
@@ -20,7 +20,7 @@ use crate::versions::Versions;
 #[derive(Clone, Copy)]
 pub(super) struct Options<'a> {
     pub(super) name: &'a str,
-    /// Whether an image that still exists gets the overlay of the backup, too.
+    /// Whether an image gets the overlay of the backup, too.
     pub(super) with_overlay: bool,
     pub(super) dry_run: bool,
 }
@@ -47,6 +47,11 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
     let service = if paths.is_empty() { None } else { Some(own_service(cx)?) };
     let private_overlay = complete.private_overlay(&profile)?;
     let has_private_files = private_overlay.is_some();
+    // Nothing shows any more whether its secrets were replaced before the image was removed.
+    if present.is_none() && has_private_files && profile.is_image() && !with_overlay {
+        let message = format!("nothing was changed: the overlay of {name} may have secrets that were replaced since");
+        return Err(Question::new(Topic::OlderOverlay, message).refusal().into());
+    }
     let foreign_overlay = match private_overlay {
         Some(overlay) => prepare_key(cx, backup, overlay, dry_run)?,
         None => None,
@@ -67,7 +72,6 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
         Some(newest) if foreign_overlay.is_some() || !is_stored => warn_about_other_overlay(cx, &profile, newest)?,
         // The rollback that brings this version back has its own warning.
         Some(_) => {}
-        // Nothing shows any more whether its secrets were replaced before the profile was removed.
         None if has_private_files => cx.note(older_overlay_warning(&profile))?,
         None => {}
     }

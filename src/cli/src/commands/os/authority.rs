@@ -12,7 +12,7 @@ use collective_provision::layers::read_common_secret;
 use collective_types::name::{GroupName, NodeName};
 use serde_json::json;
 
-use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
+use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::noderanges::nodes_of;
@@ -90,11 +90,8 @@ fn retire(cx: &mut Context<'_, '_>, force: bool) -> Result<(), Failure> {
             return Err(refuse(ErrorCode::NeedsForce, message, "wait for them: collective deploy --wait"));
         }
     }
-    let failed = sync_all(cx)?;
-    if !failed.is_empty() && !force {
-        let message = format!("the old authority stays, because {failed} may trust only that one");
-        return Err(refuse(ErrorCode::NeedsForce, message, "fix these nodes, or lock them out with --force"));
-    }
+    // A sync may fail after it has delivered the authority, so the member decides by what the nodes have received.
+    sync_all(cx)?;
     let request = call::SetAttributes {
         target: everything(),
         assignments: Vec::new(),
@@ -115,20 +112,18 @@ fn booting_nodes(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
     Ok(fold_for_people(booting.map(|it| it.node.as_str())))
 }
 
-/// Sends the authority to all nodes that have a host key. Returns those on which that has failed.
-fn sync_all(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
+/// Sends the authority to all nodes that have a host key.
+fn sync_all(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     let nodes = nodes_of(cx, "pubkeys.ssh=~.")?;
     if nodes.is_empty() {
-        return Ok(String::new());
+        return Ok(());
     }
     let order = ActionCall::new(&fold(nodes.iter().map(NodeName::as_str)), SYNC_ACTION, ["all"]);
     let mut options = RunOptions::default();
     options.yes = true;
     let mut run = Run::allow(cx, options, &order)?.expect("only a dry run is not allowed");
     let ran = run.ask(cx, &order)?;
-    run.finish(cx, &ran)?;
-    let failed = ran.results.iter().filter(|result| trouble(result).is_some());
-    Ok(fold_for_people(failed.map(|result| result.node.as_str())))
+    run.finish(cx, &ran).map(drop)
 }
 
 /// Generates the authority of all nodes, unless there is one. A blank value turns this off.

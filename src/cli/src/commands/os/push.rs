@@ -163,6 +163,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
 fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
     let mut image = image_of(cx, &access.node, args.part)?;
     let is_image = image.is_some();
+    let withheld = image.as_ref().map(|image| image.unsent_releases.join(", ")).unwrap_or_default();
     let delivery = image.as_mut().map(|image| access.files(cx, image, args.part)).transpose()?.unwrap_or_default();
     let mut delivered = None;
     if access.is_trusted() {
@@ -198,6 +199,9 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
             "its secrets are withheld, because the collective did not start its boot; reboot it, or add --trust";
         return Err(refuse(ErrorCode::Failure, message, ""));
     }
+    if !withheld.is_empty() && args.part != Part::Boot {
+        return Err(refuse(ErrorCode::Failure, format!("the released overlay of {withheld} is withheld"), ""));
+    }
     let what =
         if is_image { "synced" } else { "synced only SSH, because its last deployment is no image that it runs" };
     Ok(format!("{what}{}", if access.is_trusted() { "" } else { "; no host certificate" }))
@@ -220,6 +224,8 @@ struct Image {
     revision: Revision,
     /// The other nodes that its templates have left out.
     omitted: Vec<String>,
+    /// The images and overlays whose released overlay is newer than the one that it gets.
+    unsent_releases: Vec<String>,
 }
 
 /// Loads the revision that the daemon names for a node; none if the node runs no image.
@@ -251,7 +257,9 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
                 )?;
             }
         }
-        return Ok(preview.profile.is_image().then_some(Image { preview, revision, omitted: Vec::new() }));
+        let unsent_releases = found.unsent.iter().filter(|it| it.is_released).map(|it| it.name.clone()).collect();
+        let image = Image { preview, revision, omitted: Vec::new(), unsent_releases };
+        return Ok(image.preview.profile.is_image().then_some(image));
     }
     Ok(None)
 }

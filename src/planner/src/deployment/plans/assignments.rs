@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::revision::{Channel, Revision};
-use collective_api::{ErrorCode, JobSpec, Note, Notes, Refusal, call, stored_name};
+use collective_api::{ErrorCode, JobSpec, Note, Notes, Question, Refusal, Topic, call, stored_name};
 use collective_db::Put;
 use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
 use collective_nodes::attributes::Source;
@@ -269,8 +269,24 @@ fn has_sync_arrived(revisions: &Revisions<'_>, node: &NodeName, sync: &Assignmen
     before.is_some_and(|before| !revisions.older_overlays(node, &before).is_empty())
 }
 
+impl Planner {
+    /// Returns the question about the staged overlays that a deployment would take from nodes that run them.
+    pub(crate) fn question_on_older_overlays(
+        &self,
+        nodes: &[NodeName],
+        profile: &str,
+        channel: Channel,
+    ) -> Option<Question> {
+        if channel != Channel::Released || DeployMode::from_name(profile) == DeployMode::Wipe {
+            return None;
+        }
+        let warnings = warn_about_staged_overlays(&self.boot_data().revisions(), nodes, profile);
+        Question::about_warnings(Topic::OlderOverlay, &warnings)
+    }
+}
+
 /// Returns a warning for each staged overlay that a deployment of the released versions takes from nodes that run it.
-pub(super) fn warn_about_staged_overlays(revisions: &Revisions<'_>, nodes: &[NodeName], profile: &str) -> Notes {
+fn warn_about_staged_overlays(revisions: &Revisions<'_>, nodes: &[NodeName], profile: &str) -> Notes {
     let mut losing: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
     for node in nodes {
         let Some(released) = revisions.to_deploy(node, profile, Channel::Released, None) else { continue };
