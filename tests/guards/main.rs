@@ -13,6 +13,7 @@ mod independence;
 mod isolation;
 mod lost_sites;
 mod orders;
+mod pins;
 mod placement;
 mod private_files;
 mod repetition;
@@ -81,7 +82,11 @@ impl Bench {
 
     /// Starts the only member for the `run`-th time.
     fn start(documents: Documents, run: u8, now: Now) -> Self {
-        Self { driver: Driver::new(initial_state(roster_of_one(), documents, run), now), runs: run, answers: Answers::default() }
+        Self {
+            driver: Driver::new(initial_state(roster_of_one(), documents, run), now),
+            runs: run,
+            answers: Answers::default(),
+        }
     }
 
     /// Starts with n1 and n2 in rack1, and n3 and n4 in rack2.

@@ -14,6 +14,7 @@ mod notes;
 mod overlays;
 mod pool;
 mod prerequisites;
+mod proofs;
 mod readiness;
 mod revisions;
 mod rollback_hints;

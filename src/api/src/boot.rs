@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::dns::{BootAddress, NameServer, parse_zones};
 use crate::responses::schema;
-use crate::{ErrorCode, OsProfile, Refusal};
+use crate::{ErrorCode, OsProfile, Refusal, TpmPin, Trust};
 
 /// The system user of the boot service. It may send the service's requests without being an administrator.
 pub const BOOT_USER: &str = "collective-boot";
@@ -207,6 +207,9 @@ pub struct BootNode {
     /// Whether it boots through shim and GRUB instead of iPXE.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secure_boot: bool,
+    /// The boot ID of its OS, if that is running and has a trusted host key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_boot_id: Option<String>,
 }
 
 impl BootNode {
@@ -269,6 +272,9 @@ pub struct BootSettings {
     pub attributes: BTreeMap<String, String>,
     /// The public key of its SSH certificate authority.
     pub ssh_authority: Option<String>,
+    /// The boot ID of its OS, if that is running and has a trusted host key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_boot_id: Option<String>,
 }
 
 /// A profile with its templates, and the values to render them with.
@@ -293,11 +299,17 @@ pub struct NodeSettings {
     pub settings: BootSettings,
     /// The names of its secrets that the private templates of an overlay may use.
     pub secrets: Vec<String>,
-    /// The last SSH host key that a trusted boot has reported. Secrets are sent only to this key.
+    /// The last SSH host key that a trusted boot has reported.
     pub trusted_host_key: Option<String>,
-    /// The SSH host key of a boot that the collective did not start, if `pubkeys.ssh` keeps another one.
+    /// The SSH host key of its last boot, if that is not trusted, or not yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub untrusted_host_key: Option<String>,
+    /// The TPM by which it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pin: Option<TpmPin>,
+    /// How it is recognized; none if no machine would get its secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust: Option<Trust>,
     /// The end of the log of its last boot or installation, if that has failed.
     pub log: String,
 }

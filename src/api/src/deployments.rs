@@ -4,6 +4,7 @@ use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::Trust;
 use crate::responses::schema;
 
 /// The monitor in events and summaries about the boots of nodes.
@@ -138,9 +139,12 @@ pub struct Deployment {
     /// Whether that version has neither the newest nor the released system of the profile.
     #[serde(default)]
     pub outdated: bool,
-    /// Whether the node gets no secrets, because the collective did not start its boot.
+    /// Whether the node gets no secrets, because its boot is not trusted.
     #[serde(default)]
     pub untrusted: bool,
+    /// How the node is recognized; none if no machine would get its secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust: Option<Trust>,
     /// When the state times out, in milliseconds since 1970.
     #[serde(default)]
     pub deadline_ms: Option<u64>,

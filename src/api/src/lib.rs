@@ -62,6 +62,7 @@ mod sources;
 mod table;
 pub mod text;
 mod tokens;
+mod trust;
 
 pub use attributes::*;
 pub use audit::*;
@@ -96,6 +97,7 @@ pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file, unknow
 pub use table::Request;
 pub use table::columns::{Lock, Needs, Permission, ReadBarrier, ServedBy};
 pub use tokens::*;
+pub use trust::*;
 
 /// The maximum number of nodes that one [`Request::HandOver`] may contain.
 pub const HAND_OVER_MAX: usize = 1_000;

@@ -322,6 +322,8 @@ table! {
         => "record-sync",                Seat,    Nodes,    All,       Site,  Any,   Writes,  Open,     Plan,   Brief;
     AllowPrivateFiles(AllowPrivateFiles)
         => "allow-private-files",        Seat,    Nodes,    Private,   Site,  Any,   Writes,  Open,     Plan,   Brief;
+    RecordProof(RecordProof)
+        => "record-proof",               Seat,    Nodes,    All,       Site,  Any,   Writes,  Open,     Plan,   Brief;
     RecordAuthority(RecordAuthority)
         => "record-authority",           Seat,    Nodes,    All,       Site,  Any,   Writes,  Open,     Plan,   Brief;
     RecordOverlayGroups(RecordOverlayGroups)

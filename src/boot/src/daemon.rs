@@ -17,7 +17,6 @@ use crate::lock;
 const IN_FLIGHT_MAX: usize = 16;
 /// How long the daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-const ACTION_WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) struct Daemon {
     socket: PathBuf,
@@ -44,8 +43,8 @@ impl Daemon {
     }
 
     /// Runs an action. It waits for a node, so it must not count against the limit of [`Self::admit`].
-    pub(crate) fn run(&self, call: call::Run) -> Result<Ran, Refusal> {
-        call::Run::parse(self.runtime.block_on(self.request(call.into(), ACTION_WITHIN))?)
+    pub(crate) fn run(&self, call: call::Run, within: Duration) -> Result<Ran, Refusal> {
+        call::Run::parse(self.runtime.block_on(self.request(call.into(), within))?)
     }
 
     async fn request(&self, request: Request, within: Duration) -> Result<collective_api::Response, Refusal> {

@@ -5,6 +5,8 @@
 
 mod queue;
 
+use std::time::Duration;
+
 use collective_api::{ActionResult, ErrorCode, Refusal, SYNC_ACTION, call};
 use collective_types::name::NodeName;
 
@@ -13,6 +15,7 @@ use crate::Service;
 
 /// The number of concurrent deliveries.
 pub(crate) const WORKERS: usize = 16;
+const DELIVERY_WITHIN: Duration = Duration::from_secs(60);
 
 /// How a delivery has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +37,7 @@ pub(crate) fn run(service: &Service) {
 }
 
 fn deliver(service: &Service, node: &NodeName) -> Outcome {
-    let ran = service.daemon.run(call::Run {
+    let run = call::Run {
         nodes: node.to_string(),
         action: SYNC_ACTION.to_owned(),
         arguments: vec!["boot".to_owned()],
@@ -42,20 +45,23 @@ fn deliver(service: &Service, node: &NodeName) -> Outcome {
         // The owner of a reservation needs the node to boot, too.
         anyway: true,
         part_of: None,
-    });
-    match ran.map(|mut ran| ran.results.pop()) {
+    };
+    match service.daemon.run(run, DELIVERY_WITHIN).map(|mut ran| ran.results.pop()) {
         Ok(Some(result)) => outcome_of(&result),
         Ok(None) => Outcome::Refused(Refusal::new(ErrorCode::TryAgain, "the node is gone", "")),
         Err(refusal) => Outcome::Refused(refusal),
     }
 }
 
-fn outcome_of(result: &ActionResult) -> Outcome {
+/// Returns whether the error of an action says nothing about its node.
+pub(crate) fn is_manager_failure(error: &Refusal) -> bool {
     use ErrorCode::{Indeterminate, NoQuorum, TryAgain, Unreachable};
+    matches!(error.code, TryAgain | Unreachable | Indeterminate | NoQuorum)
+}
+
+fn outcome_of(result: &ActionResult) -> Outcome {
     match &result.error {
-        Some(error) if matches!(error.code, TryAgain | Unreachable | Indeterminate | NoQuorum) => {
-            Outcome::AwaitsManager(error.message.clone())
-        }
+        Some(error) if is_manager_failure(error) => Outcome::AwaitsManager(error.message.clone()),
         Some(error) => Outcome::Failed(error.message.clone()),
         None if result.status == Some(0) => Outcome::Delivered,
         None => {

@@ -118,5 +118,6 @@ pub(crate) fn example_node() -> BootNode {
         boot_id: String::new(),
         deadline_ms: None,
         secure_boot: false,
+        running_boot_id: None,
     }
 }

@@ -21,6 +21,7 @@
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
+//! | [`PIN_EXCEPTION`] | node | JSON |
 //! | [`BOOT_ENDED`] | node | the hash of a boot's ticket |
 //! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
 //! | `!revision-rejected`; `!before-removal` | node; a removed node | JSON |
@@ -89,6 +90,8 @@ pub const BOOT_STARTED: &str = "!boot-started";
 pub const BOOT_ENDED: &str = "!boot-ended";
 /// The last SSH host key that a trusted boot has reported.
 pub const TRUSTED_HOST_KEY: &str = "!trusted-host-key";
+/// The host key of a node with a pinned TPM that was trusted without a proof.
+pub const PIN_EXCEPTION: &str = "!pin-exception";
 /// The last order about the revision of a node.
 pub const ASSIGNED_REVISION: &str = "!revision-assigned";
 /// The last revision that was good on a node before its present boot.

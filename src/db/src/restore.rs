@@ -6,8 +6,8 @@ use collective_nodes::noderange;
 use collective_types::time::WallTime;
 
 use super::internal_keys::{
-    ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, LAST_BOOT, PRIVATE_FILES, PROFILE_PREFIX, REPLACE_VOTER_AFTER,
-    RETENTION_PREFIX, RIGHT_PREFIX, TRUSTED_HOST_KEY,
+    ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, LAST_BOOT, PIN_EXCEPTION, PRIVATE_FILES, PROFILE_PREFIX,
+    REPLACE_VOTER_AFTER, RETENTION_PREFIX, RIGHT_PREFIX, TRUSTED_HOST_KEY,
 };
 use super::{Entity, ReservationRecord, Values};
 
@@ -48,7 +48,7 @@ pub fn profile_of(setting: &str) -> Option<&str> {
 
 /// Returns whether an internal attribute of a node records what it boots and runs, or which secrets it may get.
 pub fn is_revision_record(key: &str) -> bool {
-    key.starts_with("!revision-") || [PRIVATE_FILES, TRUSTED_HOST_KEY, LAST_BOOT].contains(&key)
+    key.starts_with("!revision-") || [PRIVATE_FILES, TRUSTED_HOST_KEY, PIN_EXCEPTION, LAST_BOOT].contains(&key)
 }
 
 impl Values {

@@ -90,6 +90,7 @@ impl System {
                 .filter(|name| root.program(name).is_some())
                 .map(str::to_owned)
                 .collect(),
+            has_tpm_tools: Some(root.program("tpm2_sign").is_some()),
             is_selinux_enforcing: selinux == Selinux::Enforcing,
             unpacked_bytes: survey.bytes,
             ..record

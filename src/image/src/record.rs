@@ -45,6 +45,8 @@ pub struct Record {
     pub missing_for_disk: Vec<String>,
     /// The programs for mirrors, scratch space and wiping that it has.
     pub disk_programs: BTreeSet<String>,
+    /// Whether it has tpm2-tools; none if release 0.11 or an earlier one has imported it.
+    pub has_tpm_tools: Option<bool>,
     /// Whether it runs with enforcing SELinux.
     pub is_selinux_enforcing: bool,
     /// The size of its files.

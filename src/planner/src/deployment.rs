@@ -12,6 +12,7 @@ pub mod interfaces;
 pub mod name_servers;
 pub mod networks;
 pub mod overlay_groups;
+pub(crate) mod pins;
 pub mod plans;
 pub mod profiles;
 pub mod reads;
@@ -51,6 +52,7 @@ pub(crate) const PENDING_PROFILE: &str = "deployment.pendingprofile";
 pub(crate) const PROFILE: &str = "deployment.profile";
 pub(crate) const LOCK: &str = "deployment.lock";
 pub(crate) const STATE: &str = "deployment.state";
+pub(crate) const HOST_KEY: &str = "pubkeys.ssh";
 pub(crate) const API_ARMED: &str = "deployment.apiarmed";
 
 /// The last deployment of a node.
@@ -149,7 +151,7 @@ pub struct BootRecord {
     pub(crate) attempts: u8,
     /// The hash of the host key that it has reported.
     pub(crate) host_key: Option<String>,
-    /// The key itself, if the boot is untrusted and `pubkeys.ssh` has another one that it must not replace.
+    /// The key itself, if it must not replace the one in `pubkeys.ssh`, or not without a proof.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) withheld_key: Option<WithheldKey>,
     /// The hash of the key in `pubkeys.ssh`, if an earlier boot has put it there.
@@ -157,12 +159,18 @@ pub struct BootRecord {
     pub(crate) earlier_key: Option<String>,
     /// Whether that key is denied the secrets of an image, or a place in `pubkeys.ssh`.
     pub is_untrusted: bool,
+    /// The boot ID that its manager has read during the last delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) boot_id: Option<String>,
+    /// Whether the version is not the one that the node was assigned. Anybody can claim one, so it selects no files.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unassigned: bool,
     /// None if a member of release 0.6 has written the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) observed: Option<Observed>,
 }
 
-/// A host key that waits for `os sync --trust`.
+/// A host key that waits for a proof, or for `os sync --trust`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WithheldKey {
     pub(crate) key: String,

@@ -21,8 +21,8 @@ use crate::fit::{Findings, image_obstacles, load_record, print_warnings};
 use crate::layers::{self, Layers};
 use crate::preview::{Preview, check_overlay, check_templates, nodes_of_image, nodes_of_overlay, stored_profile};
 use crate::readiness::{
-    nodes_of_another_architecture, require_architecture, require_disk_names, require_encryption, require_image,
-    require_plain_http, warn_about_settings,
+    nodes_of_another_architecture, pinned_nodes, require_architecture, require_disk_names, require_encryption,
+    require_image, require_plain_http, require_tpm_tools, warn_about_settings,
 };
 use crate::templates::node::check_syntax;
 use crate::{Session, bootable, switches};
@@ -38,7 +38,8 @@ pub enum Preflight {
         profile: String,
         /// How they are booted.
         boot: BootMethod,
-        /// Whether nodes are deployed although the boot services would not answer their DHCP requests.
+        /// Whether nodes are deployed although the boot services would not answer their DHCP requests, or they would
+        /// get no secrets.
         anyway: bool,
     },
     /// A job that has stopped is about to deploy further nodes.
@@ -209,6 +210,7 @@ fn check_nodes(
     require_disk_names(&all)?;
     let warnings = bootable::check(session, &all.profile, &all.nodes, boot != BootMethod::VirtualMedia, anyway)?;
     let record = load_record(session, &all.profile)?;
+    require_tpm_tools(session, &all, record.as_ref(), anyway)?;
     // A wipe applies no overlay and no setting.
     if all.profile.mode() == DeployMode::Wipe {
         check_templates(session, &all, "nothing was deployed")?;
@@ -272,6 +274,11 @@ pub fn check_image(session: &mut dyn Session, name: &str, record: &Record, overl
         return Err(Refusal::new(ErrorCode::BadData, message, "correct the image, or import it under another name"));
     }
     let nodes = session.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) })?.nodes;
+    if record.has_tpm_tools == Some(false)
+        && let Some(pinned) = pinned_nodes(&nodes)
+    {
+        session.note(Note::caution(format!("{pinned} would boot it without secrets, because it lacks tpm2-tools")));
+    }
     let Some(architecture) = record.architecture else { return Ok(()) };
     let others = nodes_of_another_architecture(session, &nodes, architecture)?;
     if others.is_empty() {

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::DeployMode;
 use collective_api::text::{fold_for_people, shell_word, shortened};
-use collective_api::{BOOT_SCRIPT, ErrorCode, NodeSettings, Note, Refusal, Target, call};
+use collective_api::{
+    BOOT_SCRIPT, ErrorCode, NodeSettings, Note, OsProfile, Phase, Refusal, Target, Trust, call, is_same_system,
+};
 use collective_boot::overlay::mount_obstacle;
 use collective_boot::settings::{
     Attributes, ENCRYPTION, encryption_obstacle, needed_modules, needed_programs, unapplied,
@@ -77,6 +79,49 @@ pub(crate) fn require_plain_http(preview: &Preview) -> Result<(), Refusal> {
         format!("nothing was deployed: {nodes}: {INSECURE_PROTOCOLS} is never, but nodes boot over plain HTTP");
     let hint = format!("to allow that: collective attrib {} {INSECURE_PROTOCOLS}=", shell_word(&nodes));
     Err(Refusal::new(ErrorCode::BadData, message, hint))
+}
+
+/// Names the nodes that are known by their TPMs, if there are any.
+pub(crate) fn pinned_nodes<'a>(nodes: impl IntoIterator<Item = &'a NodeSettings>) -> Option<String> {
+    let pinned: Vec<_> = nodes.into_iter().filter(|node| node.pin.is_some()).map(|node| node.node.as_str()).collect();
+    (!pinned.is_empty()).then(|| shortened(&fold_for_people(pinned)))
+}
+
+/// Refuses an image in which pinned nodes could not show their TPMs, and so would get no secrets.
+pub(crate) fn require_tpm_tools(
+    session: &mut dyn Session,
+    preview: &Preview,
+    record: Option<&Record>,
+    anyway: bool,
+) -> Result<(), Refusal> {
+    let has_tools = record.and_then(|record| record.has_tpm_tools);
+    let needs_secrets = preview.profile.is_image() && preview.profile.mode() != DeployMode::Wipe;
+    if has_tools == Some(true) || !needs_secrets || pinned_nodes(&preview.nodes).is_none() {
+        return Ok(());
+    }
+
+    // The record of an older image does not tell, but a node may have shown its TPM in it.
+    if has_tools.is_none() && has_proven_boot(session, &preview.profile)? {
+        return Ok(());
+    }
+    let nodes = pinned_nodes(&preview.nodes).unwrap_or_default();
+    let lacks = if has_tools.is_some() { "lacks" } else { "is not known to have" };
+    let problem = format!("the image {lacks} tpm2-tools, without which {nodes} gets no secrets");
+    if anyway {
+        session.note(Note::caution(problem));
+        return Ok(());
+    }
+    let hint = "import it again with tpm2-tools, or boot without secrets with --anyway";
+    Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {problem}"), hint))
+}
+
+/// Returns whether a node that is known by its TPM runs the system of an image, and has got its secrets.
+fn has_proven_boot(session: &mut dyn Session, image: &OsProfile) -> Result<bool, Refusal> {
+    let version = image.version();
+    Ok(session.call(call::Deployments { nodes: None })?.nodes.iter().any(|found| {
+        let is_proven = found.trust == Some(Trust::Tpm) && found.phase() == Phase::Running && !found.untrusted;
+        is_proven && found.version.as_ref().is_some_and(|running| is_same_system(running, &version))
+    }))
 }
 
 /// Refuses a list of disks that the boot script of an image cannot pass on. That script is not the user's to correct.

@@ -143,6 +143,8 @@ impl Bench {
                     secrets: Vec::new(),
                     trusted_host_key: None,
                     untrusted_host_key: None,
+                    pin: None,
+                    trust: None,
                     log: String::new(),
                 });
             }

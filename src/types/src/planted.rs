@@ -239,6 +239,8 @@ bugs! {
     RestoredGoesOn = "R21-restored",
     /// The rollback of an image also reverts its overlay, although nobody has named that.
     RollbackRevertsOverlays = "rollback-reverts-overlays",
+    /// A trusted host key gets the secrets of a pinned node without a proof.
+    PinIgnored = "pin-ignored",
     /// A release reaches only the nodes that have a staged version already.
     ReleaseStaysStaged = "release-stays-staged",
     /// Only the member to which a job was submitted ever drives it.

@@ -150,6 +150,8 @@ safeguards! {
     ROLLBACK_TO_GOOD = RollbackToPrevious,
     /// I34: the overlay of an image returns only if the rollback names it.
     ROLLBACK_SPARES = RollbackRevertsOverlays,
+    /// I42: the secrets of a pinned node need the signature of its TPM.
+    TPM_DECIDES = PinIgnored,
     /// I33: a release reaches absent and new nodes.
     RELEASE_TO_ALL = ReleaseStaysStaged,
     /// I3: a write is acknowledged when a majority has it on disk.

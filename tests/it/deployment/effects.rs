@@ -66,13 +66,14 @@ fn received(rack: &Rack) -> String {
     format!("{files} {bootable:?} {}", node["secure_boot"])
 }
 
-/// Returns what a sync sends, without the certificate, which differs each time; nothing if it fails.
+/// Returns what a sync sends, without the certificate and the nonce, which differ each time; nothing if it fails.
 fn synced(rack: &Rack) -> String {
     let _ = fs::remove_file(rack.member.home().join("sent"));
     rack.member.run(&["os", "sync", "n1"]);
     let sent = fs::read_to_string(rack.member.home().join("sent")).unwrap_or_default();
     let _ = fs::remove_file(rack.member.home().join("sent"));
-    sent.lines().filter(|line| !line.starts_with("install_certificate '")).collect()
+    let differs = |line: &str| line.starts_with("install_certificate '") || line.starts_with("answer_challenge ");
+    sent.lines().filter(|line| !differs(line)).collect()
 }
 
 #[test]

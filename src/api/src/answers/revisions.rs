@@ -36,6 +36,9 @@ pub struct NodeRevisions {
     #[serde(with = "notation")]
     #[schemars(with = "Option<String>")]
     pub running: Option<Revision>,
+    /// Whether only the node says that it has booted this revision, which it was not assigned at the time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unassigned: bool,
     /// The last revision that came up without newly failed units.
     #[serde(rename = "good", with = "notation")]
     #[schemars(with = "Option<String>")]

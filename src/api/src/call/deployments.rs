@@ -45,7 +45,8 @@ impl Call for CancelDeployment {
     }
 }
 
-/// Trusts the SSH host keys in `pubkeys.ssh` of nodes, so that secrets may be sent to them. Needs quorum.
+/// Trusts the SSH host keys in `pubkeys.ssh` of nodes, so that secrets may be sent to them. A sync within 30
+/// minutes also replaces their pinned TPM keys. Needs quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TrustHostKeys {
     /// The nodes.
@@ -105,6 +106,30 @@ pub struct RecordSync {
 }
 
 impl Call for RecordSync {
+    type Output = Done;
+
+    fn scope(&self) -> Scope<'_> {
+        Scope::writes(Named::Node(&self.node))
+    }
+}
+
+/// Records what a machine has shown over an SSH connection: it pins the TPM of a trusted node, or trusts a host key that
+/// the pinned TPM has signed. The action `os-sync` sends it. Needs quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecordProof {
+    /// The node.
+    pub node: NodeName,
+    /// The host key of the connection.
+    pub host_key: String,
+    /// The key of the TPM that has signed the host key and a new nonce, if one has.
+    #[serde(default)]
+    pub tpm_key: Option<String>,
+    /// The boot ID of the OS.
+    #[serde(default)]
+    pub boot_id: Option<String>,
+}
+
+impl Call for RecordProof {
     type Output = Done;
 
     fn scope(&self) -> Scope<'_> {

@@ -17,7 +17,7 @@ use ring::rand::{SystemRandom, generate};
 use serde::Deserialize;
 
 use super::nodes::NodeRequest;
-use super::running_system::is_running;
+use super::running_system::{is_running, is_same_boot, is_silent};
 use super::wire::Response;
 use crate::networks::network_of;
 use crate::peers::{SERVERS_MAX, Server, servers_for};
@@ -37,6 +37,8 @@ enum Found {
     Script(String),
     /// The armed installer of this node, which has not been started yet.
     Installer(Arc<BootNode>),
+    /// The diskless profile of a node that was running, and may still be.
+    Reboot(Arc<BootNode>, Box<BootSettings>),
 }
 
 /// Why a node does not get the script of a profile.
@@ -121,6 +123,12 @@ fn admitted_script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoSc
     let node = match daemon.admit(|| find_script(request, name))? {
         Found::Script(script) => return Ok(script),
         Found::Installer(node) => node,
+        Found::Reboot(node, settings) => {
+            let boot_id = settings.running_boot_id.as_deref();
+            let has_rebooted =
+                is_silent(request.client.address) || is_same_boot(request.service, &node.node, boot_id) == Ok(false);
+            return daemon.admit(|| diskless_script(request, &node, &settings, name, has_rebooted));
+        }
     };
 
     // This waits for the node, so it must not count against the limit of concurrent requests.
@@ -164,14 +172,27 @@ fn find_script(request: &NodeRequest<'_>, name: &str) -> Result<Found, NoScript>
         ));
     }
     match profile.kind {
-        ProfileKind::Diskless => {
-            // The node boots whether or not that can be recorded. It can ask for a ticket later.
-            let ticket = if settings.stale { None } else { start_boot(request, &node, Some(profile.version())).ok() };
-            render(request, &node, &settings, profile, ticket.as_deref(), name).map(Found::Script)
+        ProfileKind::Diskless if settings.running_boot_id.is_some() && !settings.stale => {
+            Ok(Found::Reboot(node, Box::new(settings)))
         }
+        ProfileKind::Diskless => diskless_script(request, &node, &settings, name, !settings.stale).map(Found::Script),
         ProfileKind::Install if settings.stale => Err(without_quorum(ROUNDS)),
         ProfileKind::Install => Ok(Found::Installer(node)),
     }
+}
+
+/// Returns the script of a diskless profile. It has a ticket only if the boot `is_to_record`.
+fn diskless_script(
+    request: &NodeRequest<'_>,
+    node: &BootNode,
+    settings: &BootSettings,
+    name: &str,
+    is_to_record: bool,
+) -> Result<String, NoScript> {
+    let profile = settings.profile.as_ref().expect("the node has a diskless profile");
+    // The node boots whether or not that can be recorded. It can ask for a ticket later.
+    let ticket = if is_to_record { start_boot(request, node, Some(profile.version())).ok() } else { None };
+    render(request, node, settings, profile, ticket.as_deref(), name)
 }
 
 fn start_installer(request: &NodeRequest<'_>, node: &BootNode, name: &str) -> Result<String, NoScript> {

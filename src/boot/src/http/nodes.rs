@@ -11,6 +11,7 @@ use collective_types::name::MemberName;
 use data_encoding::HEXLOWER_PERMISSIVE;
 
 use super::overlays::{self, NoOverlay};
+use super::running_system::is_same_boot;
 use super::wire::{Request, Response};
 use crate::overlay;
 use crate::peers::{SERVERS_MAX, Server, servers_for};
@@ -61,6 +62,15 @@ impl<'a> NodeRequest<'a> {
             Some(_) => Response::line(403, "the ticket does not belong to a running installation or boot"),
             None => Response::line(404, format!("no node has the address {}", self.client.address)),
         })
+    }
+
+    /// Like [`Self::node`], with the latest state of a node that the table does not show as running yet.
+    pub(super) fn current_node(&self) -> Result<Arc<BootNode>, Response> {
+        let node = self.node()?;
+        if node.running_boot_id.is_some() || follow::update(self.service).is_err() {
+            return Ok(node);
+        }
+        self.node()
     }
 
     /// Returns what the node boots, by the ticket of the request if it has one.
@@ -130,6 +140,7 @@ impl<'a> NodeRequest<'a> {
     pub(super) fn abort(&self, node: &BootNode, ticket: Option<&str>, error: &str) {
         eprintln!("{}: {error}", node.node);
         if let Some(ticket) = ticket
+            && is_same_boot(self.service, &node.node, node.running_boot_id.as_deref()) == Ok(false)
             && let Err(refusal) = self.send_report(node, ticket, InstallerReport::Failed(error.to_owned()))
         {
             eprintln!("{}: {refusal}", node.node);

@@ -6,6 +6,7 @@ use collective_api::{BootNode, ErrorCode, InstallerReport, Refusal};
 
 use super::boot::start_boot;
 use super::nodes::{NodeRequest, refused};
+use super::running_system::is_same_boot;
 use super::wire::Response;
 use crate::deliveries::{Outcome, Queue};
 
@@ -30,6 +31,21 @@ enum Message {
     Observed(String),
 }
 
+impl Message {
+    const fn changes_state(&self) -> bool {
+        !matches!(self, Self::PollsForSecrets | Self::WantsSecrets | Self::Report(InstallerReport::HostKey(_)))
+    }
+}
+
+/// Returns the response with this status, unless the node has stopped running the boot that is stored.
+fn refuse_if_still_running(request: &NodeRequest<'_>, node: &BootNode, status: u16) -> Option<Response> {
+    match is_same_boot(request.service, &node.node, node.running_boot_id.as_deref()) {
+        Ok(false) => None,
+        Ok(true) => Some(Response::line(status, format!("{} has not rebooted, so its state stays", node.node))),
+        Err(refusal) => Some(Response::line(503, refusal)),
+    }
+}
+
 /// What a node has booted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum System {
@@ -47,14 +63,22 @@ pub(super) fn answer(request: &NodeRequest<'_>, name: &str, text: &str) -> Respo
         "sync" if text.trim() == "poll" => Message::PollsForSecrets,
         "sync" => Message::WantsSecrets,
         "observed" => Message::Observed(text.to_owned()),
-        "ticket" => return daemon.admit(|| late_ticket(request, text.trim())),
+        "ticket" => return late_ticket(request, text.trim()),
         _ => return Response::line(404, "not found"),
     };
     let Some(ticket) = request.ticket else { return Response::line(403, "a report needs a ticket") };
-    let node = match daemon.admit(|| request.node()) {
+    // All nodes may report at once, so only a failure is worth an update of the table.
+    let is_failure = matches!(message, Message::Report(InstallerReport::Failed(_)));
+    let node = match daemon.admit(|| if is_failure { request.current_node() } else { request.node() }) {
         Ok(node) => node,
         Err(response) => return response,
     };
+    // A node that repeats its last report must not take the answer for a failure.
+    if message.changes_state()
+        && let Some(response) = refuse_if_still_running(request, &node, 200)
+    {
+        return response;
+    }
     Reporter { request, node: &node, ticket }.handle(message).unwrap_or_else(|refusal| refused(&refusal))
 }
 
@@ -165,11 +189,15 @@ impl Reporter<'_> {
 
 /// Records a diskless boot that began without quorum, and returns its ticket. This allows no more than `/boot` does.
 fn late_ticket(request: &NodeRequest<'_>, version: &str) -> Response {
-    let node = match request.node() {
+    let daemon = &request.service.daemon;
+    let node = match daemon.admit(|| request.current_node()) {
         Ok(node) => node,
         Err(response) => return response,
     };
-    match start_boot(request, &node, (!version.is_empty()).then(|| version.to_owned())) {
+    if let Some(response) = refuse_if_still_running(request, &node, 403) {
+        return response;
+    }
+    match daemon.admit(|| start_boot(request, &node, (!version.is_empty()).then(|| version.to_owned()))) {
         Ok(ticket) => Response::line(200, ticket),
         Err(refusal) if refusal.code == ErrorCode::NotFound => Response::line(403, refusal),
         Err(refusal) => refused(&refusal),

@@ -9,6 +9,7 @@ mod firmware;
 mod import;
 mod login;
 mod overlay;
+mod proof;
 mod publish;
 mod push;
 mod rehearse;
@@ -16,6 +17,7 @@ mod repairs;
 mod restore;
 mod rollback;
 mod serve;
+mod session;
 mod show;
 mod sync;
 

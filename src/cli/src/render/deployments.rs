@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use collective_api::{Deployment, DeploymentState, Deployments};
+use collective_api::{Deployment, DeploymentState, Deployments, Trust, failed_proof};
 use collective_types::time::millis;
 
 use super::shortened;
@@ -34,8 +34,13 @@ fn detail(node: &Deployment) -> String {
         None if node.state == DeploymentState::Waiting => "no network boot yet".to_owned(),
         None => node.detail.clone(),
     }];
-    if node.untrusted {
-        parts.push("untrusted boot, without secrets".to_owned());
+    match node.trust {
+        Some(Trust::Tpm) if node.untrusted => {
+            parts.push(format!("untrusted boot, without secrets: {}", failed_proof(&node.node)));
+        }
+        _ if node.untrusted => parts.push("untrusted boot, without secrets".to_owned()),
+        Some(trust) if node.state == DeploymentState::Done => parts.push(trust.description().to_owned()),
+        _ => {}
     }
     if let (true, Some(version)) = (node.outdated, &node.version) {
         parts.push(format!("outdated: version {version}"));

@@ -36,7 +36,8 @@ impl CoreView<'_> {
         };
         let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated
             || self.cx.stores_nothing();
-        let nothing = BootSettings { stale, candidates, ..BootSettings::default() };
+        let running_boot_id = data.running_boot_id(node);
+        let nothing = BootSettings { stale, candidates, running_boot_id, ..BootSettings::default() };
         let Some((mut profile, revision)) = served else { return Ok(nothing) };
         let is_installer = profile.kind == ProfileKind::Install;
         if is_installer && ticket.is_none() {
@@ -49,7 +50,8 @@ impl CoreView<'_> {
         if !revision.overlays.is_empty() {
             values.attributes.insert(BOOT_REVISION.to_owned(), revision.to_string());
         }
-        let mut settings = BootSettings { stale, candidates: nothing.candidates, profile: Some(profile), ..values };
+        let BootSettings { candidates, running_boot_id, .. } = nothing;
+        let mut settings = BootSettings { stale, candidates, running_boot_id, profile: Some(profile), ..values };
         NameServers::of(data.values, &self.cx.roster).add_to(&mut settings, data.values, node);
         Ok(settings)
     }
@@ -67,6 +69,9 @@ fn served_as(data: BootData<'_>, node: &NodeName, name: &str) -> Option<Served> 
 /// Returns what a ticket was issued for, or what the node would get now if that is deleted.
 fn served_for_ticket(data: BootData<'_>, node: &NodeName, ticket: &str) -> Result<Option<Served>, Refusal> {
     if let Some(boot) = data.boot_of_ticket(node, ticket) {
+        if boot.is_unassigned {
+            return Ok(served_as(data, node, &boot.profile));
+        }
         let booted =
             data.profile_version(&boot.profile, &boot.version).map(|profile| (profile, boot.booted_revision()));
         return Ok(booted.or_else(|| served_as(data, node, &boot.profile)));

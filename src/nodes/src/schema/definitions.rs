@@ -229,6 +229,7 @@ attributes! {
     None + Fingerprint: any("pubkeys.tls", "Fingerprint of the node's TLS certificate"),
     Management + Fingerprint: any("pubkeys.tls_hardwaremanager", "Fingerprint of the BMC's TLS certificate"),
     None: any("pubkeys.tls_lifetime", "Lifetime of certificates issued to the node, in days"),
+    Management + Fingerprint: any("pubkeys.tpm", "The public key of the node's TPM, which the first delivery pins"),
     None: any("secret.adminpassword", "Password of the local administrator"),
     Management: any(bmc_password::NEXT, "The BMC password that an unfinished change may have set"),
     Management: any("secret.hardwaremanagementpassword", "BMC password"),

@@ -1,7 +1,7 @@
 //! The rights that running an action and using a console need.
 
 use collective_api::Right::{Look, Switch};
-use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Refusal, Right, SYNC_ACTION, call};
+use collective_api::{BOOT_ID_ACTION, CONSOLE_ACTION, LIST_ACTIONS, Refusal, Right, SYNC_ACTION, call};
 
 use crate::requests::Authorize;
 use crate::rights::needs::User;
@@ -9,8 +9,8 @@ use crate::rights::needs::User;
 impl Authorize for call::Run {
     fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
         let Self { nodes, action, arguments, .. } = self;
-        // The action itself sends secrets only to a trusted host key.
-        if user.is_boot_service() && action == SYNC_ACTION {
+        // The sync itself decides which machine gets secrets.
+        if user.is_boot_service() && [SYNC_ACTION, BOOT_ID_ACTION].contains(&action.as_str()) {
             return Ok(());
         }
         if nodes.is_empty() && action == LIST_ACTIONS {

@@ -5,7 +5,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Note, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY};
+use collective_api::{ErrorCode, Note, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY, TPM_KEY};
 use collective_db::internal_keys::TRUSTED_HOST_KEY;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{Changed, EVERYTHING, PRESENT, Source};
@@ -15,6 +15,7 @@ use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use crate::deployment::pins::keep_pins;
 use crate::deployment::{put, value_of};
 use crate::lookups::{owner_of, some_of};
 use crate::planner::Planner;
@@ -131,6 +132,10 @@ impl Planner {
         self.keep_common_keys(plan, replay)?;
         if replay == Replay::Restore {
             plan.puts.retain(|put| !self.replaces_trusted_host_key(put));
+        }
+        let pinned = keep_pins(&self.values, &mut plan.puts);
+        if !pinned.is_empty() {
+            plan.notes.push(Note::info(format!("{TPM_KEY} of {} is kept", some_of(&pinned))));
         }
         self.keep_passwords(plan, replay);
         self.revive_passwords(plan, replay)?;

@@ -3,7 +3,7 @@
 //! An inventory file is older than the last boot. So an import neither overwrites nor prunes these values, and the
 //! native export omits them.
 
-use collective_api::DeploymentState;
+use collective_api::{DeploymentState, TPM_KEY};
 use collective_db::internal_keys::{ASSIGNED_REVISION, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{EVERYTHING, Source};
@@ -37,6 +37,7 @@ pub(super) fn is_observed(values: &Values, node: &NodeName, attribute: &str) -> 
         PROFILE | PENDING_PROFILE => is_deployed(values, node),
         LOCK => is_locked_by_installation(values, node),
         HOST_KEY => has_run() || own(TRUSTED_HOST_KEY).is_some(),
+        TPM_KEY => own(TPM_KEY).is_some(),
         // A withdrawn deployment leaves no record, only this state.
         _ if DEPLOYMENT_STATE.contains(&attribute) => {
             has_run() || own(STATE) == Some(DeploymentState::Cancelled.word())

@@ -11,8 +11,8 @@ use crate::lookups::some_of;
 /// The attributes whose change means another machine.
 const IDENTIFIERS: [&str; 2] = ["id.serial", "id.uuid"];
 /// The own values that only the old machine matches.
-const CREDENTIALS: [&str; 4] =
-    ["pubkeys.ssh", "pubkeys.ssh_hardwaremanager", "pubkeys.tls_hardwaremanager", bmc_password::CURRENT];
+const CREDENTIALS: [&str; 5] =
+    ["pubkeys.ssh", "pubkeys.tpm", "pubkeys.ssh_hardwaremanager", "pubkeys.tls_hardwaremanager", bmc_password::CURRENT];
 
 /// Returns the warning about the credentials that the puts do not replace together with an identifier.
 pub(crate) fn note_on_replacement(values: &Values, puts: &[Put]) -> Option<Note> {

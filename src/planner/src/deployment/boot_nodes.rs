@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 
 use collective_api::operation::Artifact;
 use collective_api::{BootBucket, BootNode, BootNodes, DEPLOYMENT_ID_CHARS, Refusal, SECURE_BOOT, call};
-use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, NAME};
+use collective_db::internal_keys::{BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, NAME, TRUSTED_HOST_KEY};
 use collective_db::{NodeCache, Values};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{GROUPS, PRESENT};
@@ -22,7 +22,7 @@ use crate::caches::lock;
 use crate::deployment::interfaces::{bmc_beside, boot_interfaces, is_of_interfaces, last_named};
 use crate::deployment::name_servers::{DNS_SERVERS, NameServers};
 use crate::deployment::networks::MemberNetworks;
-use crate::deployment::{candidates_of, short_hash};
+use crate::deployment::{HOST_KEY, candidates_of, short_hash};
 use crate::discovery::leases::temporary_leases;
 use crate::lookups::snapshot::ReadSnapshot;
 use crate::placement::inputs::affects_placement;
@@ -76,6 +76,7 @@ fn is_input(attribute: &str) -> bool {
         || affects_placement(attribute)
         || attribute.starts_with("deployment.")
         || [PRESENT, NAME, GROUPS, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, BOOT_STARTED].contains(&attribute)
+        || [HOST_KEY, TRUSTED_HOST_KEY].contains(&attribute)
 }
 
 /// Returns whether a [`BootNode`] has the value of an attribute.
@@ -185,6 +186,7 @@ impl<'a> BootNodeReader<'a> {
             boot_id: short_hash(values.node_id(node).as_str().as_bytes())[..DEPLOYMENT_ID_CHARS].to_owned(),
             deadline_ms: data.stored_deployment(node).and_then(|found| found.deadline_ms),
             secure_boot: schema::boolean(value(SECURE_BOOT)) == Some(true),
+            running_boot_id: data.running_boot_id(node),
         }
     }
 }

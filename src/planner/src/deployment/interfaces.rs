@@ -95,7 +95,7 @@ fn served(
             gateway: ipv4(interface.ipv4.gateway),
             mtu: interface.mtu,
             hostname: interface.hostnames.first().cloned().or(own_name),
-            bootable: interface.is_bootable() && !interface.is_infiniband(),
+            bootable: interface.is_bootable() && !interface.is_infiniband() && !is_spare(model, interface),
             since_ms,
             names: interface.names.clone(),
             named_ms,
@@ -112,6 +112,15 @@ fn served(
     }
     found.retain(|interface| interface.address.is_some() || !interface.hwaddrs.is_empty());
     found
+}
+
+/// Returns whether an interface has no IP address although the node boots from one that has. Anybody can name its MAC
+/// address, so that must not identify the node.
+fn is_spare(all: &[Interface], interface: &Interface) -> bool {
+    let Some(primary) = interfaces::primary(all).map(|index| &all[index]) else { return false };
+    let is_meant_to_boot = interface.bootable == Some(true) || interface.ipv4.method == Method::Dhcp;
+    let is_boot_interface = is_meant_to_boot && primary.bootable != Some(true);
+    interface.ipv4.static_address().is_none() && primary.ipv4.static_address().is_some() && !is_boot_interface
 }
 
 /// Returns the name and the IPv4 address of a node's BMC, unless one of its interfaces has that name or address.

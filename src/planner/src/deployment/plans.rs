@@ -15,6 +15,7 @@ pub mod profiles;
 pub mod reports;
 pub(crate) mod rollbacks;
 pub mod trials;
+mod trust;
 pub mod versions;
 
 use std::collections::BTreeMap;
@@ -40,8 +41,8 @@ use crate::deployment::interfaces::{interfaces_of, without_bootable_interface};
 use crate::deployment::plans::reports::{FailureReport, host_key, one_line};
 use crate::deployment::revisions::Cause;
 use crate::deployment::{
-    BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, put, put_json,
-    short_hash, value_of,
+    BootData, DeploymentRecord, HOST_KEY, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, put,
+    put_json, short_hash, value_of,
 };
 use crate::jobs::reads::find_job;
 use crate::jobs::record::StoredJob;
@@ -56,7 +57,6 @@ use crate::rights::private_files;
 
 /// How often a node receives the installer of one deployment. The next start ends the deployment as failed.
 const STARTS_MAX: usize = 2;
-const HOST_KEY: &str = "pubkeys.ssh";
 const STATE_DETAIL: &str = "deployment.state_detail";
 
 impl Authorize for call::CancelDeployment {
@@ -293,8 +293,11 @@ impl Write for call::StartInstallation {
         progress.member = Some(deployer.me.clone());
         progress.since_ms = deployer.data.now.0;
         progress.note.clear();
-        // The new OS will have another host key.
-        let mut puts = vec![put_json(node, DEPLOYMENT_PROGRESS, &progress), put(node, HOST_KEY, None)];
+        let mut puts = vec![put_json(node, DEPLOYMENT_PROGRESS, &progress)];
+        // The new OS will have another host key. That of a pinned node stays until the new one is proven.
+        if !deployer.data.needs_proof(node, &record.profile) {
+            puts.push(put(node, HOST_KEY, None));
+        }
         puts.extend(deployer.state_attributes(node, Phase::Installing, ""));
         let message = format!("{node} started the installer of {} from {}", record.profile, client.address);
         Ok(deployer.announce(plan(puts, message), node, Phase::Installing.word(), ""))
@@ -541,10 +544,13 @@ impl Deployer<'_> {
             InstallerReport::Progress(note) => progress.note = one_line(note),
             InstallerReport::HostKey(text) => {
                 let key = host_key(text)?;
-                puts.push(put(node, HOST_KEY, Some(&key)));
+                if !self.data.needs_proof(node, &record.profile) {
+                    puts.push(put(node, HOST_KEY, Some(&key)));
+                }
                 // An image reports its key from the first boot, where only one is accepted.
                 if self.data.profile(&record.profile).is_some_and(|profile| !profile.is_image()) {
                     puts.push(put(node, TRUSTED_HOST_KEY, Some(&key)));
+                    puts.extend(self.data.put_pin_exception(node, &key, None));
                 }
             }
         }
@@ -581,7 +587,7 @@ impl Deployer<'_> {
         // The last note says which disks were erased, and which were left.
         let summary = self.data.progress(node, &record).note;
         let mut puts = self.end(node, record, Phase::Done, &summary);
-        puts.extend(self.clear(node, TRUSTED_HOST_KEY));
+        puts.extend([HOST_KEY, TRUSTED_HOST_KEY].into_iter().filter_map(|attribute| self.clear(node, attribute)));
         if !self.data.is_diskless(&value_of(self.data.values, node, PROFILE)) {
             puts.extend(self.clear(node, PROFILE));
         }

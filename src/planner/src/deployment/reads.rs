@@ -131,6 +131,8 @@ impl Query for call::ProfileSettings {
                 settings,
                 trusted_host_key: snapshot.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
                 untrusted_host_key: data.withheld_host_key(&node),
+                pin: data.pin(&node),
+                trust: data.trust(&node),
                 log: log.unwrap_or_default(),
                 node,
             });

@@ -86,6 +86,7 @@ fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<NodeRevisions>
         node: node.clone(),
         assigned,
         running: boot.as_ref().map(BootRecord::running_revision),
+        is_unassigned: boot.as_ref().is_some_and(|boot| boot.is_unassigned),
         last_good: data.good_revision(node).map(|good| good.revision),
         failed: boot.as_ref().filter(|boot| data.is_bad(node, boot)).map(BootRecord::booted_revision),
         reason: (!reasons.is_empty()).then(|| reasons.join("; ")),

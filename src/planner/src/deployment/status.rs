@@ -22,7 +22,7 @@ const TIMEOUT: &str = "deployment.timeout";
 /// How long a deployment waits for a node that somebody else reboots.
 const WAIT_WITHIN: Duration = Duration::from_hours(24);
 /// How long a node may take from power-on to its network boot, and from there to a running OS.
-const BOOT_WITHIN: Duration = Duration::from_mins(30);
+pub(crate) const BOOT_WITHIN: Duration = Duration::from_mins(30);
 const INSTALL_WITHIN: Duration = Duration::from_hours(2);
 
 /// A power action that has started or restarted a node.
@@ -43,7 +43,7 @@ impl<'a> BootData<'a> {
 
     /// Returns the state of a node's last deployment or boot, for users.
     pub fn deployment(self, node: &NodeName) -> Option<Deployment> {
-        let stored = self.stored_deployment(node)?;
+        let stored = Deployment { trust: self.trust(node), ..self.stored_deployment(node)? };
         match stored.deadline_ms {
             Some(deadline_ms) if deadline_ms <= self.now.0 => Some(self.timed_out(stored, deadline_ms)),
             _ => Some(stored),
@@ -192,6 +192,7 @@ fn blank(node: &NodeName, profile: String, since_ms: u64) -> Deployment {
         version: None,
         outdated: false,
         untrusted: false,
+        trust: None,
         deadline_ms: None,
     }
 }

@@ -28,7 +28,7 @@ impl Revisions<'_> {
         // The assignment of a pending deployment is for the next boot, and so is the overlay of another system.
         let mut revision = self.before_deployment(node, &boot.profile)?;
         let running = boot.running_revision().version;
-        if !is_same_system(&revision.version, &running) {
+        if !is_same_system(&revision.version, &running) && !boot.is_unassigned {
             let releases = self.releases(&revision.profile)?;
             // An earlier sync may have combined the node's system with the overlay of another version.
             let with_its_overlay = releases.versions().filter(|version| is_same_overlay(version, &running));

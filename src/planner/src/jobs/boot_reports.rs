@@ -2,7 +2,9 @@
 
 use collective_api::revision::Channel;
 use collective_api::text::shell_word;
-use collective_api::{Deployment, DeploymentState, JobSpec, Note, Phase, ProfileKind, is_same_system, overlay_names};
+use collective_api::{
+    Deployment, DeploymentState, JobSpec, Note, Phase, ProfileKind, failed_proof, is_same_system, overlay_names,
+};
 use collective_db::internal_keys::BOOT_ENDED;
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
@@ -122,6 +124,7 @@ impl BootData<'_> {
         match self.deployment(name) {
             Some(found) if found.state.is_armed() => Report::Pending(BootState::Begun),
             Some(found) if found.state == DeploymentState::Failed => failure_of(&found),
+            _ if boot.is_untrusted && self.is_pinned(name) => Report::Failed(failed_proof(name)),
             _ if boot.is_untrusted => {
                 Report::Failed("the node got no secrets, because its boot is not trusted".to_owned())
             }

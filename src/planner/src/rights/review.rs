@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use collective_api::{DiscoveredMachine, ErrorCode, Note, Notes, Person, Refusal, Right, SSH_AUTHORITY};
+use collective_api::{DiscoveredMachine, ErrorCode, Note, Notes, Person, Refusal, Right, SSH_AUTHORITY, TPM_KEY};
 use collective_db::internal_keys::{
     ACTION_PREFIX, HOOK_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
     PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
@@ -24,6 +24,7 @@ use zeroize::Zeroizing;
 
 use crate::attributes::address_cache::AddressCache;
 use crate::deployment::networks::MemberNetworks;
+use crate::deployment::pins::pinned_key;
 use crate::deployment::{API_ARMED, trusts_every_boot};
 use crate::lookups::{nodes_of, some_of};
 use crate::placement::eligibility::RosterPlacement;
@@ -98,6 +99,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
         held.check_assignments(&effect, context.is_undo)?;
         held.check_no_gain(&effect)?;
         held.check_unattended_trust(&effect, context.is_undo)?;
+        held.check_pins(&effect)?;
         private_files::check_write(held, &effect)?;
         kernel_arguments::check(held, &effect)?;
     }
@@ -193,7 +195,7 @@ fn widened_rights(effect: &Effect<'_>) -> Notes {
     warnings
 }
 
-/// Returns whether writing these attributes of a node may change its groups, addresses, leases, secrets or programs.
+/// Returns whether writing these attributes of a node may change its groups, addresses, leases, secrets, pin or programs.
 /// The review of such a write depends on other nodes, so it stays valid only if no other such write is concurrent.
 ///
 /// The names decide, unless an expression of the node computes such a value from one of the attributes.
@@ -204,6 +206,7 @@ pub fn needs_full_review<'a>(resolver: &Resolver<'a, Values>, node: &'a NodeName
             || secret_routes::is_relevant(name)
             || is_program(name)
             || name == SSH_AUTHORITY
+            || name == TPM_KEY
             || name == DOMAIN
     };
     attributes.iter().any(|name| matches!(*name, GROUPS | PRESENT) || is_sensitive(name))
@@ -342,6 +345,22 @@ impl Held<'_> {
             if !was_trusting && trusts_every_boot(&effect.after, new) {
                 return self.check_everywhere(&Right::Secrets, &format!("set {API_ARMED}=continuous for {new}"));
             }
+        }
+        Ok(())
+    }
+
+    /// Checks that no pin changes, and that no pinned node is removed. Another machine could then take its place.
+    fn check_pins(&self, effect: &Effect<'_>) -> Result<(), Refusal> {
+        for AffectedNode { old, new, .. } in &effect.nodes {
+            let before = old.as_ref().and_then(|node| pinned_key(effect.before, node));
+            let after = new.as_ref().and_then(|node| pinned_key(&effect.after, node));
+            let what = match (old, new) {
+                _ if before == after => continue,
+                (_, Some(node)) => format!("change {TPM_KEY} of {node}"),
+                (Some(node), None) => format!("remove {node}, which is known by its TPM"),
+                (None, None) => continue,
+            };
+            return self.check_everywhere(&Right::Secrets, &what);
         }
         Ok(())
     }

@@ -2,7 +2,8 @@
 
 use collective_api::revision::{VersionState, is_same_overlay};
 use collective_api::{
-    Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Question, Response, Topic, VersionRole, call, older_overlay_warning,
+    Done, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Question, Response, Topic, VersionRole, call,
+    older_overlay_warning,
 };
 use collective_backup::Backup;
 use collective_boot::overlay::Overlay;

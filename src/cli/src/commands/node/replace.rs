@@ -15,12 +15,13 @@ use crate::timeouts::MANY_TIMEOUT;
 
 const BMC_CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
 /// The attributes that identify the hardware, besides the MAC addresses.
-const OF_HARDWARE: [&str; 9] = [
+const OF_HARDWARE: [&str; 10] = [
     "id.model",
     "id.serial",
     "id.uuid",
     "pubkeys.ssh",
     "pubkeys.ssh_hardwaremanager",
+    "pubkeys.tpm",
     BMC_CERTIFICATE,
     bmc_password::CURRENT,
     bmc_password::NEXT,

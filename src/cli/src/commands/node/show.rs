@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use collective_api::{Deployments, ErrorCode, NodeSettings, Note, call};
+use collective_api::{Deployments, ErrorCode, NodeSettings, Note, Trust, call};
 use collective_boot::{Offer, RecentRequest, Status};
 use collective_nodes::interfaces::links::{Link, links};
 use collective_nodes::interfaces::{IpSettings, Method};
@@ -52,7 +52,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
         return Err(refuse(ErrorCode::Usage, message, format!("collective node list {}", shell_word(&args.node))));
     };
     let mut problems = unapplied_of(cx, &stored);
-    let NodeSettings { node, settings, .. } = stored;
+    let NodeSettings { node, settings, trust, .. } = stored;
     let (status, is_manager_stale) = manager_of(cx, &node)?;
     let manager = status.manager;
     let deployments = cx.call(call::Deployments { nodes: Some(node.to_string()) }, ANSWER_TIMEOUT)?;
@@ -75,6 +75,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
         ("Candidates", fold_for_people(settings.candidates.iter().map(MemberName::as_str))),
         ("BMC", bmc.cloned().unwrap_or_default()),
         ("Deployment", describe_deployment(&deployments)),
+        ("Trust", trust.map(Trust::description).unwrap_or_default().to_owned()),
     ];
     let mut sections = vec![table(None, facts.map(|(name, value)| vec![name.to_owned(), or_dash(value)]).into())];
     let mut add = |header: &[&str], rows: Vec<Vec<String>>| {
@@ -92,7 +93,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
         "schema": "collective.node-show/1", "node": node, "groups": settings.groups, "manager": manager,
         "candidates": settings.candidates, "bmc": bmc, "deployment": deployments.nodes.first(), "interfaces": rows,
         "offers": Vec::from_iter(offers), "requests": Vec::from_iter(requests), "problems": problems,
-        "stale": stale,
+        "stale": stale, "trust": trust,
     });
     cx.print_document(&document, &sections.join("\n"))?;
     problems.iter().try_for_each(|problem| cx.note(Note::notice(problem)))?;

@@ -1,23 +1,27 @@
 //! `collective os push`: the work of the action `os-sync` on a node's manager. It logs in to the node and runs the
 //! script that writes its overlay.
 //!
-//! The login accepts only the host key in `pubkeys.ssh`. Secrets and a host certificate go only to a key that is also
-//! trusted.
+//! Secrets and a host certificate go only to a machine that `admission.rs` has cleared.
+
+mod admission;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
 use collective_api::revision::Revision;
-use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, Note, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
+use collective_api::{
+    ErrorCode, NODE_SECRETS, NodeSettings, Note, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call, failed_proof,
+};
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery, for_dry_run, for_renewal};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
 use tempfile::TempDir;
 
+use self::admission::Clearance;
 use super::authority::ssh_keygen;
 use super::certificates::{Claims, certify, new_key_pair};
 use super::overlay::unseal;
@@ -61,6 +65,7 @@ pub(super) struct Access {
     pub(super) authority: String,
     public_key: String,
     pub(super) secrets: BTreeMap<String, String>,
+    clearance: Clearance,
 }
 
 impl Access {
@@ -84,31 +89,11 @@ impl Access {
         else {
             return Err(refuse(ErrorCode::NotFound, format!("the node has no {SSH_AUTHORITY} to log in with"), ""));
         };
-        Ok(Self { node, host_key, authority, public_key, secrets })
-    }
-
-    fn is_trusted(&self) -> bool {
-        self.node.trusted_host_key.as_ref() == Some(&self.host_key)
+        Ok(Self { node, host_key, authority, public_key, secrets, clearance: Clearance::default() })
     }
 
     fn certificate(&self, keys: &Keys) -> Result<String, Failure> {
         keys.certify_host(&self.authority, &self.host_key, &principals(&self.node)).map_err(failed)
-    }
-
-    /// Runs a script on the node, and returns its output.
-    fn run(&self, keys: &Keys, address: &str, script: &str) -> Result<String, Failure> {
-        let authorities = [&self.authority].into_iter().chain(self.secrets.get(OLD_SSH_AUTHORITY));
-        let mut ssh = keys.login(self.node.node.as_str(), address, &self.host_key, authorities, &[]).map_err(failed)?;
-        run_script(&mut ssh, script).map_err(|error| {
-            if self.node.untrusted_host_key.is_none() {
-                return failed(error);
-            }
-            let message = format!(
-                "a boot that the collective did not start has reported another host key; reboot the node, or add \
-                 --trust: {error}"
-            );
-            refuse(ErrorCode::Failure, message, "")
-        })
     }
 
     /// Returns the public and the private files that the node is to get.
@@ -145,33 +130,45 @@ fn failed(error: io::Error) -> Failure {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failure> {
-    let access = Access::load(cx, &args.node, args.part == Part::Boot)?;
+    let mut access = Access::load(cx, &args.node, args.part == Part::Boot)?;
     let keys = Keys::new().map_err(failed)?;
     let outcome = match args.part {
-        Part::All | Part::Prune | Part::Boot => sync(cx, args, &access, &keys)?,
-        Part::Certificate if access.is_trusted() => {
-            access.run(&keys, &args.address, &for_renewal(&access.certificate(&keys)?))?;
-            "renewed".to_owned()
-        }
-        Part::Certificate => "not renewed, because its host key is not trusted".to_owned(),
-        Part::Diff => compare(cx, args, &access, &keys)?,
+        Part::All | Part::Prune | Part::Boot => sync(cx, args, &mut access, &keys)?,
+        Part::Certificate => renew(cx, args, &mut access, &keys)?,
+        Part::Diff => compare(cx, args, &mut access, &keys)?,
     };
     cx.print_text(&Text::of_lines(outcome.lines()))?;
     Ok(0)
 }
 
-fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
+fn renew(cx: &mut Context<'_, '_>, args: &PushArgs, access: &mut Access, keys: &Keys) -> Result<String, Failure> {
+    access.admit(cx, keys, &args.address, args.part, false)?;
+    if !access.is_trusted() {
+        return Ok("not renewed, because its host key is not trusted".to_owned());
+    }
+    let script = for_renewal(&access.certificate(keys)?);
+    access.run(cx, keys, &args.address, &script)?;
+    Ok("renewed".to_owned())
+}
+
+fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &mut Access, keys: &Keys) -> Result<String, Failure> {
     let mut image = image_of(cx, &access.node, args.part)?;
     let is_image = image.is_some();
+    access.admit(cx, keys, &args.address, args.part, is_image)?;
+    if matches!(access.clearance, Clearance::Rejected) {
+        return Ok(failed_proof(&access.node.node));
+    }
+    let is_trusted = access.is_trusted();
     let withheld = image.as_ref().map(|image| image.unsent_releases.join(", ")).unwrap_or_default();
     let delivery = image.as_mut().map(|image| access.files(cx, image, args.part)).transpose()?.unwrap_or_default();
     let mut delivered = None;
-    if access.is_trusted() {
+    if is_trusted {
         // An installer has set the password itself, and it may have been changed since.
         let root_password = if is_image { access.secrets.get(ROOT_PASSWORD).cloned() } else { None };
         delivered = Some(HostCredentials { host_certificate: access.certificate(keys)?, root_password });
     }
-    let notes = access.run(keys, &args.address, &for_delivery(delivery, &access.public_key, delivered.as_ref()))?;
+    let script = for_delivery(delivery, &access.public_key, delivered.as_ref());
+    let notes = access.run(cx, keys, &args.address, &script)?;
     // The old authority is kept until every node has this record.
     if access.secrets.contains_key(OLD_SSH_AUTHORITY) {
         let record = call::RecordAuthority { node: access.node.node.clone(), public_key: access.public_key.clone() };
@@ -194,7 +191,7 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
         cx.call(record, crate::timeouts::MANY_TIMEOUT)?;
     }
     // A boot is complete without its secrets, and raises an alert instead.
-    if is_image && !access.is_trusted() && args.part != Part::Boot {
+    if is_image && !is_trusted && args.part != Part::Boot {
         let message =
             "its secrets are withheld, because the collective did not start its boot; reboot it, or add --trust";
         return Err(refuse(ErrorCode::Failure, message, ""));
@@ -204,18 +201,19 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
     }
     let what =
         if is_image { "synced" } else { "synced only SSH, because its last deployment is no image that it runs" };
-    Ok(format!("{what}{}", if access.is_trusted() { "" } else { "; no host certificate" }))
+    Ok(format!("{what}{}", if is_trusted { "" } else { "; no host certificate" }))
 }
 
-fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
+fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &mut Access, keys: &Keys) -> Result<String, Failure> {
     let Some(mut image) = image_of(cx, &access.node, args.part)? else {
         return Ok("no overlay, because its last deployment is no image that it runs".to_owned());
     };
+    access.admit(cx, keys, &args.address, args.part, true)?;
+    let is_trusted = access.is_trusted();
     let delivery = access.files(cx, &mut image, args.part)?;
-    let changes = access.run(keys, &args.address, &for_dry_run(delivery))?;
+    let changes = access.run(cx, keys, &args.address, &for_dry_run(delivery))?;
     let changes = if changes.is_empty() { "no changes\n".to_owned() } else { changes };
-    Ok(changes
-        + if access.is_trusted() { "" } else { "private files are not compared, because its boot is not trusted" })
+    Ok(changes + if is_trusted { "" } else { "private files are not compared, because its boot is not trusted" })
 }
 
 /// The overlays that a node is to get.
@@ -237,7 +235,7 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
     let mode =
         node.settings.attributes.get("deployment.profile").map_or(DeployMode::Boot, |it| DeployMode::from_name(it));
     // The secrets of a boot must match the public files that it has fetched, as long as those are stored.
-    let booted = if part == Part::Boot { found.running } else { None };
+    let booted = if part == Part::Boot && !found.is_unassigned { found.running } else { None };
     for revision in booted.into_iter().chain(found.to_sync) {
         let (preview, stripped) =
             match Preview::load_revision(cx, &mode.name_for(&revision.profile), name, &revision, &withheld) {
@@ -273,21 +271,6 @@ fn reveal(cx: &mut Context<'_, '_>, node: &str) -> Result<BTreeMap<String, Strin
     )?;
     let values = found.nodes.into_iter().flat_map(|node| node.attributes);
     Ok(values.filter_map(|(name, found)| Some((name.to_string(), found.value.filter(|it| !it.is_empty())?))).collect())
-}
-
-/// Runs a script with a command of [`Keys::login`], and returns its output. The node reads all of the script first.
-pub(super) fn run_script(ssh: &mut Command, script: &str) -> io::Result<String> {
-    let mut child = ssh.arg("sh").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    // If ssh ends before it has read the script, its message says more than the broken pipe.
-    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
-    let output = child.wait_with_output()?;
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-    }
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(
-        complaint.lines().last().map_or_else(|| format!("ssh: {}", output.status), |line| line.trim().to_owned()),
-    ))
 }
 
 /// A private directory for the keys of one login, in memory if possible.

@@ -272,6 +272,8 @@ fn example_node() -> NodeSettings {
         secrets: Vec::new(),
         trusted_host_key: None,
         untrusted_host_key: None,
+        pin: None,
+        trust: None,
         log: String::new(),
     }
 }

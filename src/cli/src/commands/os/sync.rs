@@ -17,7 +17,7 @@ With --dry-run, it logs in to each node and shows which of its files would chang
 pub(crate) struct SyncArgs {
     #[command(flatten)]
     run_options: RunOptions,
-    /// Trust the host keys that the nodes have reported, after boots that the collective did not start
+    /// Trust the machines that are at the nodes' addresses now: their reported host keys, and their TPMs
     #[arg(long)]
     trust: bool,
     /// Remove the files that no overlay has any more, or restore those that they had replaced

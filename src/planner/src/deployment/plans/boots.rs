@@ -1,28 +1,21 @@
-//! Plans the writes that follow a boot of an OS, and decides whether it gets secrets.
+//! Plans the writes that follow a boot of an OS.
 //!
 //! ```text
 //!   diskless boot, or `done` of an image on a disk ──> booting ── report ──> running
 //!                                                         └────── report, deadline ──> failed
 //! ```
-//! Anybody who knows a node's addresses can start a boot. Its host key is therefore trusted only if the collective has
-//! just started a boot of that node, and only one key for each such start. Any other key replaces neither a trusted one,
-//! nor what a user has put into `pubkeys.ssh`.
 
 use collective_api::revision::OMITTED_NODES;
-use collective_api::{DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, STATE_UNTRUSTED, call};
+use collective_api::{DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, call};
 use collective_db::Put;
-use collective_db::internal_keys::{BOOT_STARTED, GOOD_REVISION, LAST_BOOT, TRUSTED_HOST_KEY};
-use collective_nodes::attributes::Source;
-use collective_types::count::count;
+use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT};
 use collective_types::name::NodeName;
 
 use crate::audit_text::AuditTarget;
 use crate::deployment::evidence::{Observed, parse_failed_units};
 use crate::deployment::plans::reports::{FailureReport, host_key, name_list, one_line};
-use crate::deployment::plans::{Deployer, HOST_KEY, plan};
-use crate::deployment::{
-    BootData, BootRecord, DeploymentRecord, WithheldKey, put, put_json, short_hash, trusts_every_boot, value_of,
-};
+use crate::deployment::plans::{Deployer, plan};
+use crate::deployment::{BootRecord, DeploymentRecord, HOST_KEY, put, put_json, short_hash};
 use crate::jobs::withdrawals::Marks;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
@@ -33,15 +26,6 @@ use crate::requests::{Audit, Write};
 const ATTEMPTS_MAX: u8 = 3;
 const REBOOT_LOOP: &str = "it keeps rebooting before the OS is running; see the console";
 const NO_REPORTS: &str = "it has received its boot script; the profile does not report";
-
-impl BootData<'_> {
-    /// Returns the host key of an untrusted boot that was kept out of `pubkeys.ssh`, unless that attribute has changed
-    /// since.
-    pub(crate) fn withheld_host_key(self, node: &NodeName) -> Option<String> {
-        let withheld = self.stored_boot(node)?.withheld_key?;
-        (short_hash(value_of(self.values, node, HOST_KEY).as_bytes()) == withheld.instead_of).then_some(withheld.key)
-    }
-}
 
 impl Audit for call::StartBoot {
     fn audit_target(&self) -> AuditTarget {
@@ -71,7 +55,9 @@ impl Write for call::StartBoot {
             puts.push(deployer.data.expect_boot(node));
         }
         // A key that was set by hand for this profile stays, because a profile that does not report may keep its own.
-        if deployer.data.unbooted_diskless(node).is_some_and(|record| record.former_profile != Some(record.profile)) {
+        let is_new = |record: DeploymentRecord| record.former_profile != Some(record.profile);
+        if deployer.data.unbooted_diskless(node).is_some_and(is_new) && !deployer.data.needs_proof(node, &profile.name)
+        {
             puts.push(put(node, HOST_KEY, None));
         }
         let version = version.map_or_else(|| profile.version(), one_line);
@@ -95,6 +81,7 @@ impl Write for call::StartBoot {
             detail,
             log,
             attempts,
+            is_unassigned: version != profile.version(),
             ..deployer.new_boot(node, profile.name, version, ticket)
         };
         puts.extend(deployer.keep_result(node));
@@ -166,21 +153,9 @@ impl Deployer<'_> {
             withheld_key: None,
             earlier_key: self.key_from_boot(node),
             is_untrusted: false,
+            boot_id: None,
+            is_unassigned: false,
         }
-    }
-
-    /// Returns the hash of the key in `pubkeys.ssh`, if a boot has reported that key.
-    fn key_from_boot(&self, node: &NodeName) -> Option<String> {
-        let hash = short_hash(self.data.values.node_attribute(node, HOST_KEY)?.as_bytes());
-        let last = self.data.stored_boot(node)?;
-        [last.host_key, last.earlier_key].into_iter().flatten().find(|reported| *reported == hash)
-    }
-
-    /// Returns whether an untrusted boot may put its key into `pubkeys.ssh`.
-    fn may_replace_host_key(&self, node: &NodeName, key: &str) -> bool {
-        let present = value_of(self.data.values, node, HOST_KEY);
-        let is_trusted = self.data.values.node_attribute(node, TRUSTED_HOST_KEY) == Some(present.as_str());
-        present.is_empty() || present == key || (!is_trusted && self.key_from_boot(node).is_some())
     }
 
     pub(crate) fn report_boot(
@@ -244,7 +219,7 @@ impl Deployer<'_> {
         }
     }
 
-    fn is_image(&self, boot: &BootRecord) -> bool {
+    pub(super) fn is_image(&self, boot: &BootRecord) -> bool {
         self.data.profile(&boot.profile).is_some_and(|profile| profile.is_image())
     }
 
@@ -256,6 +231,8 @@ impl Deployer<'_> {
             boot.log.clear();
         }
         boot.phase = phase;
+        // A machine can report that it is running without having asked for its secrets.
+        boot.is_untrusted |= phase == Phase::Running && boot.withheld_key.is_some();
         detail.clone_into(&mut boot.detail);
         let mut puts = vec![put_json(node, LAST_BOOT, &boot)];
         puts.extend(self.state_attributes(node, phase, detail));
@@ -267,75 +244,5 @@ impl Deployer<'_> {
             self.promote(&self.data.revisions(), node, &boot.running_revision(), &mut plan);
         }
         self.announce(plan, node, phase.word(), detail)
-    }
-
-    fn accept_host_key(&self, node: &NodeName, mut boot: BootRecord, key: &str) -> Result<PlannedWrite, Refusal> {
-        let message = format!("{node} reported its SSH host key");
-        let hash = short_hash(key.as_bytes());
-        match &boot.host_key {
-            Some(known) if *known == hash => return Ok(plan(Vec::new(), message)),
-            Some(_) => {
-                let message = format!("this boot of {node} has already reported another host key");
-                return Err(Refusal::new(ErrorCode::ProofFailed, message, format!("collective power {node} reset")));
-            }
-            None => boot.host_key = Some(hash),
-        }
-        let is_trusted = self.data.is_boot_expected(node) || trusts_every_boot(self.data.values, node);
-        let mut puts = Vec::new();
-        if is_trusted || self.may_replace_host_key(node, key) {
-            puts.push(put(node, HOST_KEY, Some(key)));
-        } else {
-            // A user of the running node may only claim that it has booted.
-            let instead_of = short_hash(value_of(self.data.values, node, HOST_KEY).as_bytes());
-            boot.withheld_key = Some(WithheldKey { key: key.to_owned(), instead_of });
-        }
-
-        // Only images have secrets to withhold.
-        boot.is_untrusted = !is_trusted && (self.is_image(&boot) || boot.withheld_key.is_some());
-        puts.push(put_json(node, LAST_BOOT, &boot));
-        puts.extend(self.clear(node, BOOT_STARTED));
-        if is_trusted {
-            puts.push(put(node, TRUSTED_HOST_KEY, Some(key)));
-        }
-        if boot.is_untrusted {
-            let detail = "the collective did not start this boot, so the node gets no secrets";
-            return Ok(self.announce(plan(puts, message), node, STATE_UNTRUSTED, detail));
-        }
-        Ok(plan(puts, message))
-    }
-}
-
-impl Audit for call::TrustHostKeys {
-    fn audit_target(&self) -> AuditTarget {
-        AuditTarget::new(&self.nodes).argument("--trust")
-    }
-}
-
-impl Write for call::TrustHostKeys {
-    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
-        let deployer = planner.deployer()?;
-        let nodes = &planner.some_nodes(&self.nodes)?;
-
-        let mut puts = Vec::new();
-        for node in nodes {
-            let withheld = deployer.data.withheld_host_key(node);
-            let present = deployer.data.values.node_attribute(node, HOST_KEY).unwrap_or_default();
-            let key = host_key(withheld.as_deref().unwrap_or(present)).map_err(|_| {
-                let message = format!("nothing was trusted: {node} has no public key in {HOST_KEY}");
-                Refusal::new(
-                    ErrorCode::NotFound,
-                    message,
-                    format!("collective attrib {node} {HOST_KEY}='ssh-ed25519 ...'"),
-                )
-            })?;
-            puts.push(put(node, TRUSTED_HOST_KEY, Some(&key)));
-            if withheld.is_some() {
-                puts.push(put(node, HOST_KEY, Some(&key)));
-            }
-            if let Some(boot) = deployer.data.stored_boot(node).filter(|boot| boot.is_untrusted) {
-                puts.push(put_json(node, LAST_BOOT, &BootRecord { is_untrusted: false, withheld_key: None, ..boot }));
-            }
-        }
-        Ok(plan(puts, format!("{} trusted", count(nodes.len(), "host key"))))
     }
 }

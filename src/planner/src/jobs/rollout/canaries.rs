@@ -81,8 +81,6 @@ impl Rollout {
     /// Returns whether only retried nodes may begin. No other node replaces a failed canary unless a person resumes the
     /// job.
     pub(super) fn awaits_retried_canaries(&self) -> bool {
-        self.status.is_retrying
-            && self.awaits_canaries()
-            && self.status.counts.failed + self.status.counts.unknown > 0
+        self.status.is_retrying && self.awaits_canaries() && self.status.counts.failed + self.status.counts.unknown > 0
     }
 }

@@ -9,7 +9,8 @@ use collective_boot::overlay::Files;
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery};
 use collective_boot::rehearsal::Event;
 
-use super::super::push::{Keys, run_script};
+use super::super::push::Keys;
+use super::super::session::Session;
 use super::steps::{Step, Steps};
 use crate::context::{Context, Failure};
 
@@ -50,7 +51,7 @@ impl Manager {
         let port = self.ssh_port.to_string();
         let options = ["-F", "/dev/null", "-p", &port];
         let mut ssh = self.keys.login(&self.node, "127.0.0.1", host_key, [&self.authority].into_iter(), &options)?;
-        run_script(&mut ssh, &for_delivery(delivery, &self.public_key, Some(&secrets))).map(drop)
+        Session::start(&mut ssh)?.finish(&for_delivery(delivery, &self.public_key, Some(&secrets))).map(drop)
     }
 }
 
