@@ -101,6 +101,8 @@ pub(crate) enum Rule {
     HintsLeadOut,
     /// I41: that administrator keeps each acknowledged write that can be read on the members that can return.
     ReadableIsKept,
+    /// I42: the secrets of a node that is known by its TPM reach its own machine, and no other.
+    OwnMachineOnly,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -159,6 +161,7 @@ impl Rule {
             Self::NodesWait => ("I39 nodes wait", 2),
             Self::HintsLeadOut => ("I40 hints lead out", 4),
             Self::ReadableIsKept => ("I41 readable is kept", 2),
+            Self::OwnMachineOnly => ("I42 own machine only", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

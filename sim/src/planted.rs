@@ -136,7 +136,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
     "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
     "job-driver-lost" "job-site-lost"
-    "rollouts" "operators" "concurrent-values" "cleared-and-restarted"
+    "rollouts" "operators" "impostors" "concurrent-values" "cleared-and-restarted"
     "damaged-beside-site" "readable-on-second-voter" "old-and-damaged-disks"
 };
 
@@ -243,6 +243,7 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::RollbackToPrevious, "operators", 0..60, 0),
     Find::new(PlantedBug::RollbackRevertsOverlays, "operators", 0..60, 2),
     Find::new(PlantedBug::ReleaseStaysStaged, "operators", 0..60, 1),
+    Find::new(PlantedBug::PinIgnored, "impostors", 0..10, 0),
     Find::new(PlantedBug::JobChangesVersion, "rollouts", 0..10, 5),
     Find::new(PlantedBug::AssignmentForgotten, "assigned-while-down", 0..10, 0),
     Find::new(PlantedBug::GivesWayUnasked, "uneven-disks", 0..10, 0),

@@ -154,6 +154,9 @@ pub(crate) struct Load {
     /// The mean time between the starts of operators, each of whom gives random orders until the end; 0 for none.
     #[serde(rename = "operators-every", with = "As::<Ms>")]
     pub(crate) operators_every_ms: u64,
+    /// The mean time between new nodes with a TPM, whose address another machine takes; zero for none.
+    #[serde(rename = "impostors-every", with = "As::<Ms>")]
+    pub(crate) impostors_every_ms: u64,
     /// The mean time between two actions on nodes; zero for no actions.
     #[serde(rename = "actions-every", with = "As::<Ms>")]
     pub(crate) actions_every_ms: u64,
@@ -180,6 +183,7 @@ impl Default for Load {
             jobs_every_ms: 0,
             rollouts_every_ms: 0,
             operators_every_ms: 0,
+            impostors_every_ms: 0,
             actions_every_ms: 0,
             clients_every_ms: 0,
             commands_every_ms: 0,

@@ -7,6 +7,7 @@
 
 mod boots;
 mod fleet;
+mod impostors;
 mod operator;
 
 use std::num::NonZeroUsize;
@@ -234,6 +235,7 @@ impl<P: Platform> Runner<P> {
     /// Starts rollouts at random times until `end`, each on machines of its own.
     pub(super) fn start_rollouts(&self, load: Load, end: u64) {
         self.start_operators(load, end);
+        self.start_impostors(load, end);
         if load.rollouts_every_ms == 0 {
             return;
         }
