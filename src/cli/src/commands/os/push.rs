@@ -71,6 +71,8 @@ pub(super) struct Access {
 impl Access {
     /// Reads it from the daemon. `is_for_boot` selects the key of the last boot, even if that is not trusted.
     pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, is_for_boot: bool) -> Result<Self, Failure> {
+        // This comes first, because it passes the read barrier. The settings then show a pin that is new.
+        let secrets = reveal(cx, name)?;
         let request = call::ProfileSettings { profile: None, version: None, nodes: Some(name.to_owned()) };
         let nodes = cx.call(request, ANSWER_TIMEOUT)?.nodes;
         let Some(mut node) = nodes.into_iter().find(|node| node.node.as_str() == name) else {
@@ -83,7 +85,6 @@ impl Access {
             let message = format!("the node has reported no host key to {HOST_KEY}; deploy an image to it first");
             return Err(refuse(ErrorCode::NotFound, message, ""));
         };
-        let secrets = reveal(cx, name)?;
         let Some((authority, public_key)) =
             secrets.get(SSH_AUTHORITY).cloned().zip(node.settings.ssh_authority.clone())
         else {
