@@ -16,7 +16,8 @@ use crate::actions::shipped;
 const DEFAULTS: [&str; 4] =
     ["bmc={node}-bmc.invalid", "bmcuser=operator", "bmcpass=factory-default", "custom.demo.health=ok"];
 /// Replacements for the built-in actions that reach the operating system instead of the BMC.
-const OS_ACTIONS: [(&str, &str); 2] = [
+const OS_ACTIONS: [(&str, &str); 3] = [
+    ("boot-id", "description = 'Prints the boot ID'\ncommand = [\"bmc\", 'boot-id']\nchanges = false"),
     ("alive", "description = 'Pings the node'\ncommand = [\"bmc\", 'alive']\nchanges = false"),
     ("shell", "description = 'Runs a command'\ncommand = [\"bmc\", 'shell', '{0}', '{1}', '{2}']\ndefaults.2 = ''"),
 ];
@@ -95,6 +96,7 @@ mod tests {
             ("shell root hostname", 0, "n1"),
             ("shell root reboot", 127, "a simulated node knows only echo, hostname, true, uname and uptime"),
             ("power off", 0, "off"),
+            ("boot-id", 1, ""),
             ("alive", 1, "no_ping\nno reply to a ping from mgt1"),
             ("sensors fan_3,input_power", 0, "Fan 3: 1200 RPM (warning)\nInput Power: 12 W"),
             ("health", 1, "warning: Fan 3: 1200 RPM"),
