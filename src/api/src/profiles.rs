@@ -20,6 +20,10 @@ pub const GRUB_SCRIPT: &str = "boot.grub";
 pub const IMAGE_FILE: &str = "collective-rootfs";
 /// The file of an image with its overlay.
 pub const OVERLAY_FILE: &str = "collective-overlay";
+/// The file of an image with the encrypted tar file of its private files. It belongs to the system.
+pub const PRIVATE_ARCHIVE_FILE: &str = "collective-private";
+/// The file of an image with the paths of its private files, and their keyed hashes.
+pub const PRIVATE_INDEX_FILE: &str = "collective-private-index";
 /// The only file of a profile that holds firmware.
 pub const FIRMWARE_FILE: &str = "collective-firmware";
 /// After the name of an image, it selects the installer that writes the image to a disk.
@@ -30,6 +34,8 @@ pub const WIPE_SUFFIX: &str = "/wipe";
 pub const OVERLAYS: &str = "deployment.overlays";
 /// The empty template that marks a named overlay with private files.
 pub const PRIVATE_MARK: &str = "has-private-files";
+/// The empty template that marks an image with munge's key among its private files.
+pub const MUNGE_KEY_MARK: &str = "has-private-munge-key";
 /// The length of each hash in the name of a version.
 const VERSION_CHARS: usize = 10;
 
@@ -88,6 +94,11 @@ impl OsProfile {
     /// Returns whether `collective os import` has made it, so that it has an overlay and can be written to a disk.
     pub fn is_image(&self) -> bool {
         self.files.contains_key(IMAGE_FILE)
+    }
+
+    /// Returns whether it is an image whose system has private files. Its overlay may have further ones.
+    pub fn has_private_system_files(&self) -> bool {
+        self.files.contains_key(PRIVATE_ARCHIVE_FILE)
     }
 
     /// Returns whether it is a named overlay. That is stored, replicated and versioned like a profile, but nothing

@@ -1,11 +1,11 @@
 //! Reads the parts of a complete backup beside its database.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use collective_api::{ErrorCode, OVERLAY_FILE, OsProfile, Refusal};
-use collective_boot::overlay::Overlay;
+use collective_api::{ErrorCode, OVERLAY_FILE, OsProfile, PRIVATE_ARCHIVE_FILE, PRIVATE_INDEX_FILE, Refusal};
+use collective_boot::overlay::{Overlay, PrivateIndex};
 
 use crate::directory::Directory;
 use crate::manifest::{Kind, Manifest};
@@ -61,13 +61,36 @@ impl CompleteBackup {
     /// # Errors
     /// If the overlay is missing or damaged.
     pub fn private_overlay(&self, profile: &OsProfile) -> Result<Option<Overlay>, Refusal> {
-        let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(None) };
-        let path = self.directory.path_of(Kind::Boot, file);
-        let unusable = |message: String| Refusal::new(ErrorCode::BadData, message, "use another backup");
-
-        let content =
-            File::open(&path).map_err(|error| unusable(format!("cannot read {}: {error}", path.display())))?;
-        let overlay = Overlay::from_reader(content).map_err(unusable)?;
+        let Some(stored) = self.read(profile, OVERLAY_FILE)? else { return Ok(None) };
+        let overlay = Overlay::from_reader(&stored[..]).map_err(unusable)?;
         Ok(overlay.has_private_files().then_some(overlay))
     }
+
+    /// Returns the encrypted private files of an image, if it has any.
+    ///
+    /// # Errors
+    /// If they are missing.
+    pub fn private_archive(&self, image: &OsProfile) -> Result<Option<Vec<u8>>, Refusal> {
+        self.read(image, PRIVATE_ARCHIVE_FILE)
+    }
+
+    /// Returns the index of the private files of an image.
+    ///
+    /// # Errors
+    /// If it is missing or damaged.
+    pub fn private_index(&self, image: &OsProfile) -> Result<PrivateIndex, Refusal> {
+        let Some(stored) = self.read(image, PRIVATE_INDEX_FILE)? else { return Ok(PrivateIndex::default()) };
+        serde_json::from_slice(&stored).map_err(|error| unusable(format!("cannot read {PRIVATE_INDEX_FILE}: {error}")))
+    }
+
+    /// Returns the content of a small file of a profile; none if the profile has no file of that name.
+    fn read(&self, profile: &OsProfile, name: &str) -> Result<Option<Vec<u8>>, Refusal> {
+        let Some(file) = profile.files.get(name) else { return Ok(None) };
+        let path = self.directory.path_of(Kind::Boot, file);
+        fs::read(&path).map(Some).map_err(|error| unusable(format!("cannot read {}: {error}", path.display())))
+    }
+}
+
+fn unusable(message: String) -> Refusal {
+    Refusal::new(ErrorCode::BadData, message, "use another backup")
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::fold_for_people;
-use collective_api::{Done, ErrorCode, OVERLAY_FILE, OsProfile, Refusal, SSH_AUTHORITY, call};
+use collective_api::{Done, ErrorCode, OVERLAY_FILE, OsProfile, PRIVATE_ARCHIVE_FILE, Refusal, SSH_AUTHORITY, call};
+use collective_boot::overlay::PrivateArchive;
 use collective_db::Entity;
 use collective_nodes::schema;
 use collective_nodes::secrets::sealed_with;
@@ -138,17 +139,26 @@ fn list(secrets: &[Secret<'_>]) -> String {
 }
 
 impl CompleteBackup {
-    /// Returns the newest version of each profile whose private files a key does not open.
+    /// Returns the newest version of each profile whose private files a key does not open, with only the files that
+    /// hold them.
     fn locked_profiles(&self, backup: &Backup, key: Option<&str>) -> Result<Vec<OsProfile>, Refusal> {
         let mut locked = Vec::new();
         for name in backup.profile_names() {
-            let profile = backup.profile(name)?;
+            let mut profile = backup.profile(name)?;
             // A file that the backup has omitted was reported already.
-            if !profile.files.get(OVERLAY_FILE).is_some_and(|file| self.directory.path_of(Kind::Boot, file).exists()) {
-                continue;
-            }
-            let Some(mut overlay) = self.private_overlay(&profile)? else { continue };
-            if key.is_none_or(|key| overlay.unseal(key).is_err()) {
+            profile.files.retain(|_, file| self.directory.path_of(Kind::Boot, file).exists());
+            let overlay = self.private_overlay(&profile)?;
+            let is_overlay_locked = overlay.is_some_and(|mut it| key.is_none_or(|key| it.unseal(key).is_err()));
+            let archive = self.private_archive(&profile)?;
+            let is_archive_locked =
+                archive.is_some_and(|it| key.and_then(|key| PrivateArchive::unseal(it, key)).is_none());
+
+            profile.files.retain(|name, _| match name.as_str() {
+                OVERLAY_FILE => is_overlay_locked,
+                PRIVATE_ARCHIVE_FILE => is_archive_locked,
+                _ => false,
+            });
+            if !profile.files.is_empty() {
                 locked.push(profile);
             }
         }
@@ -167,7 +177,7 @@ impl CompleteBackup {
 
         let message = format!("the backup is damaged: its keys do not open the private files of {}", names(&locked));
         let hint =
-            "use another backup; if a new one fails too, store each of these overlays again: collective os overlay";
+            "use another backup; if a new one fails too, store each of them again with `os overlay` or `os import`";
         Err(Refusal::new(ErrorCode::BadData, message, hint))
     }
 
@@ -183,7 +193,7 @@ impl CompleteBackup {
         // A profile that has been stored again since is encrypted with the own key.
         locked.retain(|saved| {
             let present = stored.iter().find(|it| it.name == saved.name);
-            present.is_none_or(|present| present.files.get(OVERLAY_FILE) == saved.files.get(OVERLAY_FILE))
+            present.is_none_or(|present| saved.files.iter().any(|(name, file)| present.files.get(name) == Some(file)))
         });
         if locked.is_empty() {
             return Ok(());

@@ -10,6 +10,7 @@ mod directory;
 pub(crate) mod disks;
 mod export;
 mod exposure;
+mod image_files;
 mod inventory;
 pub(crate) mod network;
 pub mod script;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::builtin::TRUSTED_NODES;
 pub use self::disks::mount_obstacle;
+pub use self::image_files::{PrivateArchive, PrivateIndex, SealedArchive};
 pub use self::inventory::{Inventory, InventoryNode, uses_inventory};
 use crate::hosts::Host;
 use crate::templates::{OMITTED, Render, TemplateInput, Texts};
@@ -155,6 +157,8 @@ pub struct Target<'a> {
     pub inventory: Option<Arc<Inventory>>,
     /// The MAC address from which it boots, if that is known.
     pub boot_hwaddr: Option<String>,
+    /// Whether munge's key is among the private files of its image.
+    pub awaits_munge_key: bool,
 }
 
 /// The overlay of a profile.
@@ -356,6 +360,7 @@ impl Target<'_> {
 struct Cipher {
     key: LessSafeKey,
     nonces: hmac::Key,
+    hashes: hmac::Key,
 }
 
 impl Cipher {
@@ -363,7 +368,13 @@ impl Cipher {
         let derive =
             |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), purpose.as_bytes());
         let key = UnboundKey::new(&CHACHA20_POLY1305, derive("content").as_ref()).expect("a hash has 32 bytes");
-        Self { key: LessSafeKey::new(key), nonces: hmac::Key::new(hmac::HMAC_SHA256, derive("nonce").as_ref()) }
+        let [nonces, hashes] =
+            ["nonce", "hash"].map(|purpose| hmac::Key::new(hmac::HMAC_SHA256, derive(purpose).as_ref()));
+        Self { key: LessSafeKey::new(key), nonces, hashes }
+    }
+
+    fn keyed_hash(&self, bytes: &[u8]) -> hmac::Tag {
+        hmac::sign(&self.hashes, bytes)
     }
 
     fn seal(&self, path: &str, bytes: &mut Vec<u8>) {

@@ -1,12 +1,28 @@
-//! The files that an image of Warewulf asks to have left out.
+//! The files that an image leaves out: those that no node should inherit, and those that an image of Warewulf lists.
+
+use glob::{MatchOptions, Pattern};
 
 use crate::root::Root;
 
-/// The file in the image that lists them, with one shell pattern in each line.
+/// The contents of mount points, the identity of the build, the marks of a container, and the state of a node that the
+/// image was copied from.
+pub(crate) const ALWAYS: [&str; 10] = [
+    "dev/*",
+    "proc/*",
+    "sys/*",
+    "run/*",
+    "tmp/*",
+    "etc/ssh/ssh_host_*",
+    "var/lib/collective-node",
+    "var/lib/dbus/machine-id",
+    "var/lib/systemd/random-seed",
+    ".dockerenv",
+];
+/// The file in the image that lists further ones, with one shell pattern in each line.
 pub(crate) const LIST: &str = "etc/warewulf/excludes";
 
-/// Returns the patterns, relative to the root.
-pub(crate) fn patterns(root: &Root) -> Vec<String> {
+/// Returns the patterns in [`LIST`], relative to the root.
+pub(crate) fn listed(root: &Root) -> Vec<String> {
     let mut patterns = Vec::new();
     for line in root.text(LIST).trim_start_matches('\u{feff}').lines().map(str::trim) {
         let parts: Vec<_> = line.split('/').filter(|part| !["", "."].contains(part)).collect();
@@ -19,17 +35,16 @@ pub(crate) fn patterns(root: &Root) -> Vec<String> {
     patterns
 }
 
-/// Returns whether a pattern certainly matches an absolute path. It knows only a wildcard at the end.
-pub(crate) fn covers(pattern: &str, path: &str) -> bool {
-    let path = path.trim_start_matches('/');
-    pattern.strip_suffix('*').map_or(path == pattern, |start| path.starts_with(start))
+/// Returns all patterns of an image.
+pub(crate) fn patterns(root: &Root) -> Vec<Pattern> {
+    let listed = listed(root);
+    let texts = ALWAYS.into_iter().chain(listed.iter().map(String::as_str));
+    // As in a shell, an invalid pattern stands for itself.
+    texts.filter_map(|text| Pattern::new(text).or_else(|_| Pattern::new(&Pattern::escape(text))).ok()).collect()
 }
 
-/// Returns the patterns for mksquashfs. Unlike Warewulf's, its wildcards do not match a leading dot.
-pub(crate) fn for_mksquashfs(patterns: &[String]) -> Vec<String> {
-    let mut all = patterns.to_vec();
-    all.extend(
-        patterns.iter().filter_map(|pattern| pattern.rsplit_once("/*")).map(|(dir, rest)| format!("{dir}/.*{rest}")),
-    );
-    all
+/// Returns whether one of these patterns matches a path in the image. As in Warewulf, `*` matches a leading dot.
+pub(crate) fn matches(patterns: &[Pattern], path: &str) -> bool {
+    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+    patterns.iter().any(|pattern| pattern.matches_with(path.trim_start_matches('/'), options))
 }

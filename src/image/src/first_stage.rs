@@ -12,7 +12,7 @@ use flate2::write::GzEncoder;
 use crate::drivers::name_of;
 use crate::inspect::System;
 use crate::root::Root;
-use crate::{Error, Options, decompress};
+use crate::{Error, Progress, decompress};
 
 /// The shell functions that tell local disks from shared ones. The boot service also gives them to running nodes.
 pub const CLASSIFY_DISKS: &str = include_str!("stage/classify.sh");
@@ -37,7 +37,8 @@ pub(crate) fn write(
     busybox: &Path,
     image_bytes: u64,
     path: &Path,
-    options: Options<'_>,
+    drivers: &[String],
+    progress: Progress<'_>,
 ) -> Result<BTreeSet<String>, Error> {
     let file = File::create(path).map_err(Error::at(path))?;
     let mut archive =
@@ -48,14 +49,14 @@ pub(crate) fn write(
         add(name, if name == "init" { PROGRAM } else { FILE }, script.as_bytes())?;
     }
     add("collective/facts", FILE, facts(system, image_bytes).as_bytes())?;
-    let extra: String = options.drivers.iter().map(|name| name_of(name) + "\n").collect();
+    let extra: String = drivers.iter().map(|name| name_of(name) + "\n").collect();
     add("collective/drivers", FILE, extra.as_bytes())?;
     let kernel = &system.kernel;
     let dir = format!("lib/modules/{}", kernel.release);
-    let modules = system.modules.for_first_stage(root, kernel, options.drivers)?;
+    let modules = system.modules.for_first_stage(root, kernel, drivers)?;
     let mut firmware = BTreeSet::new();
     for (index, module) in modules.keys().enumerate() {
-        (options.progress)("collecting drivers", (index * 100 / modules.len()) as u64);
+        progress("collecting drivers", (index * 100 / modules.len()) as u64);
         let Some(source) = root.find([format!("{}/{module}", kernel.modules)]) else { continue };
         // BusyBox cannot read all the formats in which distributions compress modules.
         let content = decompress::read_all(&source)?;

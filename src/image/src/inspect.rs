@@ -1,9 +1,10 @@
 //! Checks that a root file system can boot, and reads what it is. Nothing in it is executed.
 
-use std::collections::BTreeSet;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Metadata};
 use std::path::{Path, PathBuf};
 
+use collective_types::count::count;
 use collective_types::note::{Note, Notes};
 
 use crate::architecture::Elf;
@@ -12,7 +13,7 @@ use crate::kernel::{self, Kernel};
 use crate::record::{Record, account_ids, account_names};
 use crate::root::Root;
 use crate::survey::{Mode, Survey};
-use crate::{Error, Options, excludes, is_declared_public, lockout_setting};
+use crate::{Error, Options, excludes, lockout_setting};
 
 /// The programs that write an image to a disk, each with its alternatives, and their packages.
 const DISK_PROGRAMS: [(&[&str], &str); 3] =
@@ -49,6 +50,9 @@ pub(crate) struct System {
     pub(crate) record: Record,
     /// The modes that differ from those in the source.
     pub(crate) modes: Vec<Mode>,
+    /// The private files, and the paths that are left out, relative to the root.
+    pub(crate) private: BTreeMap<PathBuf, Metadata>,
+    pub(crate) excluded: Vec<PathBuf>,
     pub(crate) notes: Notes,
 }
 
@@ -66,8 +70,7 @@ impl System {
         }
         let modules = Modules::read(root, &kernel)?;
         let selinux = selinux(root);
-        let mut survey = Survey::of(root)?;
-        survey.secrets.retain(|path, _| !is_declared_public(path, options.public));
+        let mut survey = Survey::of(root, options.public)?;
         if !survey.secrets.is_empty() {
             return Err(Error::Secrets(survey.secrets));
         }
@@ -93,6 +96,8 @@ impl System {
             has_tpm_tools: Some(root.program("tpm2_sign").is_some()),
             is_selinux_enforcing: selinux == Selinux::Enforcing,
             unpacked_bytes: survey.bytes,
+            public_paths: options.public.iter().map(|path| path.to_string_lossy().into_owned()).collect(),
+            is_kernel_chosen: options.kernel.is_some(),
             ..record
         };
         let mut notes = Notes::new();
@@ -108,7 +113,8 @@ impl System {
         let config =
             root.text(&format!("boot/config-{}", kernel.release)) + &root.text(&format!("{}/config", kernel.modules));
         let has_zstd = config.lines().any(|line| line == "CONFIG_SQUASHFS_ZSTD=y");
-        Ok(Self { kernel, modules, machine: init.machine, has_zstd, selinux, record, modes: survey.modes, notes })
+        let Survey { modes, private, excluded, .. } = survey;
+        Ok(Self { kernel, modules, machine: init.machine, has_zstd, selinux, record, modes, private, excluded, notes })
     }
 }
 
@@ -227,9 +233,17 @@ fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Notes {
 
 fn notes_on_files(root: &Root, survey: &Survey) -> Notes {
     let mut notes = Notes::new();
-    let excluded = excludes::patterns(root);
+    let excluded = excludes::listed(root);
     if !excluded.is_empty() {
         notes.push(format!("left out, as /{} asks: {}", excludes::LIST, listed(&excluded)));
+    }
+    if !survey.private.is_empty() {
+        let paths = Vec::from_iter(survey.private.keys().map(|path| format!("/{}", path.display())));
+        notes.push(format!(
+            "{} of the image, sent only over SSH: {}",
+            count(paths.len(), "private file"),
+            listed(&paths)
+        ));
     }
     // systemd-tmpfiles restores the ACLs of the journal.
     let with_acls: Vec<_> = survey.with_acls.iter().filter(|path| !path.starts_with("/var/log/journal")).collect();

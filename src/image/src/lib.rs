@@ -1,4 +1,5 @@
-//! Turns a root file system into the files of a bootable OS profile: its kernel, a first stage and a squashfs image.
+//! Turns a root file system into the files of a bootable OS profile: its kernel, a first stage, a squashfs image
+//! and a tar file of its private files.
 //!
 //! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and
 //! it needs nothing of Collective. This crate must not know about members, nodes or the database.
@@ -11,6 +12,7 @@ mod excludes;
 mod first_stage;
 mod inspect;
 mod kernel;
+mod private;
 mod record;
 mod root;
 mod secrets;
@@ -34,11 +36,15 @@ pub use self::acl::mode_without_acl;
 pub use self::architecture::Architecture;
 pub use self::first_stage::CLASSIFY_DISKS;
 use self::inspect::{Selinux, System};
+pub use self::private::PrivateFile;
 pub use self::record::{Record, account_names, denies_root_login};
 pub use self::secrets::{Secret, is_declared_public};
 use self::source::Unpacked;
 pub use self::sshd::lockout_setting;
 pub use self::work_dir::WorkDir;
+
+/// The path of the key without which munge and Slurm cannot start.
+pub const MUNGE_KEY: &str = "/etc/munge/munge.key";
 
 /// The source and the options of an import.
 #[derive(Clone, Copy)]
@@ -55,15 +61,16 @@ pub struct Options<'a> {
     pub kernel: Option<&'a str>,
     /// Further modules that the first stage loads.
     pub drivers: &'a [String],
-    /// The files and directories whose keys and password hashes the boot network may read.
+    /// The files and directories that the boot network may read, whatever their modes and contents.
     pub public: &'a [PathBuf],
     /// Where to unpack.
     pub temporary_dir: &'a Path,
     /// When to give up unpacking.
     pub deadline: Option<Instant>,
-    /// Receives the present step, and how far it is in percent.
-    pub progress: &'a dyn Fn(&str, u64),
 }
+
+/// Receives the present step of a build, and how far it is in percent.
+pub type Progress<'a> = &'a dyn Fn(&str, u64);
 
 /// The files of an image. They are deleted when this is dropped, or when the process ends.
 #[derive(Debug)]
@@ -76,15 +83,22 @@ pub struct Image {
     pub kernel: PathBuf,
     /// The initial RAM disk that downloads and starts the rest.
     pub first_stage: PathBuf,
-    /// The root file system.
+    /// The root file system, without its private files.
     pub rootfs: PathBuf,
+    /// The tar file of those, in clear text; none if it has none.
+    pub private_archive: Option<Vec<u8>>,
+    /// Their absolute paths.
+    pub private_paths: Vec<PathBuf>,
+    /// Whether munge's key is among them.
+    pub has_private_munge_key: bool,
     /// The template of its iPXE script.
     pub boot_script: String,
     /// The template of its GRUB script, for Secure Boot.
     pub grub_script: String,
     /// Notes for the user.
     pub notes: Notes,
-    _work_dir: WorkDir,
+    /// The directory of its files.
+    pub work_dir: WorkDir,
 }
 
 /// Why an image cannot be imported. Nothing was changed.
@@ -96,6 +110,9 @@ pub enum Error {
     /// The source has these secrets, by their paths. They must be removed, or be declared public.
     #[error("the image has keys or password hashes")]
     Secrets(BTreeMap<String, Secret>),
+    /// The private files exceed their limit. The text names the largest directories.
+    #[error("{0}")]
+    PrivateFilesTooLarge(String),
     /// This machine lacks a program, or the user a permission.
     #[error("{0}")]
     Missing(String),
@@ -126,9 +143,9 @@ impl Error {
 ///
 /// # Errors
 /// Fails if the source is invalid, or this host cannot build the image.
-pub fn build(options: Options<'_>) -> Result<Image, Error> {
+pub fn build(options: Options<'_>, progress: Progress<'_>) -> Result<Image, Error> {
     let work_dir = WorkDir::create(options.temporary_dir).map_err(Error::at(options.temporary_dir))?;
-    build_in(work_dir, options).map_err(|error| match error {
+    build_in(work_dir, options, progress).map_err(|error| match error {
         Error::BadImage(why) | Error::Failed(why)
             if why.contains("No space left") || why.contains("quota exceeded") =>
         {
@@ -141,8 +158,8 @@ pub fn build(options: Options<'_>) -> Result<Image, Error> {
     })
 }
 
-fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
-    let Unpacked { root, with_acls } = source::root_of(options, work_dir.path())?;
+fn build_in(work_dir: WorkDir, options: Options<'_>, progress: Progress<'_>) -> Result<Image, Error> {
+    let Unpacked { root, with_acls } = source::root_of(options, work_dir.path(), progress)?;
     let mut system = System::inspect(&root, options, &with_acls)?;
     let busybox = inspect::find_busybox(&root, options.busybox, system.machine)?;
     let [kernel, first_stage, rootfs, record_file] =
@@ -152,10 +169,16 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
     system.record.kernel_architecture = Architecture::of_kernel(&kernel);
     // Report a mistyped driver before the slow work starts.
     system.modules.require(&root, &system.kernel, options.drivers)?;
-    let excluded = excludes::for_mksquashfs(&excludes::patterns(&root));
-    squashfs::write(root.path(), &excluded, &system.modes, system.has_zstd, &rootfs, options.progress)?;
+    let private_archive = if system.private.is_empty() { None } else { Some(private::pack(&root, &system.private)?) };
+    let munge_key = root.find([MUNGE_KEY]).map(|path| root.relative(&path));
+
+    let excluded = Vec::from_iter(system.excluded.iter().chain(system.private.keys()).cloned());
+    squashfs::write(root.path(), &excluded, &system.modes, system.has_zstd, &rootfs, progress)?;
+    // The first stage is public, too, and copies settings from the image.
+    let root = root.without(system.private.keys());
     let image_bytes = fs::metadata(&rootfs).map_err(Error::at(&rootfs))?.len();
-    system.record.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
+    system.record.drivers =
+        first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options.drivers, progress)?;
     system.record.drivers.extend(system.modules.builtin_names());
     let json = serde_json::to_vec(&system.record).expect("strings and numbers can be serialized");
     fs::write(&record_file, json).map_err(Error::at(&record_file))?;
@@ -167,8 +190,11 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
         kernel,
         first_stage,
         rootfs,
+        private_archive,
+        private_paths: system.private.keys().map(|path| Path::new("/").join(path)).collect(),
+        has_private_munge_key: munge_key.is_some_and(|path| system.private.contains_key(&path)),
         notes: system.notes,
-        _work_dir: work_dir,
+        work_dir,
     })
 }
 

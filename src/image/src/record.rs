@@ -61,6 +61,12 @@ pub struct Record {
     pub group_ids: BTreeMap<String, u32>,
     /// Those of its directories that are not empty.
     pub filled_directories: BTreeSet<String>,
+    /// The files and directories that the user has declared public.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub public_paths: BTreeSet<String>,
+    /// Whether the user has chosen the kernel.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_kernel_chosen: bool,
 }
 
 impl Record {

@@ -1,6 +1,6 @@
 //! A root file system in a directory. Paths are resolved as if it were `/`, so no symbolic link leads out of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -11,25 +11,39 @@ use crate::decompress::read_limited;
 const LINKS_MAX: usize = 40;
 
 #[derive(Debug)]
-pub(crate) struct Root(PathBuf);
+pub(crate) struct Root {
+    dir: PathBuf,
+    /// The files that count as absent, as paths on this machine.
+    hidden: BTreeSet<PathBuf>,
+}
 
 impl Root {
     pub(crate) const fn new(dir: PathBuf) -> Self {
-        Self(dir)
+        Self { dir, hidden: BTreeSet::new() }
+    }
+
+    /// Returns the root without these files, whose paths are relative to it.
+    pub(crate) fn without<'a>(&self, files: impl Iterator<Item = &'a PathBuf>) -> Self {
+        Self { dir: self.dir.clone(), hidden: files.map(|path| self.dir.join(path)).collect() }
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
+        &self.dir
+    }
+
+    /// Returns a path on this machine that lies in the root, relative to the root.
+    pub(crate) fn relative(&self, path: &Path) -> PathBuf {
+        path.strip_prefix(&self.dir).expect("the path lies in the root").to_owned()
     }
 
     /// Returns where a path of the image is on this machine, whether it exists or not; none for a loop of links.
     pub(crate) fn resolve(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
-        let mut resolved = self.0.clone();
+        let mut resolved = self.dir.clone();
         let mut rest = reversed_names(path.as_ref());
         let mut links = 0;
         while let Some(name) = rest.pop() {
             if name == ".." {
-                if resolved != self.0 {
+                if resolved != self.dir {
                     resolved.pop();
                 }
                 continue;
@@ -42,7 +56,7 @@ impl Root {
             }
             resolved.pop();
             if target.is_absolute() {
-                resolved.clone_from(&self.0);
+                resolved.clone_from(&self.dir);
             }
             rest.extend(reversed_names(&target));
         }
@@ -51,7 +65,10 @@ impl Root {
 
     /// Returns the first of these paths that is a regular file.
     pub(crate) fn find(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Option<PathBuf> {
-        paths.into_iter().filter_map(|path| self.resolve(path)).find(|path| path.is_file())
+        paths
+            .into_iter()
+            .filter_map(|path| self.resolve(path))
+            .find(|path| path.is_file() && !self.hidden.contains(path))
     }
 
     /// Returns a program in the usual directories.

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 /// Keys without a header are known only by their names.
 const KEY_NAMES: [&str; 3] = ["munge.key", "slurm.key", "jwt_hs256.key"];
+/// The first bytes of a Kerberos keytab: its file format, and the version of that.
+const KEYTAB_MAGIC: [u8; 2] = [5, 2];
 /// The second field of each row of these files is a password hash, or a placeholder.
 const ACCOUNT_FILES: [&str; 5] = ["group", "gshadow", "opasswd", "passwd", "shadow"];
 /// What editors, package managers and the account tools append to the name of a copy.
@@ -30,7 +32,7 @@ impl Secret {
     /// Returns what a file has, by its absolute path and its content.
     pub fn find(path: &str, content: &[u8]) -> Option<Self> {
         let name = original_name(path);
-        if is_key_name(name) && !content.is_empty() {
+        if (KEY_NAMES.contains(&name) && !content.is_empty()) || content.starts_with(&KEYTAB_MAGIC) {
             return Some(Self::Key);
         }
         // Programs have the headers of keys among their strings.
@@ -70,7 +72,7 @@ pub fn is_declared_public(path: &str, declared: &[PathBuf]) -> bool {
 /// Returns whether the name of a file alone suggests a secret.
 pub(crate) fn has_secret_name(path: &str) -> bool {
     let name = original_name(path);
-    is_key_name(name) || name.ends_with("shadow")
+    KEY_NAMES.contains(&name) || name.ends_with(".keytab") || name.ends_with("shadow")
 }
 
 /// Returns whether the beginning of a file shows that it is no text.
@@ -82,10 +84,6 @@ pub(crate) fn is_binary(content: &[u8]) -> bool {
 fn original_name(path: &str) -> &str {
     let name = path.rsplit('/').next().unwrap_or_default();
     COPY_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name)
-}
-
-fn is_key_name(name: &str) -> bool {
-    KEY_NAMES.contains(&name) || name.ends_with(".keytab")
 }
 
 /// Returns whether a line begins a key in the format of PEM, OpenPGP or PuTTY.
@@ -121,6 +119,8 @@ fn is_modular(text: &str) -> bool {
 
 /// Returns whether a line has a complete hash anywhere, as in a kickstart file.
 fn has_hash(line: &str) -> bool {
+    // A script escapes the dollar signs.
+    let line = line.replace("\\$", "$");
     line.match_indices('$').any(|(start, _)| {
         let mut words = line[start..].split(|it: char| !is_hash_char(it) && it != '$' && it != '=');
         is_modular(&line[start..])
@@ -145,7 +145,7 @@ mod tests {
         for (path, text) in [
             ("/etc/munge/munge.key", "\0random"),
             ("/etc/munge/munge.key.bak", "random"),
-            ("/etc/krb5.keytab", "\u{5}\u{2}\0"),
+            ("/etc/nfs.kt", "\u{5}\u{2}\0"),
             ("/root/.ssh/id", "-----BEGIN OPENSSH PRIVATE KEY-----"),
             ("/a", "\u{feff}-----BEGIN ENCRYPTED PRIVATE KEY-----\r\n"),
             ("/a", "-----BEGIN CERTIFICATE-----\nkey: |\n  -----BEGIN RSA PRIVATE KEY-----\n"),
@@ -167,6 +167,7 @@ mod tests {
             ("/etc/passwd", "ann:$1$salt$hash:900:9::/:/bin/sh"),
             ("/etc/security/opasswd", "ann:900:1:$6$salt$hash"),
             ("/root/anaconda-ks.cfg", &format!("rootpw --iscrypted $6$rounds=5000$salt${BODY}")),
+            ("/opt/setup.sh", &format!(r#"usermod -p "\$6\$salt\${BODY}" root"#)),
             ("/srv/.htpasswd", &format!("ann:$2y$10${BODY}")),
         ] {
             assert_eq!(Secret::find(path, text.as_bytes()), Some(Secret::PasswordHash), "{path}: {text}");
@@ -177,6 +178,7 @@ mod tests {
     fn public_keys_placeholders_and_examples_are_no_secrets() {
         for (path, text) in [
             ("/etc/munge/munge.key", ""),
+            ("/usr/share/konsole/default.keytab", "keyboard \"Default\""),
             ("/etc/ssl/ca.pem", "-----BEGIN CERTIFICATE-----\n-----BEGIN PUBLIC KEY-----"),
             ("/bin/tool", "\0\n-----BEGIN OPENSSH PRIVATE KEY-----\n"),
             ("/etc/check.sh", "grep -e '-----BEGIN RSA PRIVATE KEY-----' \"$1$2\"; echo $1$2$3/some/rather/long/$4"),

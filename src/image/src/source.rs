@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::root::Root;
 use crate::unpack::{Budget, Kind, reset_directory_times, unpack};
-use crate::{Architecture, Error, Options, decompress};
+use crate::{Architecture, Error, Options, Progress, decompress};
 
 /// The sources that skopeo fetches, and those that name a local file, perhaps with a tag.
 const REMOTE: [&str; 3] = ["docker://", "docker-daemon:", "containers-storage:"];
@@ -34,7 +34,7 @@ pub(crate) struct Unpacked {
 
 /// Returns the root file system of the source. A directory is used as it is, and anything else is unpacked below
 /// `work`.
-pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Error> {
+pub(crate) fn root_of(options: Options<'_>, work: &Path, progress: Progress<'_>) -> Result<Unpacked, Error> {
     let (path, tag) = match LOCAL.iter().find_map(|prefix| options.source.strip_prefix(prefix)) {
         Some(rest) => rest.split_once(':').map_or((rest, None), |(path, tag)| (path, Some(tag))),
         None => (options.source, None),
@@ -56,11 +56,12 @@ pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Err
     let mut with_acls = Vec::new();
     let mut budget = Budget::new(options.deadline);
     if is_remote {
+        progress("downloading", 0);
         found = download(options, &work.join("layout"))?;
     } else if found.path().is_file() {
         let unpacked = new_root(&work.join("archive"))?;
         with_acls = unpack(found.path(), Kind::Whole, &unpacked, &mut budget, &|percent| {
-            (options.progress)("unpacking", percent);
+            progress("unpacking", percent);
         })?;
         found = unpacked;
     }
@@ -69,8 +70,7 @@ pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Err
         let layers = layers_of(&found, tag, options.architecture.or(Architecture::native()))?;
         for (index, layer) in layers.iter().enumerate() {
             let step = format!("unpacking layer {} of {}", index + 1, layers.len());
-            with_acls
-                .extend(unpack(layer, Kind::Layer, &root, &mut budget, &|percent| (options.progress)(&step, percent))?);
+            with_acls.extend(unpack(layer, Kind::Layer, &root, &mut budget, &|percent| progress(&step, percent))?);
         }
         found = root;
     }
@@ -91,7 +91,6 @@ fn is_layout(dir: &Root) -> bool {
 
 /// Downloads with skopeo, which knows the logins, proxies and certificates of this machine.
 fn download(options: Options<'_>, layout: &Path) -> Result<Root, Error> {
-    (options.progress)("downloading", 0);
     let mut command = Command::new("skopeo");
     if let Some(architecture) = options.architecture {
         command.args(["--override-arch", architecture.oci_name()]);

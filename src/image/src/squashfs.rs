@@ -4,34 +4,19 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::Error;
 use crate::survey::Mode;
-
-/// The paths that no node should inherit: the contents of mount points, the identity of the build, and the marks of a
-/// container.
-const EXCLUDED: [&str; 11] = [
-    "dev/*",
-    "proc/*",
-    "sys/*",
-    "run/*",
-    "run/.*",
-    "tmp/*",
-    "tmp/.*",
-    "etc/ssh/ssh_host_*",
-    "var/lib/dbus/machine-id",
-    "var/lib/systemd/random-seed",
-    ".dockerenv",
-];
+use crate::{Error, excludes};
 
 /// The offset of the creation time in the superblock.
 const CREATION_TIME_AT: u64 = 8;
 
+/// Writes the squashfs file of a root without the `excluded` paths, which are relative to it.
 pub(crate) fn write(
     root: &Path,
-    excluded: &[String],
+    excluded: &[PathBuf],
     modes: &[Mode],
     has_zstd: bool,
     path: &Path,
@@ -51,7 +36,10 @@ pub(crate) fn write(
         fs::write(&definitions, pseudo_definitions(modes)?).map_err(Error::at(&definitions))?;
         command.arg("-pf").arg(definitions);
     }
-    command.args(["-wildcards", "-e"]).args(EXCLUDED).args(excluded).env_remove("SOURCE_DATE_EPOCH");
+    let list = path.with_extension("excluded");
+    fs::write(&list, exclude_list(excluded)).map_err(Error::at(&list))?;
+    // A running system may have got further files that are always left out since it was surveyed.
+    command.args(["-wildcards", "-ef"]).arg(list).arg("-e").args(excludes::ALWAYS).env_remove("SOURCE_DATE_EPOCH");
     command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(Error::at(path))?).stderr(writer);
     let mut child = command.spawn().map_err(|error| Error::starting("mksquashfs", "squashfs-tools", &error))?;
     // The command holds the pipe open.
@@ -77,6 +65,25 @@ pub(crate) fn write(
     // Overwrite the creation time, so that the image is reproducible.
     let file = File::options().write(true).open(path).map_err(Error::at(path))?;
     file.write_all_at(&[0; 4], CREATION_TIME_AT).map_err(Error::at(path))
+}
+
+/// Returns a line for each path, with a pattern that matches only that path.
+fn exclude_list(paths: &[PathBuf]) -> Vec<u8> {
+    let mut text = Vec::new();
+    for path in paths {
+        // mksquashfs drops this backslash, and then takes the line neither for a comment nor for an indented one.
+        text.push(b'\\');
+        for &byte in path.as_os_str().as_bytes() {
+            match byte {
+                b'\n' => text.extend(b"[[:cntrl:]]"),
+                b'/' => text.push(byte),
+                _ if byte.is_ascii_punctuation() => text.extend([b'\\', byte]),
+                _ => text.push(byte),
+            }
+        }
+        text.push(b'\n');
+    }
+    text
 }
 
 /// Returns the lines that make mksquashfs modify the modes of files.

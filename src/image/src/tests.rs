@@ -1,4 +1,5 @@
 mod disks;
+mod private;
 mod record;
 mod secrets;
 
@@ -101,7 +102,7 @@ struct Choices<'a> {
 }
 
 fn import_with(dir: &TempDir, source: &str, choices: &Choices<'_>) -> Result<Image, Error> {
-    build(Options {
+    let options = Options {
         architecture: choices.architecture,
         kernel: choices.kernel,
         drivers: choices.drivers,
@@ -111,8 +112,8 @@ fn import_with(dir: &TempDir, source: &str, choices: &Choices<'_>) -> Result<Ima
         busybox: Some(&dir.path().join("busybox")),
         temporary_dir: &dir.path().join("tmp"),
         deadline: None,
-        progress: &|_, percent| assert!(percent <= 100),
-    })
+    };
+    build(options, &|_, percent| assert!(percent <= 100))
 }
 
 fn error_of(dir: &TempDir, source: &str) -> String {

@@ -214,7 +214,7 @@ impl Findings {
     }
 }
 
-fn is_read_early(path: &str) -> bool {
+pub(crate) fn is_read_early(path: &str) -> bool {
     let Some(rest) = ["/etc/", "/usr/lib/", "/lib/"].iter().find_map(|root| path.strip_prefix(root)) else {
         return false;
     };

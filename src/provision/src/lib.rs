@@ -9,6 +9,7 @@
 pub mod availability;
 pub mod bootable;
 pub mod fit;
+pub mod image_files;
 pub mod layers;
 pub mod preflight;
 pub mod preview;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use collective_api::revision::Revision;
 use collective_api::text::{fold_for_people, shortened};
 use collective_api::{
-    BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, Note, OVERLAYS, OsProfile, ProfileKind, Refusal, call,
-    overlay_names,
+    BootNode, DISK_SUFFIX, ErrorCode, MUNGE_KEY_MARK, NodeSettings, Note, OVERLAYS, OsProfile, ProfileKind, Refusal,
+    call, overlay_names,
 };
 use collective_boot::hosts::{Host, hosts};
 use collective_boot::overlay::{self, Inventory, Overlay, TRUSTED_NODES, Target, uses_inventory};
@@ -166,7 +166,9 @@ impl Preview {
         let mut input = TemplateInput::new(node.node.clone(), &node.settings, &self.profile, links);
         input.settings.attributes.extend(node.secrets.iter().filter_map(|name| Some((name.clone(), secrets(name)?))));
         let trusted = self.trusted.get(attribute(node, TRUSTED_NODES)).map_or(&[][..], Vec::as_slice);
-        Target { input, hosts: &self.hosts, trusted, inventory: self.inventory.clone(), boot_hwaddr: None }
+        let awaits_munge_key = self.profile.templates.contains_key(MUNGE_KEY_MARK);
+        let inventory = self.inventory.clone();
+        Target { input, hosts: &self.hosts, trusted, inventory, boot_hwaddr: None, awaits_munge_key }
     }
 
     /// Returns the values for the profile's own templates, of which only those of an installer see password hashes.

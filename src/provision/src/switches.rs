@@ -6,7 +6,7 @@ use collective_api::{ErrorCode, OsProfile, ProfileVersion, Refusal, Request, Ver
 use crate::availability::require_server;
 use crate::fit::{Findings, load_record};
 use crate::preview::{check_overlay, stored_profile};
-use crate::{Session, layers};
+use crate::{Session, image_files, layers};
 
 const CONSEQUENCE: &str = "nothing was changed";
 
@@ -22,6 +22,9 @@ pub(crate) fn check(session: &mut dyn Session, request: &Request) -> Result<(), 
             Err(refusal) if refusal.code == ErrorCode::NotFound => check_combination(session, &name, &version)?,
             Err(refusal) => return Err(refusal),
         }
+    }
+    if let Request::RollBackProfile(rollback) = request {
+        image_files::warn_about_rollback(session, rollback, &planned.changes)?;
     }
     Ok(())
 }

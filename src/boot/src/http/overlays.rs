@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use collective_api::revision::{BOOT_REVISION, OMITTED_NODES, Revision};
-use collective_api::{ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names};
+use collective_api::{
+    ErrorCode, InstallerReport, MUNGE_KEY_MARK, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names,
+};
 use collective_types::name::NodeName;
 
 use super::nodes::NodeRequest;
@@ -65,7 +67,8 @@ pub(super) fn script(
     let inventory = if overlay.uses_inventory() { Some(inventory(service)?) } else { None };
     let hosts = current_hosts(service, &catalog).ok_or_else(no_inventory)?;
     let boot_hwaddr = request.client.hwaddr.map(|hwaddr| hwaddr_text(hwaddr, ":"));
-    let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr };
+    let awaits_munge_key = profile.templates.contains_key(MUNGE_KEY_MARK);
+    let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr, awaits_munge_key };
     let mut omitted = Vec::new();
     let files =
         overlay.public_files_noting(&target, service.options.render, &mut omitted).map_err(NoOverlay::Invalid)?;

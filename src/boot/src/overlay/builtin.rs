@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use collective_image::MUNGE_KEY;
 use collective_types::name::NodeName;
 
 use super::network::{Dns, Plan};
@@ -19,7 +20,6 @@ const TRUSTED_HOSTS: &str = "/etc/ssh/shosts.equiv";
 pub(super) const UNITS: &str = "/etc/systemd/system";
 /// By default, glibc waits 5 s for a resolver that is off. The further attempts leave a slow lookup as much time.
 pub(super) const RESOLVER_OPTIONS: [&str; 2] = ["timeout:1", "attempts:5"];
-const MUNGE_KEY: &str = "/etc/munge/munge.key";
 const SECRETS_TARGET: &str = "\
 [Unit]
 Description=Secrets from the collective
@@ -59,7 +59,7 @@ pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
             time_servers.iter().map(|server| format!("server {server} iburst\n")).collect(),
         );
     }
-    if overlay.entries.get(MUNGE_KEY).is_some_and(Entry::is_private) {
+    if overlay.entries.get(MUNGE_KEY).map_or(target.awaits_munge_key, Entry::is_private) {
         for service in ["munge", "slurmd"] {
             texts.insert(format!("{UNITS}/{service}.service.d/collective.conf"), AFTER_SECRETS.to_owned());
         }

@@ -41,6 +41,8 @@ impl Overlay {
                 PERMISSIONS_BYTES_MAX >> 20
             ));
         }
+        // A line must not open what the modes of the tree hide.
+        reader.overlay.protect_hidden_files();
         match read_text(&path) {
             Ok(text) => reader.overlay.apply_permissions(&text).map_err(|why| format!("{}, {why}", path.display()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -83,7 +85,9 @@ impl Overlay {
             let line = line.trim_start_matches(IF_NEW).trim_start();
             let (mode, owner, path) = parse_permission(line).ok_or_else(|| wrong("expected MODE USER:GROUP PATH"))?;
             let entry = self.entries.get_mut(&path).ok_or_else(|| wrong(&format!("the overlay has no {path}")))?;
-            entry.mode = mode;
+            // The stricter mode decides, so that `chmod 600` protects a file whatever an older line says.
+            let would_publish = entry.is_private() && mode & 0o004 != 0;
+            entry.mode = if would_publish { mode & (entry.mode | !0o077) } else { mode };
             owner.clone_into(&mut entry.owner);
             if let Content::Directory { is_enforced } = &mut entry.content {
                 *is_enforced = !is_conditional;

@@ -1,7 +1,9 @@
 //! Turns the files of an overlay into a shell script that writes them on the node.
 
 use std::borrow::Cow;
+use std::os::unix::ffi::OsStrExt;
 
+use collective_image::PrivateFile;
 use data_encoding::BASE64_MIME;
 
 use super::network::{BOOT_PREFIX, is_generated};
@@ -9,6 +11,8 @@ use super::{Content, Entry, Files, ROOT, appends_to};
 
 /// The marker file that exists once the secrets have arrived.
 pub(super) const SECRETS_MARK: &str = "/var/lib/collective-node/secrets-arrived";
+/// The marker file that exists once the private files of the image have been written to this root file system.
+const IMAGE_FILES_MARK: &str = "/var/lib/collective-node/image-files-arrived";
 const FUNCTIONS: &str = concat!(
     include_str!("functions.sh"),
     include_str!("files.sh"),
@@ -18,6 +22,7 @@ const FUNCTIONS: &str = concat!(
     include_str!("services.sh"),
     include_str!("units.sh")
 );
+const IMAGE_FILES: &str = include_str!("image_files.sh");
 const COMPARISON: &str = include_str!("comparison.sh");
 
 /// The files that a running node is to have. A part that is `None` stays as it is; an empty one is withdrawn.
@@ -27,6 +32,8 @@ pub struct Delivery {
     pub public: Option<Files>,
     /// The private files.
     pub private: Option<Files>,
+    /// The private files of the image that it runs. A node that has had them ignores them.
+    pub image_files: Vec<PrivateFile>,
     /// Whether obsolete files are removed, instead of only reported.
     pub prunes: bool,
     /// Whether a root password that an earlier delivery has set is taken back.
@@ -77,8 +84,10 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
         r#"restore_access() ( set -e; echo >"$intact"; trust_authority "$authority"; configure_services )"#.to_owned(),
         "trap 'set +e; restore_access 2>/dev/null; finish' EXIT".to_owned(),
     ];
-    let private_paths = delivery.private.as_ref().map(quoted_paths).unwrap_or_default();
+    let mut private_paths = delivery.private.as_ref().map(quoted_paths).unwrap_or_default();
+    private_paths.extend(delivery.image_files.iter().map(|file| quoted(&file.path.to_string_lossy()).into_owned()));
     let is_for_boot = delivery.is_for_boot;
+    commands.extend(write_image_files(&delivery.image_files));
     commands.extend(deliver(delivery));
     // The certificate is installed afterwards, which reloads sshd.
     commands.push(r#"trust_authority "$authority"; configure_services; trap finish EXIT"#.to_owned());
@@ -109,8 +118,52 @@ pub fn for_renewal(host_certificate: &str) -> String {
 /// Returns the script that prints what [`for_delivery`] would change.
 pub fn for_dry_run(delivery: Delivery) -> String {
     let mut commands = vec![COMPARISON.to_owned()];
+    commands.extend(delivery.image_files.iter().map(|file| format!(r"printf 'new: %b\n' {}", escaped_path(file))));
     commands.extend(deliver(delivery));
     script(&commands)
+}
+
+/// Asks a node whether it still lacks the private files of its image, which are too large to send with each sync.
+///
+/// # Errors
+/// Those of `run`, which runs a script on the node and returns its output.
+pub fn lacks_image_files<E>(run: impl FnOnce(&str) -> Result<String, E>) -> Result<bool, E> {
+    // The login scripts of root may print further lines.
+    let output = run(&format!("[ ! -e {IMAGE_FILES_MARK} ] || echo {IMAGE_FILES_MARK}\n"))?;
+    Ok(!output.lines().any(|line| line == IMAGE_FILES_MARK))
+}
+
+/// Returns the commands of `image_files.sh` that write these files, unless the node has had them.
+fn write_image_files(files: &[PrivateFile]) -> Vec<String> {
+    if files.is_empty() {
+        return Vec::new();
+    }
+    // This waits for the lock, so that only one of two deliveries finds the marker missing.
+    let mut commands =
+        vec![IMAGE_FILES.to_owned(), "begin".to_owned(), format!("if [ ! -e {IMAGE_FILES_MARK} ]; then")];
+    for file @ PrivateFile { mode, uid, gid, modified_secs, content, .. } in files {
+        let path = escaped_path(file);
+        commands.push(format!("image_file {path} {mode:o} {uid} {gid} {modified_secs} {}", here_document(content)));
+    }
+    commands.extend([format!("write_text {IMAGE_FILES_MARK} </dev/null"), "fi".to_owned()]);
+    commands
+}
+
+/// Returns the path of a file as a word for printf's `%b`, because it need not be UTF-8.
+fn escaped_path(file: &PrivateFile) -> String {
+    let mut text = String::new();
+    for &byte in file.path.as_os_str().as_bytes() {
+        if byte.is_ascii() && byte != b'\\' {
+            text.push(byte.into());
+        } else {
+            text += &format!("\\0{byte:03o}");
+        }
+    }
+    quoted(&text).into_owned()
+}
+
+fn here_document(content: &[u8]) -> String {
+    format!("<<'END_'\n{}END_", BASE64_MIME.encode(content).replace('\r', ""))
 }
 
 /// Returns the paths that these files write on the node, without directories, as words for the shell.
@@ -177,7 +230,7 @@ fn declare(path: &str, entry: &Entry) -> String {
         Content::Directory { is_enforced } => format!("directory {target} {is_enforced}"),
         Content::Link(destination) => format!("link {} {}", quoted(path), quoted(destination)),
         Content::File(bytes) | Content::Template(bytes) => {
-            format!("{write} {target} <<'END_'\n{}END_", BASE64_MIME.encode(bytes).replace('\r', ""))
+            format!("{write} {target} {}", here_document(bytes))
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Runs the real scripts of a boot, a sync and a comparison in a chroot that borrows `/usr` from this machine.
 
+mod image_files;
+
 use std::fs;
 use std::process::{Command, Output};
 
@@ -43,7 +45,13 @@ fn can_run() -> bool {
 
 fn delivery(files: &Files, prunes: bool) -> Delivery {
     let (private, public) = files.clone().into_iter().partition(|(_, entry)| entry.is_private());
-    Delivery { public: Some(public), private: Some(private), prunes, withdraws_root_password: true, is_for_boot: false }
+    Delivery {
+        public: Some(public),
+        private: Some(private),
+        prunes,
+        withdraws_root_password: true,
+        ..Delivery::default()
+    }
 }
 
 /// Returns files with these texts. A path after `!` is private.

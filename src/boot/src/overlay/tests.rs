@@ -13,7 +13,7 @@ fn target() -> Target<'static> {
     let node = NodeName::new("n1").expect("a name");
     let settings = collective_api::BootSettings::default();
     let input = TemplateInput { node, settings, variables: serde_json::json!({}), inventory: None };
-    Target { input, hosts: &[], trusted: &[], inventory: None, boot_hwaddr: None }
+    Target { input, hosts: &[], trusted: &[], inventory: None, boot_hwaddr: None, awaits_munge_key: false }
 }
 
 fn rendered(overlay: &Overlay, are_private: bool) -> Files {
@@ -64,12 +64,24 @@ fn the_files_of_a_closed_directory_are_private() {
 }
 
 #[test]
+fn the_stricter_of_a_mode_and_its_line_decides_whether_a_file_is_private() {
+    let lines = "644 a:b closed\n640 a:b listed\n755 a:b script\n755 a:b dir\n644 a:b dir/file";
+    let files = [("closed", 0o600, ""), ("listed", 0o644, ""), ("script", 0o644, ""), ("dir/file", 0o644, "")];
+    let dir = directory_with(&files);
+    fs::write(dir.path().join(".permissions"), lines).expect("the file is written");
+    fs::set_permissions(dir.path().join("dir"), fs::Permissions::from_mode(0o700)).expect("the mode is set");
+    let entries = Overlay::from_directory(dir.path()).expect("a valid overlay").entries;
+    let modes = ["/closed", "/listed", "/script", "/dir", "/dir/file"].map(|path| entries[path].mode);
+    assert_eq!(modes, [0o600, 0o640, 0o755, 0o755, 0o640]);
+}
+
+#[test]
 fn a_secret_counts_as_public_unless_its_file_is_private_or_declared_harmless() {
     let key = "-----BEGIN PRIVATE KEY-----";
     let dir = directory_with(&[
         ("closed", 0o640, key),
         ("listed", 0o644, key),
-        ("munge.key", 0o600, "opened by its line"),
+        ("munge.key", 0o644, "no header"),
         ("passwd.append", 0o644, "ann:$6$a$b:1:1::/:"),
         ("test.pem.j2", 0o644, key),
         (".permissions", 0o644, "public listed\r\n644 root:root munge.key"),

@@ -6,6 +6,7 @@ mod certificates;
 mod dns;
 mod exposure;
 mod firmware;
+mod image_files;
 mod import;
 mod login;
 mod overlay;

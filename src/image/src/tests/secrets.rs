@@ -35,6 +35,24 @@ fn an_image_with_secrets_is_refused_until_each_is_declared_public() {
 }
 
 #[test]
+fn a_key_is_found_in_usr_local_and_in_a_hidden_file_that_must_stay_public() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    change(
+        &dir,
+        &format!(
+            r"mkdir -p etc/ssh usr/local/nginx usr/share/app; {PEM} >usr/local/nginx/site.key
+            printf '\5\2\0' >usr/share/app/a.keytab; echo keyboard >usr/share/app/b.keytab
+            umask 077; {PEM} >etc/ssh/id; {PEM} >usr/share/app/c.pem; {PEM} >etc/private.pem"
+        ),
+    );
+    let all = ["/etc/ssh/id", "/usr/local/nginx/site.key", "/usr/share/app/a.keytab", "/usr/share/app/c.pem"];
+    assert_eq!(refused_paths(&dir, &[]), all);
+}
+
+#[test]
 fn the_samples_of_packages_and_the_keys_that_are_left_out_are_no_obstacle() {
     if !can_build() {
         return;
@@ -64,12 +82,14 @@ fn a_group_gets_no_rights_that_only_the_mask_of_an_acl_had() {
     change(
         &dir,
         r#"mkdir -p acl; mkdir -m 2750 acl/dir; cd acl; touch 'a "b\' plain; chmod 600 a*; chmod 660 plain; chown 7:8 a*
-        setfacl -m u:9:rwx a* dir; cd ..; tar --acls -cf ../text .; tar --xattrs --xattrs-include='*' -cf ../binary ."#,
+        echo text >secret; chmod 600 secret; setfacl -m u:9:rwx a* dir secret; cd ..; tar --acls -cf ../text .; tar --xattrs --xattrs-include='*' -cf ../binary ."#,
     );
     for source in ["@root", "@text", "@binary"] {
         let image = import(&dir, source).expect("the import succeeds");
         let modes = output_of("unsquashfs -lln $1 | grep root/acl/ | cut -d' ' -f1,2 | xargs", &image.rootfs);
         assert_eq!(modes, "-rw------- 7/8 drwxr-s--- 0/0 -rw-rw---- 0/0\n", "{source}");
+        let private = PrivateFile::read_all(&image.private_archive.expect("a private file")).expect("a valid archive");
+        assert_eq!(private[0].mode, 0o600, "{source}");
     }
     assert_eq!(output_of("stat -c %a $1/root/acl/dir", dir.path()), "2770\n", "the source stays as it is");
 }

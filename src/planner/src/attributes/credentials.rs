@@ -34,7 +34,7 @@ const ROTATED: [&str; 4] = [CURRENT, NEXT, PENDING, CHANGED];
 
 /// The keys of the group `everything` that a replay keeps, each with the reason.
 const COMMON_KEYS: [(&str, &str); 2] = [
-    (OVERLAY_KEY, "the private files of stored overlays are encrypted with it"),
+    (OVERLAY_KEY, "the private files of stored images and overlays are encrypted with it"),
     (OLD_SSH_AUTHORITY, "nodes may trust only that authority until `os ca retire`"),
 ];
 

@@ -50,6 +50,7 @@ use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::some_of;
 use crate::placement::candidates::ElectionSnapshot;
 use crate::planner::Planner;
+use crate::planner::upgrade::PendingUpgrades;
 use crate::plans::PlannedWrite;
 use crate::requests::{Audit, Authorize, Write};
 use crate::rights::needs::User;
@@ -207,6 +208,7 @@ impl Planner {
             person: self.person(),
             job: None,
             is_partitioned_site: self.sites.alone_at.is_some(),
+            pending_upgrades: &self.pending_upgrades,
         })
     }
 
@@ -244,6 +246,7 @@ pub(crate) struct Deployer<'a> {
     /// The job whose step is planned.
     job: Option<&'a StoredJob>,
     is_partitioned_site: bool,
+    pending_upgrades: &'a PendingUpgrades,
 }
 
 impl Audit for call::StartInstallation {

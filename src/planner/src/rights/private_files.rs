@@ -1,4 +1,4 @@
-//! Ensures that a user without the right `secrets` gives no node the private overlay files of other users' images.
+//! Ensures that a user without the right `secrets` gives no node the private files of other users' images and overlays.
 //!
 //! A node may have the private files of what an administrator has given it, and its users may pass that on to their
 //! other nodes. `Access` stores the two cases in which the attributes of a node do not show this.
@@ -242,7 +242,7 @@ pub(super) fn check(held: &Held<'_>, values: &Values, right: &Right, profile: &s
     }
     held.check_everywhere(
         &Right::Secrets,
-        &format!("give a node the overlay of {profile}, which none of your nodes has"),
+        &format!("give a node the private files of {profile}, which none of your nodes has"),
     )
 }
 
@@ -262,7 +262,7 @@ fn may_be_private(values: &Values, profile: &OsProfile) -> bool {
     if profile.is_overlay() {
         profile.templates.contains_key(PRIVATE_MARK)
     } else {
-        has_overlay_key(values) && profile.files.contains_key(OVERLAY_FILE)
+        profile.has_private_system_files() || (has_overlay_key(values) && profile.files.contains_key(OVERLAY_FILE))
     }
 }
 

@@ -6,7 +6,8 @@ use collective_api::{
     older_overlay_warning,
 };
 use collective_backup::Backup;
-use collective_boot::overlay::Overlay;
+use collective_boot::overlay::{Overlay, PrivateArchive, PrivateIndex, SealedArchive};
+use collective_provision::image_files::{warn_about_paths, warn_about_return};
 use collective_provision::layers::read_common_secret;
 
 use super::restore::add;
@@ -54,7 +55,11 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
         return Err(Question::new(Topic::OlderOverlay, message).refusal().into());
     }
     let foreign_overlay = match private_overlay {
-        Some(overlay) => prepare_key(cx, backup, overlay, dry_run)?,
+        Some(overlay) => prepare_overlay(cx, backup, &overlay, dry_run)?,
+        None => None,
+    };
+    let resealed = match complete.private_archive(&profile)? {
+        Some(stored) => prepare_archive(cx, backup, &stored, dry_run)?,
         None => None,
     };
     if keeps_overlay && let Some(present) = present {
@@ -77,8 +82,16 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
         None => {}
     }
     // The profile was imported again, and nodes may be booting that.
-    if foreign_overlay.is_some() || (current.is_some() && !is_stored) {
-        let saved = SavedVersion { profile, paths, foreign_overlay };
+    let is_new_version = foreign_overlay.is_some() || resealed.is_some() || (current.is_some() && !is_stored);
+    let saved_index = complete.private_index(&profile)?;
+    let index = resealed.as_ref().map_or(&saved_index, |sealed| &sealed.index);
+    if current.is_none() {
+        warn_about_paths(cx, name, &index.differences(&PrivateIndex::default()));
+    } else if is_new_version {
+        warn_about_return(cx, name, Some(index), true)?;
+    }
+    if is_new_version {
+        let saved = SavedVersion { profile, paths, foreign_overlay, resealed };
         return store_as_new_version(cx, saved, current.is_some(), dry_run);
     }
 
@@ -132,24 +145,51 @@ fn store_as_new_version(
 }
 
 /// Makes sure that nodes can get the private files of an overlay. Returns it in clear text if it needs another key.
-fn prepare_key(
+fn prepare_overlay(
     cx: &mut Context<'_, '_>,
     backup: &Backup,
-    mut overlay: Overlay,
+    overlay: &Overlay,
     dry_run: bool,
 ) -> Result<Option<Overlay>, Failure> {
+    let unseal = |key: &str| {
+        let mut opened = overlay.clone();
+        opened.unseal(key).ok().map(|()| opened)
+    };
+    Ok(prepare_key(cx, backup, unseal, dry_run)?.map(|(opened, _)| opened))
+}
+
+/// Makes sure that nodes can get the private files of a system. Returns them if they had to be encrypted again.
+fn prepare_archive(
+    cx: &mut Context<'_, '_>,
+    backup: &Backup,
+    stored: &[u8],
+    dry_run: bool,
+) -> Result<Option<SealedArchive>, Failure> {
+    let unseal = |key: &str| PrivateArchive::unseal(stored.to_vec(), key);
+    let Some((opened, own_key)) = prepare_key(cx, backup, unseal, dry_run)? else { return Ok(None) };
+    opened.seal(&own_key).map(Some).map_err(|why| refuse(ErrorCode::BadData, why, "use another backup"))
+}
+
+/// Gives the collective the key of a backup's private files, unless it has one. If that is another one, returns the
+/// files in clear text together with it.
+fn prepare_key<T>(
+    cx: &mut Context<'_, '_>,
+    backup: &Backup,
+    unseal: impl Fn(&str) -> Option<T>,
+    dry_run: bool,
+) -> Result<Option<(T, String)>, Failure> {
     let own_key = read_common_secret(cx, OVERLAY_KEY)?;
-    if own_key.as_ref().is_some_and(|key| overlay.clone().unseal(key).is_ok()) {
+    if own_key.as_deref().and_then(&unseal).is_some() {
         return Ok(None);
     }
-    let Some(saved_key) = backup.overlay_key().filter(|key| overlay.unseal(key).is_ok()) else {
-        let message = "the private files of the overlay are encrypted with a key that this collective does not have";
+    let Some((opened, saved_key)) = backup.overlay_key().and_then(|key| Some((unseal(&key)?, key))) else {
+        let message = "the private files are encrypted with a key that this collective does not have";
         return Err(refuse(ErrorCode::BadData, message, "nothing was changed; use a backup with --secrets"));
     };
-    if own_key.is_some() {
-        return Ok(Some(overlay));
+    if let Some(own_key) = own_key {
+        return Ok(Some((opened, own_key)));
     }
-    // With the same key, the other overlays of the backup can be restored as they are.
+    // With the same key, the other profiles of the backup can be restored as they are.
     if !dry_run {
         adopt_overlay_key(cx, &saved_key)?;
     }

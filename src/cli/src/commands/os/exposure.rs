@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 20;
 pub(super) fn check_overlay(overlay: &Overlay) -> Result<(), Failure> {
     let secrets = overlay.public_secrets();
     if !secrets.is_empty() {
-        let remedy = "make each file private with mode 0400, also in .permissions if it is listed there";
+        let remedy = "make each file private with mode 0400";
         return Err(refusal("the overlay's public files", &secrets, remedy));
     }
 
@@ -32,8 +32,8 @@ pub(super) fn check_overlay(overlay: &Overlay) -> Result<(), Failure> {
 
 /// Returns the refusal of an image with these secrets.
 pub(super) fn refuse_image(secrets: &BTreeMap<String, Secret>) -> Failure {
-    let remedy = "remove them from the image, put keys into an overlay with mode 0400, and set root's password with \
-                  crypted.rootpassword";
+    let remedy = "make each key private with mode 0400, move it to an overlay if it lies in /usr or /etc/ssh, and set \
+                  root's password with crypted.rootpassword";
     refusal("the image", secrets, remedy)
 }
 

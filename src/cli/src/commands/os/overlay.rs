@@ -207,10 +207,7 @@ pub(super) fn seal(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Re
     }
     let mut key = String::new();
     if overlay.has_private_files() {
-        let random = generate::<[u8; 32]>(&SystemRandom::new());
-        let random = random.map_err(|_| refuse(ErrorCode::Internal, "no random numbers are available", ""))?;
-        create_common_secret(cx, OVERLAY_KEY, || Ok(HEXLOWER.encode(&random.expose())))?;
-        key = read_common_secret(cx, OVERLAY_KEY)?.ok_or_else(no_key)?;
+        key = key_for_private_files(cx)?;
         let private = overlay.entries.iter().filter(|(_, entry)| entry.is_private());
         let paths: Vec<_> = private.map(|(path, _)| path.as_str()).collect();
         cx.note(format!("private, and sent only over SSH: {}", shortened(&paths.join(", "))))?;
@@ -224,4 +221,12 @@ pub(super) fn seal(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Re
         cx.call(call::RecordOverlayGroups { profile: name.to_owned(), sha256, groups }, MANY_TIMEOUT)?;
     }
     Ok(Some(file.into_temp_path()))
+}
+
+/// Returns the key of the private files of overlays and images, which the first call creates.
+pub(super) fn key_for_private_files(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
+    let random = generate::<[u8; 32]>(&SystemRandom::new());
+    let random = random.map_err(|_| refuse(ErrorCode::Internal, "no random numbers are available", ""))?;
+    create_common_secret(cx, OVERLAY_KEY, || Ok(HEXLOWER.encode(&random.expose())))?;
+    Ok(read_common_secret(cx, OVERLAY_KEY)?.ok_or_else(no_key)?)
 }

@@ -5,7 +5,7 @@
 
 mod admission;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write};
 use std::process::Command;
@@ -14,7 +14,8 @@ use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
 use collective_api::revision::Revision;
 use collective_api::{
-    ErrorCode, NODE_SECRETS, NodeSettings, Note, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call, failed_proof,
+    ErrorCode, NODE_SECRETS, NodeSettings, Note, OLD_SSH_AUTHORITY, OsProfile, SSH_AUTHORITY, Target, call,
+    failed_proof,
 };
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery, for_dry_run, for_renewal};
 use collective_nodes::interfaces::interfaces;
@@ -24,6 +25,7 @@ use tempfile::TempDir;
 use self::admission::Clearance;
 use super::authority::ssh_keygen;
 use super::certificates::{Claims, certify, new_key_pair};
+use super::image_files;
 use super::overlay::unseal;
 use super::preview::Preview;
 use crate::commands::export::node_template::render_here;
@@ -98,8 +100,9 @@ impl Access {
     }
 
     /// Returns the public and the private files that the node is to get.
-    fn files(&self, cx: &mut Context<'_, '_>, image: &mut Image, part: Part) -> Result<Delivery, Failure> {
-        let Image { preview, omitted, .. } = image;
+    fn files(&self, cx: &mut Context<'_, '_>, image: &mut Image, args: &PushArgs) -> Result<Delivery, Failure> {
+        let Image { preview, omitted, private_system, .. } = image;
+        let part = args.part;
         let wrong = |error| refuse(ErrorCode::BadData, error, "");
         if self.is_trusted() {
             unseal(cx, &mut preview.overlay)?;
@@ -120,6 +123,11 @@ impl Access {
             let target = preview.target(&self.node, |name| self.secrets.get(name).cloned());
             delivery.private =
                 Some(preview.overlay.private_files_noting(&target, render_here, omitted).map_err(wrong)?);
+            if let Some(system) = private_system {
+                // The question holds no secret, so it needs no proof.
+                let run = |script: &str| self.run_unproven(&Keys::new().map_err(failed)?, &args.address, script);
+                delivery.image_files = image_files::to_deliver(cx, system, part == Part::Boot, run)?;
+            }
         }
         Ok(delivery)
     }
@@ -161,7 +169,7 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &mut Access, keys: &K
     }
     let is_trusted = access.is_trusted();
     let withheld = image.as_ref().map(|image| image.unsent_releases.join(", ")).unwrap_or_default();
-    let delivery = image.as_mut().map(|image| access.files(cx, image, args.part)).transpose()?.unwrap_or_default();
+    let delivery = image.as_mut().map(|image| access.files(cx, image, args)).transpose()?.unwrap_or_default();
     let mut delivered = None;
     if is_trusted {
         // An installer has set the password itself, and it may have been changed since.
@@ -211,7 +219,7 @@ fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &mut Access, keys:
     };
     access.admit(cx, keys, &args.address, args.part, true)?;
     let is_trusted = access.is_trusted();
-    let delivery = access.files(cx, &mut image, args.part)?;
+    let delivery = access.files(cx, &mut image, args)?;
     let changes = access.run(cx, keys, &args.address, &for_dry_run(delivery))?;
     let changes = if changes.is_empty() { "no changes\n".to_owned() } else { changes };
     Ok(changes + if is_trusted { "" } else { "private files are not compared, because its boot is not trusted" })
@@ -221,6 +229,8 @@ fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &mut Access, keys:
 struct Image {
     preview: Preview,
     revision: Revision,
+    /// The system that it runs, if that has private files which it may get.
+    private_system: Option<OsProfile>,
     /// The other nodes that its templates have left out.
     omitted: Vec<String>,
     /// The images and overlays whose released overlay is newer than the one that it gets.
@@ -235,6 +245,9 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
     let withheld: Vec<_> = found.withheld.iter().map(String::as_str).collect();
     let mode =
         node.settings.attributes.get("deployment.profile").map_or(DeployMode::Boot, |it| DeployMode::from_name(it));
+    // Only those of its own system fit a node, even if it was not assigned that one.
+    let mut private_system = image_files::running_system(cx, found.running.as_ref())?;
+    let withheld_system = private_system.take_if(|system| withheld.contains(&system.name.as_str()));
     // The secrets of a boot must match the public files that it has fetched, as long as those are stored.
     let booted = if part == Part::Boot && !found.is_unassigned { found.running } else { None };
     for revision in booted.into_iter().chain(found.to_sync) {
@@ -249,7 +262,7 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
             for unsent in &found.unsent {
                 cx.note(Note::caution(format!("it does not get the newest overlay of {unsent}")))?;
             }
-            for overlay in stripped {
+            for overlay in BTreeSet::from_iter(stripped.into_iter().chain(withheld_system.map(|it| it.name))) {
                 cx.note(
                     Note::caution(format!("it gets no private files of {overlay} until"))
                         .with_command(format!("collective os allow {overlay} {name}")),
@@ -257,7 +270,7 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
             }
         }
         let unsent_releases = found.unsent.iter().filter(|it| it.is_released).map(|it| it.name.clone()).collect();
-        let image = Image { preview, revision, omitted: Vec::new(), unsent_releases };
+        let image = Image { preview, revision, private_system, omitted: Vec::new(), unsent_releases };
         return Ok(image.preview.profile.is_image().then_some(image));
     }
     Ok(None)

@@ -1,7 +1,7 @@
 //! `collective os test`: rehearses the boot of an image in a local QEMU machine.
 //!
 //! It uses the image's own kernel, first stage and kernel arguments, the node's overlay, and the script of a real
-//! `os sync`. It reads no secret, stores nothing, and reaches no node.
+//! `os sync`. It reads no secret but the private files of the image, stores nothing, and reaches no node.
 
 mod qemu;
 mod steps;
@@ -15,11 +15,12 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{BOOT_SCRIPT, BootSettings, ErrorCode, IMAGE_FILE, NodeSettings};
+use collective_api::{BOOT_SCRIPT, BootSettings, ErrorCode, IMAGE_FILE, NodeSettings, Note};
 use collective_boot::overlay::{Content, Entry, Files, Overlay, appends_to, is_reserved};
 use collective_boot::rehearsal::{Machine, Server};
 use collective_boot::templates::{TemplateInput, render_all};
-use collective_image::{Architecture, Record, WorkDir};
+use collective_image::{Architecture, PrivateFile, Record, WorkDir};
+use collective_provision::image_files::load_files;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -55,8 +56,9 @@ const ACCOUNT_FILES: [&str; 4] = ["/etc/passwd", "/etc/group", "/etc/shadow", "/
 It boots the image from memory in QEMU on this machine, logs in, and checks the addresses and units.
 The exit code is 1 unless all steps pass. No node is touched, and nothing is stored.
 
-The machine reaches no network, so mounts and services that need one may fail. Private files are
-replaced by stand-ins. It cannot test a node's hardware, its firmware, InfiniBand or --disk.")]
+The machine reaches no network, so mounts and services that need one may fail. It gets the private
+files of the image if you have the right `secrets`, and stand-ins for those of overlays. It cannot
+test a node's hardware, its firmware, InfiniBand or --disk.")]
 pub(crate) struct TestArgs {
     /// The image
     profile: String,
@@ -168,6 +170,7 @@ impl Rehearsal {
         if !machine.untested.is_empty() {
             cx.note(format!("not tested, because QEMU cannot emulate that: {}", machine.untested.join(", ")))?;
         }
+        let image_files = self.image_files(cx)?;
         let private_files = stand_ins(&self.preview.overlay);
         let overlay_detail = count(files.len() + private_files.len(), "file");
 
@@ -202,13 +205,32 @@ impl Rehearsal {
         let is_short_of_memory = options.memory_mib < image_mib + SPARE_MIB_MIN;
         let watch = Watch {
             steps,
-            manager: Manager { keys, authority, public_key, node, ssh_port: options.ssh_port, private_files },
+            manager: Manager {
+                keys,
+                authority,
+                public_key,
+                node,
+                ssh_port: options.ssh_port,
+                private_files,
+                image_files,
+            },
             first_stage_detail: format!("kernel {kernel}, driver {driver}"),
             overlay_detail,
             suspicion: is_short_of_memory.then(|| format!("too little memory for an image of {image_mib} MiB")),
         };
         watch.run(cx, &inputs, cx.timeout.unwrap_or(BOOT_WITHIN))?;
         Ok(Some(log_path))
+    }
+
+    /// Returns the private files of the image; none if the user may not read them.
+    fn image_files(&self, cx: &mut Context<'_, '_>) -> Result<Vec<PrivateFile>, Failure> {
+        match load_files(cx, &self.preview.profile) {
+            Err(refusal) if refusal.code == ErrorCode::Permission => {
+                cx.note(Note::caution("the machine gets no private files of the image without the right `secrets`"))?;
+                Ok(Vec::new())
+            }
+            files => Ok(files?),
+        }
     }
 
     /// Copies the files of the image to a directory, and returns its architecture. Fails early without an emulator for

@@ -5,11 +5,13 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use collective_api::{OVERLAY_FILE, OVERLAY_KEY, OsProfile};
-use collective_boot::overlay::Overlay;
+use collective_boot::overlay::{Overlay, SealedArchive};
+use collective_image::WorkDir;
 
 use super::authority::create_common_secret;
+use super::image_files::write_sealed;
 use super::overlay::pack;
-use super::publish::Publisher;
+use super::publish::{Publisher, temporary_dir};
 use crate::context::{Context, Failure};
 
 /// A version of a profile in a backup.
@@ -19,6 +21,8 @@ pub(crate) struct SavedVersion {
     pub(crate) paths: BTreeMap<String, PathBuf>,
     /// Its overlay in clear text, if that must be encrypted with the key of this collective.
     pub(crate) foreign_overlay: Option<Overlay>,
+    /// The private files of its system, if they had to be encrypted with that key.
+    pub(crate) resealed: Option<SealedArchive>,
 }
 
 impl SavedVersion {
@@ -32,6 +36,10 @@ impl SavedVersion {
         if let Some(path) = &packed {
             self.profile.files.insert(OVERLAY_FILE.to_owned(), collective_boot::hash(File::open(path)?)?);
             self.paths.insert(OVERLAY_FILE.to_owned(), path.to_path_buf());
+        }
+        let dir = WorkDir::create(&temporary_dir(cx))?;
+        if let Some(sealed) = self.resealed {
+            self.paths.extend(write_sealed(sealed, &mut self.profile, dir.path())?);
         }
         publisher.publish(cx, &self.profile, &self.paths, true)
     }

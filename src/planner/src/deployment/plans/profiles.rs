@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use collective_api::revision::is_same_overlay;
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, Note, OVERLAYS, OsProfile, ProfileKind, Refusal, call, is_same_system, is_sha256,
-    overlay_names, stored_name,
+    BOOT_SCRIPT, ErrorCode, Note, OVERLAYS, OsProfile, PRIVATE_ARCHIVE_FILE, ProfileKind, Refusal, VersionRole, call,
+    is_same_system, is_sha256, overlay_names, stored_name,
 };
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_db::{Entity, Put};
@@ -177,7 +177,20 @@ impl Deployer<'_> {
             let is_of_another_kind = old.kind_word() != profile.kind_word();
             self.refuse_in_use(&profile.name, is_of_another_kind)?;
         }
+        self.require_delivery_of_private_files(profile)?;
         Ok(text)
+    }
+
+    /// Refuses a new system with private files while a member could become a manager that does not deliver them.
+    fn require_delivery_of_private_files(&self, profile: &OsProfile) -> Result<(), Refusal> {
+        let Some(archive) = profile.files.get(PRIVATE_ARCHIVE_FILE) else { return Ok(()) };
+        let mut stored = self.data.versions();
+        stored.retain(|(role, version)| *role != VersionRole::Staged && version.has_private_system_files());
+        // After a downgrade, a stored system must still get new overlays, and be rolled back.
+        if stored.iter().any(|(_, version)| version.files.get(PRIVATE_ARCHIVE_FILE) == Some(archive)) {
+            return Ok(());
+        }
+        self.pending_upgrades.require_none("an image with private files", !stored.is_empty())
     }
 
     /// Refuses to change a profile that is being installed, or with `even_deployed` one that a node has at all.

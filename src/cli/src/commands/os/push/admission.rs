@@ -116,7 +116,7 @@ impl Access {
         }
     }
 
-    fn run_unproven(&self, keys: &Keys, address: &str, script: &str) -> Result<String, Failure> {
+    pub(super) fn run_unproven(&self, keys: &Keys, address: &str, script: &str) -> Result<String, Failure> {
         self.connect(keys, address, &self.host_key).and_then(|session| session.finish(script)).map_err(|error| {
             if self.node.untrusted_host_key.is_none() {
                 return failed(error);

@@ -8,6 +8,7 @@ use collective_api::Note;
 use collective_boot::overlay::Files;
 use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery};
 use collective_boot::rehearsal::Event;
+use collective_image::PrivateFile;
 
 use super::super::push::Keys;
 use super::super::session::Session;
@@ -38,14 +39,16 @@ pub(super) struct Manager {
     pub(super) public_key: String,
     pub(super) node: String,
     pub(super) ssh_port: u16,
-    /// Stand-ins for the private files.
+    /// Stand-ins for the private files of the overlays.
     pub(super) private_files: Files,
+    pub(super) image_files: Vec<PrivateFile>,
 }
 
 impl Manager {
     fn deliver_secrets(&self, host_key: &str) -> io::Result<()> {
         let host_certificate = self.keys.certify_host(&self.authority, host_key, std::slice::from_ref(&self.node))?;
-        let delivery = Delivery { private: Some(self.private_files.clone()), ..Delivery::default() };
+        let image_files = self.image_files.clone();
+        let delivery = Delivery { private: Some(self.private_files.clone()), image_files, ..Delivery::default() };
         let secrets = HostCredentials { host_certificate, root_password: None };
         // The user's own settings for that name are meant for the real node.
         let port = self.ssh_port.to_string();
