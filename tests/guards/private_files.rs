@@ -1,6 +1,7 @@
 //! Whether a node gets the private files of an overlay depends on who has given it that overlay.
 
 use collective_db::internal_keys::PRIVATE_FILES;
+use collective_planner::planning::{Plan, Subject};
 
 use super::deployments::deployable;
 use super::*;
@@ -161,4 +162,35 @@ fn allowing_private_files_needs_the_right_secrets() {
 fn returning_to_an_overlay_leaves_no_record() {
     let bench = after(&[(ADMIN, GIVE), ("tenant", TAKE), ("tenant", GIVE)]);
     assert_eq!(bench.value("n1", PRIVATE_FILES), None);
+}
+
+/// Returns the request that stores the image `login` with one of several archives of private files.
+fn store_private_image(archive: u8) -> String {
+    let file = json!({"sha256": archive.to_string().repeat(64), "bytes": 1});
+    let files = json!({"collective-rootfs": file, "collective-private": file});
+    let profile = json!({"name": "login", "kind": "diskless", "files": files, "templates": {"boot.ipxe": ""}});
+    format!("add-profile {}", json!({ "profile": profile }))
+}
+
+#[test]
+fn a_new_image_with_private_files_waits_until_all_members_are_upgraded() {
+    let is_refused = |bench: &Bench, line: &str, is_known: bool| {
+        let mut planner = snapshots::planner_of(bench);
+        let pending = &mut planner.pending_upgrades;
+        let members = if is_known { &mut pending.outdated } else { &mut pending.unknown };
+        members.push(MemberName::new("mgt2").expect("a valid name"));
+        match planner.run(Subject::Request(request(line))) {
+            Plan::Write(_) => false,
+            Plan::Reply(Response::Refused(refused)) if refused.error.code == ErrorCode::VersionMismatch => true,
+            other => panic!("{line}: {other:?}"),
+        }
+    };
+    let mut bench = deployable();
+    assert!(is_refused(&bench, &store_private_image(1), true) && is_refused(&bench, &store_private_image(1), false));
+    assert!(!is_refused(&bench, &store_overlay(true), true));
+
+    bench.prepare(&[&store_private_image(1), &store_private_image(2)]);
+    assert!(is_refused(&bench, &store_private_image(3), true));
+    assert!(!is_refused(&bench, &store_private_image(3), false), "all members have run this release");
+    assert!(!is_refused(&bench, &store_private_image(1), true), "it is stored already");
 }

@@ -23,7 +23,7 @@ fn follow(member: &TestMember, page: &str, beginning: &str, backup: &Path) -> Ou
 
 /// Runs a command that names its backup and then fails, and returns its stderr.
 #[track_caller]
-fn fails(member: &TestMember, line: &str, code: i32) -> String {
+pub(super) fn fails(member: &TestMember, line: &str, code: i32) -> String {
     let output = member.run(&crate::support::commands::words(line));
     assert_eq!(output.code, code, "{output:?}");
     output.stderr

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use collective_api::{Done, Note, Request, Response, call};
+use collective_provision::image_files::warn_about_rollback;
 
 use super::repairs::suggest_repairs;
 use crate::context::{Context, Failure};
@@ -39,18 +40,28 @@ pub(crate) struct ReleaseArgs {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &RollbackArgs) -> Result<u8, Failure> {
-    let request = Request::RollBackProfile(call::RollBackProfile {
+    let rollback = call::RollBackProfile {
         profile: args.profile.clone(),
         version: args.version.clone(),
         system: args.system,
         overlay: args.overlay,
-    });
-    if args.dry_run { preview(cx, request) } else { switch(cx, &request, &args.profile) }
+    };
+    if !args.dry_run {
+        return switch(cx, &rollback.into(), &args.profile);
+    }
+    // The member gives this warning only with the rollback itself.
+    let planned = preview(cx, rollback.clone().into())?;
+    warn_about_rollback(cx, &rollback, &planned.changes)?;
+    cx.print_change(&Response::Done(planned))
 }
 
 pub(super) fn release(cx: &mut Context<'_, '_>, args: &ReleaseArgs) -> Result<u8, Failure> {
     let request = Request::ReleaseProfile(call::ReleaseProfile { profile: args.profile.clone() });
-    if args.dry_run { preview(cx, request) } else { switch(cx, &request, &args.profile) }
+    if !args.dry_run {
+        return switch(cx, &request, &args.profile);
+    }
+    let planned = preview(cx, request)?;
+    cx.print_change(&Response::Done(planned))
 }
 
 fn switch(cx: &mut Context<'_, '_>, request: &Request, name: &str) -> Result<u8, Failure> {
@@ -67,8 +78,8 @@ fn switch(cx: &mut Context<'_, '_>, request: &Request, name: &str) -> Result<u8,
     Ok(0)
 }
 
-fn preview(cx: &mut Context<'_, '_>, request: Request) -> Result<u8, Failure> {
+fn preview(cx: &mut Context<'_, '_>, request: Request) -> Result<Done, Failure> {
     let done = cx.call(call::Preview { question: Box::new(request) }, MANY_TIMEOUT)?;
     let message = format!("dry run; the result would be: {}", done.message);
-    cx.print_change(&Response::Done(Done { message, ..done }))
+    Ok(Done { message, ..done })
 }
