@@ -12,7 +12,7 @@ License: Apache-2.0
 Requires: systemd tar
 Requires(post): systemd
 # BusyBox is not in the base repositories of RHEL. SUSE has the names busybox-static and squashfs.
-Recommends: busybox busybox-static ipxe-bootimgs openssh-clients skopeo squashfs squashfs-tools xz zstd
+Recommends: bubblewrap busybox busybox-static ipxe-bootimgs openssh-clients skopeo squashfs squashfs-tools xz zstd
 
 %description
 A collective is a handful of management servers that hold one replicated database of the machines they manage. Every

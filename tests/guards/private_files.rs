@@ -181,7 +181,7 @@ fn a_new_image_with_private_files_waits_until_all_members_are_upgraded() {
         members.push(MemberName::new("mgt2").expect("a valid name"));
         match planner.run(Subject::Request(request(line))) {
             Plan::Write(_) => false,
-            Plan::Reply(Response::Refused(refused)) if refused.error.code == ErrorCode::VersionMismatch => true,
+            Plan::Reply(Response::Error(refused)) if refused.error.code == ErrorCode::VersionMismatch => true,
             other => panic!("{line}: {other:?}"),
         }
     };

@@ -7,6 +7,7 @@ mod dns;
 mod effects;
 mod families;
 mod firmware;
+mod image_edits;
 mod image_files;
 mod images;
 mod interfaces;

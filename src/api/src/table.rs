@@ -238,6 +238,8 @@ table! {
         => "add-profile",                Seat,    Nodes,    Profiles,  Whole, Any,   Writes,  Open,     Plan,   Brief;
     AddProfileForDeployment(AddProfileForDeployment)
         => "add-profile-for-deployment", Seat,    Nodes,    Profiles,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    AddEditedImage(AddEditedImage)
+        => "add-edited-image",           Seat,    Nodes,    Profiles,  Whole, Any,   Writes,  Open,     Plan,   Brief;
     StageProfile(StageProfile)
         => "stage-profile",              Seat,    Nodes,    Profiles,  Whole, Any,   Writes,  Open,     Plan,   Brief;
     ProfileSettings(ProfileSettings)

@@ -84,12 +84,19 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
 /// Writes a file with keys. Unlike [`write_file`], it passes on neither the owner nor the permissions of an existing
 /// file, which may have been chosen for content without keys.
 pub(crate) fn write_keys(path: &Path, content: &[u8]) -> io::Result<()> {
+    write_private_with(path, |new| File::options().write(true).open(new)?.write_all(content))
+}
+
+/// Like [`write_keys`], for a file that another program writes. `write` gets a path that ends in the same name.
+pub(crate) fn write_private_with(path: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     if is_device(path) {
-        return File::options().write(true).open(path)?.write_all(content);
+        return write(path);
     }
     let target = follow_links(path)?;
-    let mut new = temporary_file(directory_of(&target)?, PRIVATE)?;
-    new.write_all(content)?;
+    let mut builder = tempfile::Builder::new();
+    builder.suffix(path.file_name().unwrap_or_default()).permissions(Permissions::from_mode(PRIVATE));
+    let new = builder.tempfile_in(directory_of(&target)?)?;
+    write(new.path())?;
     new.as_file().sync_all()?;
     new.persist(&target)?;
     Ok(())

@@ -35,12 +35,16 @@ pub(crate) fn listed(root: &Root) -> Vec<String> {
     patterns
 }
 
+/// Returns the patterns of [`ALWAYS`].
+pub(crate) fn always() -> Vec<Pattern> {
+    ALWAYS.iter().map(|text| Pattern::new(text).expect("the patterns are valid")).collect()
+}
+
 /// Returns all patterns of an image.
 pub(crate) fn patterns(root: &Root) -> Vec<Pattern> {
-    let listed = listed(root);
-    let texts = ALWAYS.into_iter().chain(listed.iter().map(String::as_str));
     // As in a shell, an invalid pattern stands for itself.
-    texts.filter_map(|text| Pattern::new(text).or_else(|_| Pattern::new(&Pattern::escape(text))).ok()).collect()
+    let parse = |text: &String| Pattern::new(text).or_else(|_| Pattern::new(&Pattern::escape(text))).ok();
+    always().into_iter().chain(listed(root).iter().filter_map(parse)).collect()
 }
 
 /// Returns whether one of these patterns matches a path in the image. As in Warewulf, `*` matches a leading dot.

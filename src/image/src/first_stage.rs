@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 
 use flate2::Compression;
+use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
 use crate::drivers::name_of;
@@ -26,9 +27,64 @@ const SCRIPTS: [(&str, &str); 7] = [
     ("collective/report", include_str!("stage/report")),
     ("collective/collective-report.service", include_str!("stage/collective-report.service")),
 ];
+const BUSYBOX: &str = "bin/busybox";
+/// The list of the modules that the user has asked for.
+const DRIVERS: &str = "collective/drivers";
+/// The length of the header of an entry, and where it has the lengths of the content and of the name.
+const HEADER_BYTES: usize = 110;
+const CONTENT_LENGTH_AT: usize = 54;
+const NAME_LENGTH_AT: usize = 94;
 const DIRECTORY: u32 = 0o040_755;
 const FILE: u32 = 0o100_644;
 const PROGRAM: u32 = 0o100_755;
+
+/// What the options of an import have put into its first stage.
+#[derive(Debug, Default)]
+pub struct FirstStageOptions {
+    /// The content of the static BusyBox.
+    pub busybox: Vec<u8>,
+    /// The further modules that it loads.
+    pub drivers: Vec<String>,
+}
+
+impl FirstStageOptions {
+    /// Reads them from a first stage.
+    ///
+    /// # Errors
+    /// It is damaged.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let damaged = |error| Error::BadImage(format!("cannot read the first stage of the image: {error}"));
+        let mut input = GzDecoder::new(File::open(path).map_err(Error::at(path))?);
+        let mut options = Self::default();
+        loop {
+            let (name, content) = read_entry(&mut input).map_err(damaged)?;
+            match name.as_str() {
+                BUSYBOX => options.busybox = content,
+                DRIVERS => options.drivers = String::from_utf8_lossy(&content).lines().map(str::to_owned).collect(),
+                // Only the modules follow.
+                "lib" => return Ok(options),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Reads the name and the content of the next entry that [`Cpio`] has written.
+fn read_entry(input: &mut impl Read) -> io::Result<(String, Vec<u8>)> {
+    let mut header = [0; HEADER_BYTES];
+    input.read_exact(&mut header)?;
+    let length_at =
+        |at: usize| usize::from_str_radix(&String::from_utf8_lossy(&header[at..at + 8]), 16).map_err(io::Error::other);
+    let mut read_padded = |offset: usize, length: usize| -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        input.take(((offset + length).next_multiple_of(4) - offset) as u64).read_to_end(&mut bytes)?;
+        bytes.truncate(length);
+        Ok(bytes)
+    };
+    let name = read_padded(HEADER_BYTES, length_at(NAME_LENGTH_AT)?)?;
+    let content = read_padded(0, length_at(CONTENT_LENGTH_AT)?)?;
+    Ok((String::from_utf8_lossy(&name).trim_end_matches('\0').to_owned(), content))
+}
 
 /// Writes the first stage for a squashfs file of `image_bytes`. Returns the names of its modules.
 pub(crate) fn write(
@@ -44,13 +100,13 @@ pub(crate) fn write(
     let mut archive =
         Cpio { output: GzEncoder::new(BufWriter::new(file), Compression::fast()), names: BTreeSet::new() };
     let mut add = |name: &str, mode, content: &[u8]| archive.add(name, mode, content).map_err(Error::at(path));
-    add("bin/busybox", PROGRAM, &fs::read(busybox).map_err(Error::at(busybox))?)?;
+    add(BUSYBOX, PROGRAM, &fs::read(busybox).map_err(Error::at(busybox))?)?;
     for (name, script) in SCRIPTS {
         add(name, if name == "init" { PROGRAM } else { FILE }, script.as_bytes())?;
     }
     add("collective/facts", FILE, facts(system, image_bytes).as_bytes())?;
     let extra: String = drivers.iter().map(|name| name_of(name) + "\n").collect();
-    add("collective/drivers", FILE, extra.as_bytes())?;
+    add(DRIVERS, FILE, extra.as_bytes())?;
     let kernel = &system.kernel;
     let dir = format!("lib/modules/{}", kernel.release);
     let modules = system.modules.for_first_stage(root, kernel, drivers)?;

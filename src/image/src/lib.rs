@@ -1,13 +1,15 @@
 //! Turns a root file system into the files of a bootable OS profile: its kernel, a first stage, a squashfs image
 //! and a tar file of its private files.
 //!
-//! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and
-//! it needs nothing of Collective. This crate must not know about members, nodes or the database.
+//! The source is a directory, a tar file, an OCI layout or archive, or a registry. An import executes nothing in it, and
+//! it needs nothing of Collective. A stored image can be unpacked again, and be changed by a command. This crate
+//! must not know about members, nodes or the database.
 
 mod acl;
 mod architecture;
 mod decompress;
 mod drivers;
+mod edit;
 mod excludes;
 mod first_stage;
 mod inspect;
@@ -15,6 +17,7 @@ mod kernel;
 mod private;
 mod record;
 mod root;
+mod sandbox;
 mod secrets;
 mod source;
 mod squashfs;
@@ -34,10 +37,12 @@ use std::time::Instant;
 
 pub use self::acl::mode_without_acl;
 pub use self::architecture::Architecture;
-pub use self::first_stage::CLASSIFY_DISKS;
+pub use self::edit::{Changes, Edit, UnpackedImage};
+pub use self::first_stage::{CLASSIFY_DISKS, FirstStageOptions};
 use self::inspect::{Selinux, System};
 pub use self::private::PrivateFile;
 pub use self::record::{Record, account_names, denies_root_login};
+pub use self::sandbox::{Bind, Sandbox};
 pub use self::secrets::{Secret, is_declared_public};
 use self::source::Unpacked;
 pub use self::sshd::lockout_setting;

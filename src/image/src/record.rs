@@ -70,6 +70,13 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the kernel that the user has chosen; none if the import took the newest.
+    pub fn chosen_kernel(&self) -> Option<&str> {
+        // A record of release 0.11 shows a choice only if it is not the default.
+        let is_chosen = self.is_kernel_chosen || self.kernels.first().is_some_and(|newest| *newest != self.kernel);
+        is_chosen.then_some(&self.kernel)
+    }
+
     /// Returns whether a directory is known to have entries.
     pub fn has_files_in(&self, dir: &str) -> bool {
         // A record of release 0.6 shows only subdirectories.

@@ -1,4 +1,4 @@
-//! Packs a root directory with mksquashfs.
+//! Packs a root directory with mksquashfs, and unpacks it again.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -65,6 +65,19 @@ pub(crate) fn write(
     // Overwrite the creation time, so that the image is reproducible.
     let file = File::options().write(true).open(path).map_err(Error::at(path))?;
     file.write_all_at(&[0; 4], CREATION_TIME_AT).map_err(Error::at(path))
+}
+
+/// Unpacks a squashfs file into a new directory.
+pub(crate) fn unpack(path: &Path, root: &Path) -> Result<(), Error> {
+    let mut command = Command::new("unsquashfs");
+    command.args(["-no-progress", "-d"]).arg(root).arg(path).stdin(Stdio::null());
+    let output = command.output().map_err(|error| Error::starting("unsquashfs", "squashfs-tools", &error))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let complaints = String::from_utf8_lossy(&output.stderr);
+    let first = complaints.lines().find(|line| !line.is_empty()).unwrap_or_default();
+    Err(Error::Failed(format!("cannot unpack the image in {}: {first}", root.display())))
 }
 
 /// Returns a line for each path, with a pattern that matches only that path.

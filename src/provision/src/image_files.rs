@@ -80,6 +80,12 @@ pub fn warn_about_return(
     index: Option<&PrivateIndex>,
     replaces_released: bool,
 ) -> Result<(), Refusal> {
+    let stored = session.call(call::Profiles)?.versions;
+    let has_none = !stored.iter().any(|it| it.profile.name == name && it.profile.has_private_system_files());
+    if has_none && index.is_some_and(PrivateIndex::is_empty) {
+        return Ok(());
+    }
+
     let mut paths = BTreeSet::new();
     let versions = session.call(call::ProfileVersions { job: None })?.versions;
     for (place, status) in versions.iter().filter(|it| it.name == name).enumerate() {

@@ -100,6 +100,7 @@ impl Preflight {
                 Some(Self::Switch(Box::new(request.clone())))
             }
             Request::AddProfile(call::AddProfile { profile })
+            | Request::AddEditedImage(call::AddEditedImage { profile, .. })
             | Request::AddProfileForDeployment(call::AddProfileForDeployment { profile }) => {
                 Some(Self::Version(profile.clone()))
             }

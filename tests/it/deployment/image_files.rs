@@ -11,7 +11,7 @@ use crate::support::commands::words;
 
 impl Rack {
     /// Returns the command that imports the image `compute` with this private key.
-    fn import_with_key(&self, key: &str) -> String {
+    pub(super) fn import_with_key(&self, key: &str) -> String {
         let root = self.member.in_clear("root");
         test_support::write_root_file_system(&root);
         fs::create_dir_all(root.join("etc/munge")).expect("our directory");

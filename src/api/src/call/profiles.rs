@@ -38,6 +38,26 @@ impl Call for AddProfileForDeployment {
     type Output = Done;
 }
 
+/// Like `add-profile`, for an image that a command has changed. It fails if the image has got another version since it
+/// was unpacked. Needs quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AddEditedImage {
+    /// The changed image.
+    pub profile: OsProfile,
+    /// The version that was unpacked.
+    pub based_on: String,
+    /// The words of the command, for the audit log; none for an interactive shell.
+    #[serde(default)]
+    pub command: Vec<String>,
+    /// Whether nodes keep their revision until a deployment reaches them.
+    #[serde(default)]
+    pub stage: bool,
+}
+
+impl Call for AddEditedImage {
+    type Output = Done;
+}
+
 /// Announces the next version of an OS profile, so that the boot services accept and replicate its files. Needs
 /// quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -72,6 +72,11 @@ impl SealedArchive {
 pub struct PrivateIndex(BTreeMap<String, String>);
 
 impl PrivateIndex {
+    /// Returns whether the image has no private files.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the paths that only one of two indexes has, or whose contents, modes or owners differ.
     pub fn differences(&self, other: &Self) -> BTreeSet<String> {
         let paths = self.0.keys().chain(other.0.keys());

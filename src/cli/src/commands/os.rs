@@ -4,6 +4,8 @@ mod add;
 pub(super) mod authority;
 mod certificates;
 mod dns;
+mod exec;
+mod export;
 mod exposure;
 mod firmware;
 mod image_files;
@@ -21,6 +23,7 @@ mod serve;
 mod session;
 mod show;
 mod sync;
+mod unpack;
 
 use clap::Subcommand;
 use collective_api::{OsProfile, Request, Response, VersionRole, call};
@@ -54,6 +57,10 @@ pub(crate) enum OsAction {
     Dns(dns::DnsArgs),
     /// Make a bootable profile from a container image or a root file system
     Import(import::ImportArgs),
+    /// Run a command or a shell in an image, and store the result as its next version
+    Exec(exec::ExecArgs),
+    /// Write the root file system of an image as a tar file
+    Export(export::ExportArgs),
     /// Replace the overlay of an image, or store a named overlay
     Overlay(overlay::OverlayArgs),
     /// Add the OS profile in a directory to all members, or replace it
@@ -108,6 +115,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Fail
         OsAction::Dns(args) => dns::run(cx, &args),
         OsAction::Add(args) => add::run(cx, args),
         OsAction::Import(args) => import::run(cx, &args),
+        OsAction::Exec(args) => exec::run(cx, &args),
+        OsAction::Export(args) => export::run(cx, &args),
         OsAction::Overlay(args) => overlay::run(cx, &args),
         OsAction::Show(args) => show::show(cx, &args),
         OsAction::Render(args) => show::render(cx, &args),

@@ -121,7 +121,8 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
         paths.insert(OVERLAY_FILE.to_owned(), path.to_path_buf());
     }
     if profile.is_image() && !args.stage && !args.all {
-        require_audience(cx, &profile)?;
+        // The member may demand `--all` or `--stage`.
+        publisher.fail_early(cx, &profile, ErrorCode::NeedsForce)?;
     }
     let code = publisher.publish(cx, &profile, &paths, !args.no_wait)?;
     let nodes = if profile.is_overlay() {
@@ -133,16 +134,6 @@ fn store(cx: &mut Context<'_, '_>, args: &OverlayArgs, dir: &Path) -> Result<u8,
         cx.note(format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
     }
     Ok(code)
-}
-
-/// Fails before the upload if the member would demand `--all` or `--stage` after it.
-fn require_audience(cx: &mut Context<'_, '_>, image: &OsProfile) -> Result<(), Failure> {
-    let question = Box::new(call::AddProfile { profile: image.clone() }.into());
-    match cx.call(call::Preview { question }, MANY_TIMEOUT) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce => Err(refusal.into()),
-        // The other checks need the file that is not uploaded yet.
-        _ => Ok(()),
-    }
 }
 
 fn not_an_image(name: &str) -> Failure {

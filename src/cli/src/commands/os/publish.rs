@@ -41,6 +41,14 @@ pub(super) struct Publisher {
     pub(super) only_for_deployments: bool,
     /// Whether its overlay replaces that of all versions in use.
     pub(super) for_all_versions: bool,
+    /// How it was made, if a command has changed a stored image.
+    pub(super) origin: Option<Origin>,
+}
+
+/// The version of an image that a command has changed, and the words of that command.
+pub(super) struct Origin {
+    pub(super) version: String,
+    pub(super) command: Vec<String>,
 }
 
 impl Publisher {
@@ -51,6 +59,7 @@ impl Publisher {
             service: if has_files { Some(own_service(cx)?) } else { None },
             only_for_deployments: false,
             for_all_versions: false,
+            origin: None,
         })
     }
 
@@ -77,18 +86,37 @@ impl Publisher {
         if switches_first { Ok(0) } else { self.switch(cx, profile) }
     }
 
-    fn switch(&self, cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
-        let (profile, is_firmware) = (profile.clone(), profile.is_firmware());
-        let request = if self.only_for_deployments {
+    /// Fails before an upload if the member would refuse the profile afterwards with this code.
+    pub(super) fn fail_early(
+        &self,
+        cx: &mut Context<'_, '_>,
+        profile: &OsProfile,
+        code: ErrorCode,
+    ) -> Result<(), Failure> {
+        match cx.call(call::Preview { question: Box::new(self.request_for(profile.clone())) }, MANY_TIMEOUT) {
+            Err(Failure::Refused(refusal)) if refusal.code == code => Err(refusal.into()),
+            // The other checks need the files that are not uploaded yet.
+            _ => Ok(()),
+        }
+    }
+
+    fn request_for(&self, profile: OsProfile) -> Request {
+        if let Some(Origin { version, command }) = &self.origin {
+            let (based_on, command) = (version.clone(), command.clone());
+            call::AddEditedImage { profile, based_on, command, stage: self.only_for_deployments }.into()
+        } else if self.only_for_deployments {
             Request::AddProfileForDeployment(call::AddProfileForDeployment { profile })
         } else if self.for_all_versions {
             Request::AddOverlayToAllVersions(call::AddOverlayToAllVersions { profile })
         } else {
             Request::AddProfile(call::AddProfile { profile })
-        };
-        let added = cx.request(&request, MANY_TIMEOUT)?;
+        }
+    }
+
+    fn switch(&self, cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
+        let added = cx.request(&self.request_for(profile.clone()), MANY_TIMEOUT)?;
         // Storing firmware is only the first step of its command.
-        if is_firmware {
+        if profile.is_firmware() {
             return Ok(0);
         }
         if let Err(Failure::Refused(refusal)) = authority::create(cx) {

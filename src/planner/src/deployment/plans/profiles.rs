@@ -55,6 +55,28 @@ impl Write for call::AddProfileForDeployment {
     }
 }
 
+impl Audit for call::AddEditedImage {
+    fn audit_target(&self) -> AuditTarget {
+        AuditTarget::new(&self.profile.name).flag(!self.command.is_empty(), "--").arguments(&self.command)
+    }
+}
+
+impl Write for call::AddEditedImage {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        let Self { profile, based_on, stage, .. } = self;
+        let deployer = planner.deployer()?;
+
+        let name = &profile.name;
+        // A repeated request finds its own version.
+        let newest = deployer.data.profile(name);
+        if newest.is_none_or(|newest| newest.version() != *based_on && newest != *profile) {
+            let message = format!("nothing was changed: {name} was replaced or removed since {based_on} was unpacked");
+            return Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective os show {name}")));
+        }
+        deployer.add_profile(profile, if *stage { Audience::Staged } else { Audience::Default })
+    }
+}
+
 impl Audit for call::AddOverlayToAllVersions {
     fn audit_target(&self) -> AuditTarget {
         AuditTarget::new(&self.profile.name).argument("--all")
