@@ -195,7 +195,7 @@ fn a_new_node_inherits_a_secret_only_for_an_approved_and_unused_address() {
         "ann",
         &[
             ("define n5 groups=rack1", OK),
-            ("rename n5 n6", OK),
+            ("rename n5 n6", NEEDS_FORCE),
             ("define b1 groups=named", OK),
             ("define m1 groups=rack1", DENIED),
             ("define n8 groups=rack1 bmc=192.0.2.1", DENIED),

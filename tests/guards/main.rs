@@ -12,6 +12,7 @@ mod imports;
 mod independence;
 mod isolation;
 mod lost_sites;
+mod machines;
 mod orders;
 mod pins;
 mod placement;

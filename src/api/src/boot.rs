@@ -310,6 +310,9 @@ pub struct NodeSettings {
     /// How it is recognized; none if no machine would get its secrets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<Trust>,
+    /// Why nobody may log in to it: its IP address belongs to another node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_refusal: Option<Refusal>,
     /// The end of the log of its last boot or installation, if that has failed.
     pub log: String,
 }

@@ -206,6 +206,8 @@ checks! {
     FirmwareDrift       => "firmware-drift",       Warning,  Nodes,     Unaffected;
     /// A BMC password change is unfinished.
     BmcPasswordPending  => "bmc-password-pending", Warning,  Nodes,     Unaffected;
+    /// A change of a BMC's network settings is unfinished.
+    BmcNetworkPending   => "bmc-network-pending",  Warning,  Nodes,     Unaffected;
     /// A job is paused.
     JobStalled          => "job-stalled",          Warning,  Nodes,     Unaffected;
     /// A rollout has ended with nodes that have not succeeded.

@@ -10,7 +10,8 @@ pub mod output;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use collective_nodes::schema;
+use collective_nodes::schema::{self, bmc_network};
+use collective_types::bmc::network::{ANYWAY, Mode};
 pub use collective_types::power::PowerCommand;
 
 pub use self::class::ActionClass;
@@ -26,6 +27,8 @@ pub const POWER_ACTION: &str = "power";
 pub const PREFLIGHT_CAPABILITY: &str = "preflight";
 /// How many nodes get firmware at a time by default. The manager of each keeps a copy of the file.
 const UPDATES_AT_ONCE: NonZeroUsize = NonZeroUsize::new(16).expect("not zero");
+/// How many BMCs that keep their addresses get new network settings at a time by default.
+const BMC_CHANGES_AT_ONCE: NonZeroUsize = NonZeroUsize::new(8).expect("not zero");
 /// How long a rollout waits for the report of a deployment by default.
 pub const INSTALL_TIMEOUT_MS: u64 = 2 * 3_600_000;
 
@@ -51,6 +54,11 @@ pub enum Operation {
     UpdateFirmware {
         /// The reboot that activates it, if the operation includes one.
         reboot: Option<RebootOptions>,
+    },
+    /// A change of the IPv4 settings of the BMC.
+    ConfigureBmc {
+        /// Whether the BMC may end up at another address or in another network.
+        may_move: bool,
     },
     /// A command over SSH. Its arguments may differ by node, and may be secret.
     Shell,
@@ -140,6 +148,11 @@ impl Operation {
             }
             (FIRMWARE_INSTALL_ACTION, [_, _, _, _, word, ..]) if !word.is_empty() => return Err(word),
             (FIRMWARE_INSTALL_ACTION, _) => Self::UpdateFirmware { reboot: None },
+            (bmc_network::ACTION, [word, rest @ ..]) => match Mode::parse(word) {
+                Some(Mode::Apply) => Self::ConfigureBmc { may_move: rest.iter().any(|word| word == ANYWAY) },
+                Some(Mode::Move) => Self::ConfigureBmc { may_move: true },
+                Some(Mode::Check | Mode::Finish) | None => Self::Action,
+            },
             (SYNC_ACTION, _) => Self::Sync,
             ("shell", _) => Self::Shell,
             _ if is_query => Self::Query,
@@ -185,7 +198,8 @@ impl Operation {
 
     /// Returns whether only a job may carry it out: it has several steps, or the node needs a job's protection.
     pub const fn requires_job(self) -> bool {
-        self.reboot().is_some() || matches!(self, Self::UpdateFirmware { .. } | Self::Deploy(_))
+        self.reboot().is_some()
+            || matches!(self, Self::UpdateFirmware { .. } | Self::Deploy(_) | Self::ConfigureBmc { .. })
     }
 
     /// Returns whether it makes a node boot whatever is armed for it.
@@ -199,7 +213,11 @@ impl Operation {
         use PowerCommand::{Off, On, Shutdown, Status};
 
         match self {
-            Self::Query | Self::CompareBios | Self::SetState | Self::Power(Status | On | Off | Shutdown) => true,
+            Self::ConfigureBmc { .. }
+            | Self::Query
+            | Self::CompareBios
+            | Self::SetState
+            | Self::Power(Status | On | Off | Shutdown) => true,
             // The BMC goes on with an update after the action has ended, whatever the definition says.
             Self::UpdateFirmware { .. } => false,
             _ => is_declared,
@@ -221,6 +239,14 @@ impl JobSpec {
             self.canary.get_or_insert(NonZeroUsize::MIN);
             if !self.is_paced() {
                 self.at_once = Some(UPDATES_AT_ONCE);
+            }
+        }
+        if let Operation::ConfigureBmc { may_move } = Operation::from_job(&self) {
+            // A wrong setting can cut a BMC off, and would then do the same to the next.
+            self.canary.get_or_insert(NonZeroUsize::MIN);
+            self.max_failures.get_or_insert(1);
+            if !self.is_paced() {
+                self.at_once = Some(if may_move { NonZeroUsize::MIN } else { BMC_CHANGES_AT_ONCE });
             }
         }
         // A rollout can judge a deployment only by the node's report.

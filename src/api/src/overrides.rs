@@ -23,7 +23,8 @@ impl Overrides {
     /// # Errors
     /// A refusal if such a key is not a Boolean.
     pub fn from_body(request: &Request, json: &[u8]) -> Result<Self, Refusal> {
-        if !Topic::Exclusion.is_raised_by(request.previewed().kind()) {
+        let name = request.previewed().kind();
+        if !Topic::Exclusion.is_raised_by(name) && !is_rename(name) {
             return Ok(Self::default());
         }
         let keys: Self = serde_json::from_slice(json).map_err(|error| {
@@ -77,6 +78,13 @@ pub(crate) fn describe_keys(name: &str, properties: &mut Map<String, Value>) {
     if Topic::PlainSecret.is_raised_by(name) {
         add("anyway", "Whether a value that looks like a secret may be stored without encryption.");
     }
+    if is_rename(name) {
+        add("anyway", "Whether a new name may change the address of a BMC.");
+    }
+}
+
+fn is_rename(request: &str) -> bool {
+    matches!(request, "rename-node" | "rename-nodes")
 }
 
 #[cfg(test)]

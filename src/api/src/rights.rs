@@ -190,6 +190,7 @@ impl Right {
             (
                 "alive"
                 | "bios-settings"
+                | schema::bmc_network::SHOW_ACTION
                 | "certificate"
                 | "firmware-versions"
                 | "health"

@@ -2,6 +2,7 @@
 
 use collective_types::name::NodeName;
 
+use crate::call::Renaming;
 use crate::{Adoption, Target};
 
 /// The arguments of a request that the limits, the locks of sites and the check of exclusions read.
@@ -40,6 +41,8 @@ pub enum Named<'a> {
     Node(&'a NodeName),
     /// The old and the new name of a node.
     Rename(&'a NodeName, &'a NodeName),
+    /// The old and the new names of several nodes.
+    Renames(&'a [Renaming]),
     /// The nodes that machines are adopted as.
     Machines(&'a [Adoption]),
     /// Groups, whose assignments may name nodes.

@@ -160,6 +160,8 @@ table! {
         => "renames",                    Nothing, Snapshot, Anyone,    Whole, Any,   Reads,   Open,     Never,  Brief;
     RenameNode(RenameNode)
         => "rename-node",                Seat,    Nodes,    Checked,   Whole, Any,   Writes,  Open,     Plan,   Brief;
+    RenameNodes(RenameNodes)
+        => "rename-nodes",               Seat,    Nodes,    Checked,   Whole, Any,   Writes,  Open,     Plan,   Large;
     Import(Import)
         => "import",                     Seat,    Daemon,   Checked,   Site,  Any,   Writes,  Open,     Flag,   Bulk;
     ListGroups(ListGroups)

@@ -49,7 +49,7 @@ pub struct Tokens {
 pub struct ApiToken {
     /// Its name.
     pub name: String,
-    /// The user who created it.
+    /// The user whose account it follows, or `root` if it follows none.
     pub owner: String,
     /// When it expires, in milliseconds since 1970.
     pub expires_ms: u64,

@@ -28,6 +28,9 @@ pub enum CommandError {
     /// User or password are wrong.
     #[error("wrong user or password")]
     Login,
+    /// The password is right, but allows nothing except its change.
+    #[error("the BMC requires a password change first: collective bmcpassword NODE")]
+    PasswordExpired,
     /// The password is right, and the key K_G of IPMI is wrong or missing.
     #[error(
         "the password is correct, but the IPMI key K_G is wrong or missing; set it with: collective \
@@ -81,6 +84,7 @@ impl CommandError {
             Self::Updating(_) | Self::Busy => ExitStatus::Updating,
             Self::WrongFile(_) => ExitStatus::WrongFile,
             Self::Login | Self::Key | Self::NoUser => ExitStatus::Login,
+            Self::PasswordExpired => ExitStatus::PasswordExpired,
             Self::Usage(_) => ExitStatus::Usage,
         };
         status as u8

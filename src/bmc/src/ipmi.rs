@@ -4,6 +4,7 @@
 //! | modules | purpose |
 //! |---|---|
 //! | `sensors`, `sel`, `fru`, `sol`, `users` | sensors, event log, FRU inventory, Serial over LAN, passwords |
+//! | `lan` | the network settings |
 //! | `states`, `sensor_types`, `scale`, `text` | decoding of discrete states, readings and strings |
 //! | `sdr`, `list`, `sdr_cache` | Sensor Data Records, and how record repositories are read and cached |
 //! | `session`, `message` | requests and responses, with pipelining and retransmission |
@@ -13,6 +14,7 @@
 mod fru;
 #[cfg(any(test, fuzzing))]
 pub(super) mod fuzz;
+pub(crate) mod lan;
 mod link;
 mod list;
 mod message;

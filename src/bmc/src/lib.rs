@@ -9,6 +9,7 @@
 //! | `BMC_HOST`, `BMC_PORT` | address or URL; the default port is 623 for IPMI and 443 for Redfish |
 //! | `BMC_USER`, `BMC_PASSWORD` | credentials |
 //! | `BMC_NEXT_PASSWORD` | the password of an unfinished change; it is tried once if the other is rejected |
+//! | `BMC_PENDING_NETWORK` | an unfinished change of address, as JSON; the BMC is looked for at both addresses |
 //! | `BMC_METHOD` | `ipmi` or `redfish`; the default is the scheme of the URL, or else `ipmi` |
 //! | `BMC_KG` | IPMI: the key K_G, if the BMC has one |
 //! | `BMC_CACHE` | the cache of SDRs and Redfish authentication schemes; the default is `~/.cache/collective` |
@@ -18,7 +19,7 @@
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
 //! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, health verdict, inventory item, firmware image and BIOS setting |
 //! | | `assignments` prints the BIOS settings that other machines may share as `NAME=VALUE` |
-//! | `BMC_DESIRED` | the desired BIOS settings or firmware versions, as a JSON object of texts |
+//! | `BMC_DESIRED` | the desired BIOS settings, firmware versions or network settings, as a JSON object of texts |
 //! | `BMC_IMAGE`, `BMC_IMAGE_NAME` | the path and the name of the file that `update` uploads |
 //! | `BMC_DURING_UPDATE` | `refuse` or `proceed`; by default, only `power off` interrupts a firmware update |
 //! | `BMC_IF_BUSY` | `proceed` to reset although the BMC is too busy to list its updates |
@@ -39,6 +40,7 @@ mod interface;
 mod interrupt;
 mod ipmi;
 mod model;
+mod network;
 mod password;
 mod power;
 mod redfish;
@@ -53,6 +55,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::Address;
+use collective_types::bmc::network::{PENDING_CHANGE, PendingChange};
 use collective_types::bmc::output::{Protocol, TYPED};
 pub use error::CommandError;
 use interface::Controller;
@@ -67,7 +70,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
-       bmc health | firmware | restart | certificate | ping | record
+       bmc health | firmware | network | restart | certificate | ping | record
        bmc bios show [NAME,...] | bios drift|compare|verify | bios apply [JSON]
        bmc firmware drift | firmware compare [component=NAME] [since=CHECKPOINT]
        bmc update [URL] [component=NAME] [allow-staged] [reboot] [replace]
@@ -119,6 +122,8 @@ struct Access {
     password: String,
     /// The password that an unfinished change may have set.
     next_password: Option<String>,
+    /// The unfinished change of the network settings.
+    pending_network: Option<PendingChange>,
     /// The key K_G of IPMI, as it was typed.
     key: Option<String>,
     /// The cache directory.
@@ -179,6 +184,7 @@ impl Access {
             user: text("BMC_USER").unwrap_or_default(),
             password: variable("BMC_PASSWORD").unwrap_or_default(),
             next_password: text("BMC_NEXT_PASSWORD"),
+            pending_network: text(PENDING_CHANGE).and_then(|json| serde_json::from_str(&json).ok()),
             key: text("BMC_KG"),
             cache: text("BMC_CACHE").or_else(|| Some(text("HOME")? + "/.cache/collective")).map(PathBuf::from),
             pin: text("BMC_PIN"),
@@ -262,24 +268,36 @@ fn run_with(
 }
 
 fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
-    if words == ["certificate"] {
-        return match access.method {
-            Protocol::Redfish => redfish::certificate(access),
+    match words {
+        ["network", words @ ..] => network::run(words, access, &mut password::ask_caller),
+        ["certificate"] => match access.method {
+            Protocol::Redfish => redfish::certificate(&network::locate_without_login(access)),
             Protocol::Ipmi => Err(CommandError::Refused("IPMI has no certificates".to_owned())),
-        };
+        },
+        ["ping"] => ping(&network::locate_without_login(access)).map(|()| ("the BMC answers\n".to_owned(), 0)),
+        _ => match network::locate(access) {
+            Ok(access) => perform_at(words, &access),
+            Err(error) if matches!(words, ["health"] | [_, "drift"]) => as_verdict(Err(error)),
+            Err(error) => Err(error),
+        },
     }
+}
+
+/// Checks without a login that the BMC answers.
+fn ping(access: &Access) -> Result<(), CommandError> {
+    match access.method {
+        Protocol::Redfish => redfish::ping(access, PING_WITHIN),
+        Protocol::Ipmi => ipmi::ping(access, PING_WITHIN),
+    }
+}
+
+/// Runs a command for a BMC whose address is certain.
+fn perform_at(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
     if words == ["record"] {
         return match access.method {
             Protocol::Redfish => redfish::record::record(access),
             Protocol::Ipmi => Err(CommandError::Refused("only Redfish can be recorded".to_owned())),
         };
-    }
-    if words == ["ping"] {
-        match access.method {
-            Protocol::Redfish => redfish::ping(access, PING_WITHIN)?,
-            Protocol::Ipmi => ipmi::ping(access, PING_WITHIN)?,
-        }
-        return Ok(("the BMC answers\n".to_owned(), 0));
     }
     if let ["password", words @ ..] = words {
         return password::change(access, password::Change::parse(words)?, &mut password::ask_caller);
@@ -317,7 +335,7 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
 /// errors do not collide with verdicts.
 fn as_verdict(result: Result<Answer, CommandError>) -> Result<Answer, CommandError> {
     match result {
-        Err(CommandError::Refused(why)) => Ok(model::unknown(&why)),
+        Err(why @ (CommandError::Refused(_) | CommandError::PasswordExpired)) => Ok(model::unknown(&why.to_string())),
         result => result,
     }
 }

@@ -66,8 +66,8 @@ pub(crate) fn ask_caller(step: Value) -> Result<Value, CommandError> {
     let _ = writeln!(std::io::stdout(), "{step}").and_then(|()| std::io::stdin().read_line(&mut line));
     let response: Value = serde_json::from_str(&line).map_err(|_| {
         CommandError::Usage(
-            "bmc password cannot be run directly, because it does not store the new password; use \
-            collective bmcpassword"
+            "this command cannot be run directly, because it does not store its change; use collective bmcpassword or \
+            collective bmcnetwork"
                 .to_owned(),
         )
     })?;
@@ -120,7 +120,7 @@ fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> R
     storage(json!({ "step": "store", "password": new }))?;
     // Only a login shows which password the BMC has: its response may be lost, or an error although the change was
     // made.
-    if let Err(CommandError::Refused(reason)) = set(old, &old.user, new) {
+    if let Err(reason @ (CommandError::Refused(_) | CommandError::PasswordExpired)) = set(old, &old.user, new) {
         if is_resumed {
             // The BMC may be refusing because it is still applying the interrupted attempt.
             std::thread::sleep(old.timeouts.recovery);

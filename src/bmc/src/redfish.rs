@@ -22,6 +22,7 @@ mod key;
 mod light;
 mod logs;
 mod media;
+pub(crate) mod network;
 mod pace;
 mod part;
 mod power;

@@ -115,7 +115,7 @@ fn probe(target: SocketAddrV4) -> Probe {
 
 /// Returns the MAC address in a complete entry of the neighbour table. Behind proxy ARP, many addresses have the
 /// router's, which identifies none of them.
-fn neighbour(table: &str, address: Ipv4Addr) -> Option<&str> {
+pub(crate) fn neighbour(table: &str, address: Ipv4Addr) -> Option<&str> {
     let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
     let complete = || rows.iter().filter(|row| row.len() > 3 && row[2] != "0x0");
     let mac = complete().find(|row| row[0].parse() == Ok(address))?[3];

@@ -145,6 +145,8 @@ commands! {
         "media" Media(args: hardware::MediaArgs) => hardware::media(cx, args),
         /// Restart the BMCs of nodes; the nodes keep running
         "bmcreset" Bmcreset(args: hardware::MachineArgs) => hardware::bmcreset(cx, args),
+        /// Compare the IPv4 settings of BMCs with the inventory, or make them static
+        "bmcnetwork" Bmcnetwork(args: hardware::BmcnetworkArgs) => hardware::bmcnetwork(cx, args),
         /// Give the BMCs of nodes new random passwords, and store them
         "bmcpassword" Bmcpassword(args: hardware::BmcpasswordArgs) => hardware::bmcpassword(cx, args),
         /// Ping nodes from their managers

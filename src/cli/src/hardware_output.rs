@@ -8,6 +8,8 @@ use collective_api::ActionResult;
 use collective_api::operation::output::{
     BIOS_SETTINGS_ACTION, Entry, FIRMWARE_VERSIONS_ACTION, INVENTORY_ACTION, SENSORS_ACTION, entries, remove_values,
 };
+use collective_nodes::schema::bmc_network;
+use collective_types::bmc::network::NetworkReport;
 use collective_types::bmc::output::{BiosSetting, FirmwareImage, Sensor};
 use serde::Serialize;
 
@@ -37,6 +39,7 @@ enum Values<'a> {
     Inventory(Box<Inventory<'a>>),
     Firmware(Vec<FirmwareImage>),
     Bios(Vec<BiosSetting>),
+    Network(Option<NetworkReport>),
 }
 
 impl<'a> TypedResult<'a> {
@@ -46,6 +49,7 @@ impl<'a> TypedResult<'a> {
             SENSORS_ACTION => Values::Sensors(entries(result).filter_map(printed_sensor).collect()),
             INVENTORY_ACTION => Values::Inventory(Box::new(Inventory::of(result))),
             BIOS_SETTINGS_ACTION => Values::Bios(entries(result).filter_map(Entry::bios_setting).collect()),
+            bmc_network::SHOW_ACTION => Values::Network(entries(result).find_map(Entry::network)),
             FIRMWARE_VERSIONS_ACTION => Values::Firmware(entries(result).filter_map(printed_image).collect()),
             _ => return Self { result: Cow::Borrowed(result), report: None },
         };

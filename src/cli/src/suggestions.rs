@@ -62,6 +62,8 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "fru,rinv", "for the hardware inventory: collective inventory NODES"),
     ("", "sel,reventlog", "for the BMC event log: collective eventlog NODES"),
     ("", "sol,rcons", "for the serial console: collective console NODE"),
+    ("", "rspconfig", "for the address of a BMC: collective bmcnetwork NODES; for its password: \
+        collective bmcpassword NODES"),
     ("", "rflash", "to update firmware: collective firmware NODES update FILE"),
     (
         "",
@@ -71,7 +73,7 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "nodel2traceroute", "for the switch port of a node: collective node show NODE"),
     (
         "",
-        "rspconfig,dir2img,nodereseat,nodestorage,nodelicense,nodersync",
+        "dir2img,nodereseat,nodestorage,nodelicense,nodersync",
         "this is not built in, but an action can run another tool: collective help actions"
     ),
     (",gen", "completion,bash,zsh,fish", "for shell completion: collective gen completions SHELL"),

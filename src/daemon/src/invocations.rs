@@ -30,7 +30,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 
 use super::audit_events::AuditBuffer;
-use super::bmc_passwords::{self, PasswordStore};
+use super::bmc_changes::{BmcChange, BmcStore};
 use super::consoles::{self, Consoles, Session};
 use super::logins::{self, Login, Logins, Purpose};
 use super::machine::{Done, Invoker, TellService};
@@ -63,7 +63,7 @@ pub(super) struct Commands {
     services: ServiceRunner,
     monitors: Arc<Monitors>,
     logins: Logins,
-    passwords: Arc<PasswordStore>,
+    bmc_store: Arc<BmcStore>,
     running: BTreeMap<InvocationId, Running>,
     notes: Arc<AuditBuffer>,
     consoles: Arc<Consoles>,
@@ -103,7 +103,7 @@ impl Commands {
         Self {
             actions_dir: config.actions_dir.clone(),
             hooks_dir: config.hooks_dir.clone(),
-            passwords: PasswordStore::new(socket.clone()),
+            bmc_store: BmcStore::new(socket.clone()),
             socket,
             hook_runner: HookRunner::new(hooks.clone(), &runner),
             services: ServiceRunner::new(hooks.clone(), Stops::in_runtime_dir(&config.runtime_dir), &runner),
@@ -291,11 +291,12 @@ impl Invoker for Commands {
             tracing::info!(node = %invocation.node, action, token = invocation.token, "action started");
         }
         let (runner, stops, counts) = (self.runner.clone(), self.stops.clone(), self.counts.clone());
-        let (monitors, passwords) = (self.monitors.clone(), self.passwords.clone());
+        let (monitors, bmc_store) = (self.monitors.clone(), self.bmc_store.clone());
         let console = has_terminal.then(|| self.consoles.clone()).zip(invocation.definition_key.clone());
         let is_recorded = !matches!(attribute("console.logging").as_deref(), Some("none" | "memory"));
-        // A password change may have stored a password before its login.
-        let may_be_repeated = !has_terminal && !bmc_passwords::is_change(&command);
+        let bmc_change = BmcChange::of(&command);
+        // Such a change may have stored a value before its login.
+        let may_be_repeated = !has_terminal && bmc_change.is_none();
         let is_bmc = command.argv.first().is_some_and(|program| program.ends_with("/bmc"));
         counts.action_begins();
         tokio::spawn(async move {
@@ -311,7 +312,7 @@ impl Invoker for Commands {
                     let session = Session { command, login: login.clone(), is_recorded };
                     consoles.hold(&runner, &key, session, until_unwanted, on_line).await
                 }
-                None if bmc_passwords::is_change(&command) => {
+                None if let Some(change) = bmc_change => {
                     let (stream, mut summary) = (consoles::connect(&mut command), String::new());
                     let run = logins::run(
                         &runner,
@@ -324,7 +325,7 @@ impl Invoker for Commands {
                     let outcome = tokio::select! {
                         biased;
                         outcome = run => outcome,
-                        never = passwords.serve(&invocation.node, stream, &mut summary) => never,
+                        never = bmc_store.serve(change, &invocation.node, stream, &mut summary) => never,
                     };
                     if outcome.as_ref().is_ok_and(Outcome::is_success) {
                         on_line(Stream::Stdout, &summary);

@@ -14,7 +14,7 @@ pub mod admin;
 mod announce;
 mod audit_events;
 mod auto_join;
-mod bmc_passwords;
+mod bmc_changes;
 pub mod clock;
 mod console_logging;
 mod consoles;
@@ -159,7 +159,7 @@ async fn serve(
     monitoring::start(inner.clone(), session.clone(), Arc::clone(&monitors));
     outages::start(inner.clone(), machine.audit(config));
     console_logging::start(inner.clone(), session.clone(), monitors);
-    bmc_passwords::start(inner.clone(), session.clone());
+    bmc_changes::start(inner.clone(), session.clone());
     token_owners::start(inner.clone(), config)?;
     host_certificates::start(inner, session.clone());
     let admin = ServerThread::start(sockets, Arc::clone(&handler))?;

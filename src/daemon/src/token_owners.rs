@@ -10,11 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use collective_api::{ApiToken, Grantee, Request, Response, TOKEN_USER_PREFIX, call, internal};
+use collective_api::{ApiToken, Grantee, Request, Response, call, internal};
+use collective_client::people::Account;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
+use collective_planner::rights::tokens::NO_OWNER;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
@@ -28,6 +31,8 @@ const FILE: &str = "token-owners.json";
 const INTERVAL: Duration = Duration::from_secs(10);
 const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
 
+/// The group of the admin socket.
+static ADMINISTRATORS: OnceLock<u32> = OnceLock::new();
 static NEW_TOKEN: Notify = Notify::const_new();
 /// A lookup cannot be cancelled, so this limits the threads that hang on a directory server.
 static LOOKUPS: Semaphore = Semaphore::const_new(32);
@@ -52,6 +57,7 @@ struct Watcher {
 /// Starts the task, which ends with the daemon. The admin socket must exist.
 pub(super) fn start(requests: mpsc::Sender<PendingRequest>, config: &Config) -> io::Result<()> {
     let administrators = fs_err::metadata(config.runtime_dir.join(ADMIN_SOCKET))?.gid();
+    ADMINISTRATORS.get_or_init(|| administrators);
     // Without the file, the present accounts become the ones to compare with.
     let saved = std::fs::read(config.state_dir.join(FILE)).unwrap_or_default();
     let entries = serde_json::from_slice(&saved).unwrap_or_default();
@@ -70,6 +76,12 @@ pub(crate) fn look_now() {
     NEW_TOKEN.notify_one();
 }
 
+/// Returns whether an account is in the group of the administrators; none if that cannot be told. This may block.
+pub(crate) fn is_administrator(user: &str) -> Option<bool> {
+    let administrators = ADMINISTRATORS.get()?;
+    Some(Account::named(user).ok()?.is_some_and(|account| account.gids.contains(administrators)))
+}
+
 impl Watcher {
     async fn update(&mut self) {
         let Some(Response::Tokens(found)) = ask(&self.requests, Request::Tokens, ANSWER_WITHIN).await else { return };
@@ -79,7 +91,7 @@ impl Watcher {
         self.entries.retain(|_, entry| entry.expires_ms > now_ms);
 
         let mut tokens = found.tokens;
-        tokens.retain(|token| !token.expired && token.owner != "root" && !token.owner.starts_with(TOKEN_USER_PREFIX));
+        tokens.retain(|token| !token.expired && token.owner != NO_OWNER);
         // The owners of new tokens must not wait for lookups that hang.
         tokens.sort_by_key(|token| self.known(token).is_some());
         if !tokens.is_empty() {

@@ -37,6 +37,9 @@ pub struct Requester {
     pub undoes: Option<String>,
     /// What the user has confirmed, if the request is a client's. It is not stored.
     pub answers: Option<Arc<Answers>>,
+    /// Whether the user is an administrator only by running the client as root. It is known only for a new token, and
+    /// is not stored.
+    pub is_only_root: bool,
 }
 
 impl Requester {
@@ -44,7 +47,16 @@ impl Requester {
     pub fn new(user: impl Into<String>, command: impl Into<String>) -> Self {
         let command = command.into();
         let undoes = command.strip_prefix(UNDO_COMMAND).map(str::to_owned);
-        Self { user: user.into(), command, request: None, limited: None, precondition: None, undoes, answers: None }
+        Self {
+            user: user.into(),
+            command,
+            request: None,
+            limited: None,
+            precondition: None,
+            undoes,
+            answers: None,
+            is_only_root: false,
+        }
     }
 
     /// Marks the request as an undo of a change, so that the next undo goes further back.

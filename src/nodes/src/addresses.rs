@@ -227,6 +227,17 @@ impl<'a, S: Source> AddressReader<'a, S> {
         usages
     }
 
+    /// Returns the IP addresses of a node, of its BMC and of its services.
+    pub fn ips_of(&self, node: &'a NodeName) -> Vec<Usage<'a>> {
+        let is_wanted = |name: &str| {
+            (Role::of(name).is_some() && !name.ends_with(".hostname") && !name.ends_with(".hwaddr"))
+                || matches!(name, BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES)
+        };
+        let mut usages = self.addresses_in(node, is_wanted);
+        usages.retain(|usage| matches!(usage.address, Address::Ip(_)));
+        usages
+    }
+
     /// Returns the address of a node's BMC.
     pub fn bmc_of(&self, node: &'a NodeName) -> Option<Usage<'a>> {
         let is_wanted = |name: &str| matches!(name, CONTROLLER | BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES);

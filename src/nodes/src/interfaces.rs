@@ -187,6 +187,7 @@ impl Entry<'_> {
     fn read(&self, problems: &mut Vec<String>) -> Interface {
         let bond_mode = self.text("team_mode");
         let is_infiniband = self.is_infiniband();
+        let is_untagged = self.name == "bmc" && self.text("vlan_id") == schema::bmc_network::UNTAGGED;
         let mut interface = Interface {
             name: self.name.to_owned(),
             hwaddrs: self.parse("hwaddr", "a MAC address", unicast_hwaddrs, problems).unwrap_or_default(),
@@ -194,7 +195,11 @@ impl Entry<'_> {
             ipv6: self.ip_settings("ipv6", problems),
             mtu: self.parse("mtu", "an MTU from 68 to 65535", mtu, problems),
             // For InfiniBand, the attribute is a partition key.
-            vlan: if is_infiniband { None } else { self.parse("vlan_id", "a VLAN ID", vlan_id, problems) },
+            vlan: if is_infiniband || is_untagged {
+                None
+            } else {
+                self.parse("vlan_id", "a VLAN ID", vlan_id, problems)
+            },
             bond_mode: (is_word(bond_mode) && bond_mode != "none").then(|| bond_mode.to_owned()),
             devices: self.parse("interface_names", "a list of device names", words, problems).unwrap_or_default(),
             hostnames: self.parse("hostname", "a list of host names", hostnames, problems).unwrap_or_default(),

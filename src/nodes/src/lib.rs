@@ -14,6 +14,7 @@ pub mod interfaces;
 pub mod machines;
 pub mod noderange;
 mod parsing;
+pub mod replacement;
 pub mod schema;
 pub mod search_key;
 pub mod secrets;

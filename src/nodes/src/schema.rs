@@ -5,10 +5,12 @@
 //! and `power` a name may contain an instance: `net.eth0.switch` is described by `net.switch`.
 
 pub mod address;
+pub mod bmc_network;
 pub mod bmc_password;
 mod confluent;
 mod definitions;
 mod effect;
+pub mod key_policy;
 mod kind;
 
 use std::collections::BTreeMap;
@@ -330,6 +332,7 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
     }
     match definition(name) {
         Some(definition) if definition.name == "net.routes" => routes::parse(value).map(drop),
+        _ if name == bmc_network::VLAN && value == bmc_network::UNTAGGED => Ok(()),
         // The name shows that this is InfiniBand, so any hexadecimal number is a partition key.
         Some(Definition { values: Values::Vlan, .. })
             if name.starts_with("net.ib") && links::partition_key(value).is_some() =>

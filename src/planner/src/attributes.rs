@@ -16,6 +16,7 @@ pub mod import;
 mod import_candidates;
 pub mod indexes;
 pub mod monitors;
+mod moved_bmcs;
 pub mod names;
 pub mod node_states;
 mod observed;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
 
 use collective_db::{NodeCache, Values};
+use collective_nodes::schema::bmc_network;
 use collective_nodes::schema::bmc_password::PENDING;
 use collective_types::name::NodeName;
 
@@ -31,18 +32,24 @@ pub struct Caches {
     /// The nodes that have a monitor, a service, a state, a reservation, a deployment or a boot.
     pub(crate) with_states: NodeSet,
     pending_passwords: NodeSet,
+    pending_networks: NodeSet,
     recorded_consoles: NodeSet,
 }
 
 impl Caches {
     /// Returns the nodes with an unfinished BMC password change.
     pub fn pending_passwords(&self, values: &Values) -> BTreeSet<NodeName> {
-        self.pending_passwords.with_value(values, PENDING, "true")
+        self.pending_passwords.with_value(values, PENDING, |value| value == "true")
+    }
+
+    /// Returns the nodes with an unfinished change of their BMC's network settings.
+    pub fn pending_networks(&self, values: &Values) -> BTreeSet<NodeName> {
+        self.pending_networks.with_value(values, bmc_network::PENDING, |value| !value.is_empty())
     }
 
     /// Returns the nodes whose consoles are recorded all the time.
     pub fn recorded_consoles(&self, values: &Values) -> BTreeSet<NodeName> {
-        self.recorded_consoles.with_value(values, CONSOLE_LOGGING, "full")
+        self.recorded_consoles.with_value(values, CONSOLE_LOGGING, |value| value == "full")
     }
 }
 
@@ -58,12 +65,12 @@ impl NodeSet {
         cache.iter().map(|(node, ())| node.clone()).collect()
     }
 
-    fn with_value(&self, values: &Values, attribute: &str, wanted: &str) -> BTreeSet<NodeName> {
+    fn with_value(&self, values: &Values, attribute: &str, is_wanted: fn(&str) -> bool) -> BTreeSet<NodeName> {
         let mut cache = lock(&self.0);
         cache.update(
             values,
             |name| name == attribute,
-            |node| (value_of(values, node, attribute) == wanted).then_some(()),
+            |node| is_wanted(&value_of(values, node, attribute)).then_some(()),
         );
         cache.iter().map(|(node, ())| node.clone()).collect()
     }

@@ -9,6 +9,7 @@ pub mod consent;
 pub mod evidence;
 mod failures;
 pub mod interfaces;
+mod key_approval;
 pub mod name_servers;
 pub mod networks;
 pub mod overlay_groups;

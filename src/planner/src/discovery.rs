@@ -2,6 +2,7 @@
 
 pub mod adoption;
 pub mod leases;
+mod replacement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint
 use collective_nodes::attributes::{Source, all_of, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key, Match, POLICY, SERIAL, UUID};
 use collective_nodes::interfaces::{Interface, primary};
-use collective_nodes::schema::CONTROLLER;
+use collective_nodes::schema::key_policy::{KEY_POLICY, needs_approval};
+use collective_nodes::schema::{CONTROLLER, bmc_network};
 use collective_types::name::{MemberName, NodeName};
 
 use crate::attributes::address_cache::AddressCache;
@@ -110,8 +112,16 @@ impl AdoptedValues {
         if sighting.kind.is_bmc()
             && let Some(endpoint) = sighting.endpoint()
         {
-            let host = Endpoint::parse(text(CONTROLLER)).map(|stored| stored.host);
+            let mut host = Endpoint::parse(text(CONTROLLER)).map(|stored| stored.host);
             let is_temporary = sighting.address.is_some_and(|address| temporary_lease(source, address).is_some());
+            if host.is_none()
+                && is_temporary
+                && !sighting.hwaddr.is_empty()
+                && let Some(planned) = Endpoint::parse(text(bmc_network::ADDRESS))
+            {
+                adopted.values.insert(CONTROLLER.to_owned(), planned.host.to_string());
+                host = Some(planned.host);
+            }
             let moves = host.is_some() && !sighting.hwaddr.is_empty() && is_temporary;
             // DHCP gives a BMC with a temporary address that of its node, once its MAC address is stored.
             if host != sighting.address.map(Address::Ip) && !moves {
@@ -261,6 +271,9 @@ impl Stored {
         let text = |attribute| effective(&self.values, &adoption.node, attribute).map_or("", |found| found.value);
         let is_bmc = adoption.sighting.kind.is_bmc();
         let is_allowed = identity::is_automatic(text(POLICY), is_bmc) && (!is_bmc || text(CONTROLLER).is_empty());
-        is_allowed.then_some(adoption)
+        let pins_unapproved = !adoption.sighting.certificate.is_empty()
+            && needs_approval(text(KEY_POLICY))
+            && !may_be_fingerprint(text(CERTIFICATE), &adoption.sighting.certificate);
+        (is_allowed && !pins_unapproved).then_some(adoption)
     }
 }

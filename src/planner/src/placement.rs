@@ -12,6 +12,7 @@ pub mod elastic;
 pub mod eligibility;
 pub mod forecast;
 pub mod inputs;
+pub mod login_index;
 pub mod manager_records;
 pub mod managers;
 pub mod member_name;

@@ -473,8 +473,11 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Notes) -> Option<(String, Str
     };
     let mut touched = puts.iter().filter(is_undoable).map(|put| &put.entity);
     let first = touched.next()?;
-    let renamed = puts.iter().find(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
-    let renamed = renamed.map(|put| as_typed(&put.entity));
+    let mut renames = puts.iter().filter(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
+    let renamed = match (renames.next(), renames.next()) {
+        (Some(only), None) => Some(as_typed(&only.entity)),
+        _ => None,
+    };
     if touched.any(|other| other != first) {
         notes.push(match &renamed {
             Some(name) => undo_note(change).with_command(format!("collective attrib undo {name} --change {change}")),

@@ -270,7 +270,7 @@ impl Planner {
         })?;
 
         let mut plan = PlannedWrite { dry_run, ..values };
-        if matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::RemoveGroups { .. }) {
+        if plan.stored_as.is_some() || matches!(request, Request::RemoveGroups { .. }) {
             plan.notes.extend(self.notes_on_rights(&plan.puts));
         }
         if self.is_undo() {
@@ -348,8 +348,9 @@ impl Planner {
         plan.notes.extend(notes_on_dynamic_groups(&self.values, &plan.puts));
         if let Some(stored) = &mut plan.stored_as {
             // A rename stores none of `puts`, but may change which private files its node gets.
-            let is_renamed = |entity: &Entity| stored.iter().any(|put| put.entity == *entity);
-            let access = review.puts.iter().find(|put| &*put.attribute == PRIVATE_FILES && is_renamed(&put.entity));
+            let renamed: BTreeSet<_> = stored.iter().map(|put| put.entity.clone()).collect();
+            let access =
+                review.puts.iter().filter(|put| &*put.attribute == PRIVATE_FILES && renamed.contains(&put.entity));
             stored.extend(access.cloned());
         }
         plan.puts.extend(review.puts);

@@ -72,13 +72,15 @@ fn check_kept(entity: &Entity, change: ChangeId) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::NotFound, message, "try another member, or set the values manually"))
 }
 
-/// Checks that a value was not written by `bmcpassword`: the BMC would keep the new password.
+/// Checks that a value was not written by `bmcpassword` or `bmcnetwork`: the BMC would keep its new setting.
 fn check_no_rotation(writing: &Writing) -> Result<(), Refusal> {
-    if writing.requester.as_ref().is_none_or(|by| by.command != schema::bmc_password::ACTION) {
-        return Ok(());
-    }
+    let setting = match writing.requester.as_ref().map(|by| by.command.as_str()) {
+        Some(schema::bmc_password::ACTION) => "password",
+        Some(schema::bmc_network::ACTION) => "network",
+        _ => return Ok(()),
+    };
     let message =
-        format!("this change is part of a BMC password change on {}, which cannot be undone", writing.entity.name());
+        format!("this change is part of a BMC {setting} change on {}, which cannot be undone", writing.entity.name());
     let hint = format!("select an earlier change with --change; see: {}", history_of(&writing.entity));
     Err(Refusal::new(ErrorCode::BadData, message, hint))
 }
@@ -237,7 +239,11 @@ impl Undo<'_> {
         {
             plan.undone.iter_mut().for_each(|it| it.what = format!("{} renamed to {}", to.name(), renamed.name()));
             plan.message = format!("{} would be renamed back to {}", renamed.name(), to.name());
-            plan.requests.extend(rename(renamed, to));
+            let mut back = Restoration::default();
+            for writing in of_change().filter(|writing| !schema::is_internal(&writing.attribute)) {
+                self.give_back(writing, &entries, &reverted, &mut back);
+            }
+            plan.requests.extend(rename(renamed, to, back));
             return Ok(plan);
         }
         if presence == Some(true) {
@@ -454,10 +460,14 @@ fn is_by_member(writing: &Writing) -> bool {
     }
 }
 
-/// Returns the request that gives a node or group the name of another one of its kind.
-fn rename(renamed: Entity, to: Entity) -> Option<Request> {
+/// Returns the request that gives a node or group the name of another one of its kind. `back` restores the addresses
+/// that a node's rename has kept.
+fn rename(renamed: Entity, to: Entity, back: Restoration) -> Option<Request> {
     match (renamed, to) {
-        (Entity::Node(node), Entity::Node(to)) => Some(Request::RenameNode(call::RenameNode { node, to })),
+        (Entity::Node(node), Entity::Node(to)) => {
+            let renames = vec![call::Renaming { node, to, assignments: back.assignments, clear: back.clear }];
+            Some(call::RenameNodes { renames, keep_addresses: false }.into_request())
+        }
         (Entity::Group(group), Entity::Group(to)) => Some(Request::RenameGroup(call::RenameGroup { group, to })),
         _ => None,
     }

@@ -145,6 +145,7 @@ impl Bench {
                     untrusted_host_key: None,
                     pin: None,
                     trust: None,
+                    login_refusal: None,
                     log: String::new(),
                 });
             }

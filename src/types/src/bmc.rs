@@ -1,5 +1,6 @@
 //! The contract between the `bmc` program and its callers: exit statuses, output, and the report that steers a job.
 
+pub mod network;
 pub mod output;
 
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,8 @@ pub enum ExitStatus {
     Unreachable = 69,
     /// The command was held back, because the BMC is updating firmware.
     Updating = 75,
+    /// The login was accepted, but the BMC demands a new password before anything else.
+    PasswordExpired = 77,
     /// The login was rejected.
     Login = 104,
     /// The command was sent, but the BMC has not confirmed it. It may have been executed.
@@ -53,6 +56,7 @@ impl ExitStatus {
             Self::WrongFile,
             Self::Unreachable,
             Self::Updating,
+            Self::PasswordExpired,
             Self::Login,
             Self::Unanswered,
         ];
@@ -61,7 +65,7 @@ impl ExitStatus {
 
     /// Returns whether no power command has reached the node.
     pub const fn is_not_sent(self) -> bool {
-        matches!(self, Self::Usage | Self::Unreachable | Self::Updating | Self::Login)
+        matches!(self, Self::Usage | Self::Unreachable | Self::Updating | Self::PasswordExpired | Self::Login)
     }
 }
 

@@ -184,7 +184,7 @@ fn the_right_to_edit_some_nodes_changes_no_others_in_any_way() {
         ("attrib undo n1", ""),
         ("attrib --group rack1 location.room=hall", ""),
         ("node define n5 groups=rack1", ""),
-        ("node rename n5 n6", ""),
+        ("node rename n5 n6 --anyway", ""),
         ("move n6 --to mgt1", ""),
         (&member.import("own.csv", "node,info.note\nn1,a\n"), ""),
         ("node remove n6", ""),

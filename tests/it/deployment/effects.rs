@@ -47,7 +47,6 @@ fn example(name: &str, effect: Effect) -> String {
         "net.type" => "net.eth2.type=infiniband",
         "net.vlan_id" => "net.ib0.vlan_id=0x8002",
         "ntp.servers" => "ntp.servers=10.1.0.123",
-        "pubkeys.addpolicy" => "pubkeys.addpolicy=manual",
         "secret.sshauthority" => "secret.sshauthority=",
         _ if effect == Effect::None => return format!("{name}={}", if is_sealed(name) { "hush-unused" } else { "7" }),
         _ => panic!("{name} claims to reach a node, so it needs an example"),

@@ -26,7 +26,7 @@ fn a_script_is_warned_and_the_health_check_lists_the_duplicate_until_it_is_corre
     let member = rack();
     assert!(alerts(&member).is_empty());
 
-    let output = member.run(&words("node rename n7 gpu1"));
+    let output = member.run(&words("node rename n7 gpu1 --anyway"));
 
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("manager of gpu1 changes from 192.0.2.7 to 192.0.2.1\n"), "{output:?}");
@@ -35,7 +35,12 @@ fn a_script_is_warned_and_the_health_check_lists_the_duplicate_until_it_is_corre
     assert_eq!(member.run(&["check"]).code, 1);
     assert_eq!(member.run(&words("attrib gpu1 bmc=192.0.2.7")).stderr, "");
     assert!(alerts(&member).is_empty());
-    assert!(member.run(&words("node rename n6 login")).stderr.contains("login loses its hardwaremanagement.manager"));
+    assert!(
+        member
+            .run(&words("node rename n6 login --anyway"))
+            .stderr
+            .contains("login loses its hardwaremanagement.manager")
+    );
 
     // A larger database is scanned in the background.
     member.ok(&words("node define m[1-300] bmc=10.0.{n1/100}.{n1%100}"));
@@ -76,7 +81,7 @@ fn a_change_through_a_shared_bmc_is_refused_for_both_nodes() {
         ("attrib n2 hardwaremanagement.port=6230", false),
         ("attrib --group rack1 hardwaremanagement.port=6230", true),
         ("node remove n2", false),
-        ("node rename n7 gpu1", true),
+        ("node rename n7 gpu1 --anyway", true),
         ("attrib gpu1 bmc=192.0.2.7", false),
     ] {
         member.ok(&words(change));
@@ -87,16 +92,56 @@ fn a_change_through_a_shared_bmc_is_refused_for_both_nodes() {
 #[test]
 fn a_duplicate_bmc_address_requires_confirmation_on_a_terminal() {
     let member = rack();
-    for line in ["node rename n7 gpu1", "node define m1 groups=rack1", "attrib n2 bmc=192.0.2.1"] {
+    for line in ["node rename n7 gpu1 --anyway", "node define m1 groups=rack1", "attrib n2 bmc=192.0.2.1"] {
         let (code, screen) = at_terminal(&member, line, "n\n");
         assert!(code == Some(107) && screen.contains("and n1 have the same BMC address"), "{line}: {screen}");
     }
     assert!(alerts(&member).is_empty());
-    for (line, typed) in [("node rename n7 gpu7", ""), ("node rename n6 gpu1", "y\n"), ("node rename n5 gpu2 -y", "")] {
+    for (line, typed) in
+        [("node rename n7 gpu7", ""), ("node rename n6 gpu1 --anyway", "y\n"), ("node rename n5 gpu2 -y --anyway", "")]
+    {
         let (code, screen) = at_terminal(&member, line, typed);
         assert_eq!((code, screen.contains("[y/N]")), (Some(0), !typed.is_empty()), "{line}: {screen}");
     }
     assert_eq!(alerts(&member).len(), 2);
+}
+
+#[test]
+fn the_renames_of_one_command_keep_their_addresses_and_have_one_undo() {
+    let member = rack();
+    let hint = member.refuses(&words("node rename n[1-4] c{n1-1} -y"), 107);
+    assert!(hint.contains("--keep-addresses"), "{hint}");
+
+    let done = member.json(&words("node rename n[1-4] c{n1-1} --keep-addresses"));
+    assert_eq!(member.ok(&words("attrib c1 bmc")), "c1: hardwaremanagement.manager: 192.0.2.2\n");
+    member.ok(&["attrib", "undo", "--change", done["change"].as_str().expect("an ID")]);
+    member.ok(&words("attrib --group rack1 bmc=192.0.3.{n1}"));
+    assert_eq!(member.ok(&words("node list bmc=~^192.0.3")).lines().count(), 8);
+
+    // An undo only warns.
+    member.ok(&words("node rename n8 n9 --anyway"));
+    member.ok(&words("attrib undo n9"));
+}
+
+#[test]
+fn no_login_reaches_an_address_that_belongs_to_another_node() {
+    let member = rack();
+    std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+    script(&member.home().join("bin/ssh"), "true");
+    member.ok(&words("attrib n1 net.ipv4_address=192.0.2.101"));
+    member.ok(&words("attrib n2 net.ipv4_address=192.0.2.101/24"));
+    member.ok(&words("wait --managed"));
+
+    member.ok(&words("shell n1 true"));
+    for line in ["shell n2 true", "ssh n2 true"] {
+        let output = member.run(&words(line));
+        assert!(output.code != 0 && output.stderr.contains("belongs to n1"), "{line}: {output:?}");
+    }
+    member.ok(&words("attrib n2 net.ipv4_address=192.0.2.102"));
+    member.ok(&words("shell n2 true"));
+
+    member.ok(&words("attrib n2 pubkeys.addpolicy=manual"));
+    assert!(member.run(&words("shell n2 true")).stderr.contains("no host key is approved"));
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn an_export_without_secrets_equals_one_with_them_if_there_are_none() {
         "node define plain",
         "group remove gone -y",
         "group rename b c",
-        "node rename -y n7 seven7",
+        "node rename -y n7 seven7 --anyway",
     ] {
         member.ok(&words(line));
     }

@@ -54,7 +54,7 @@ fn a_partitioned_site_stays_operational_and_merges_its_changes_on_reconnect() {
     ok(office, "token create ci");
     assert!(ok(office, "site add north --members mgt3 --nodes fra[1-9]").contains("north owns fra[1-9] (3 defined)"));
     ok(office, "attrib fra1 custom.before=office");
-    ok(office, "node rename fra3 fra4");
+    ok(office, "node rename fra3 fra4 --anyway");
     assert!(refuses(office, "node rename fra4 hq4", 65).contains("belongs to site north"));
     refuses(office, "move fra1 --to mgt1", 65);
     ok(office, "wait --managed --converged");
@@ -153,6 +153,61 @@ fn a_partitioned_site_stays_operational_and_merges_its_changes_on_reconnect() {
     branch.kill();
     prints(office, "power fra5 on", "fra5: on");
     assert!(ok(office, "reserve").contains("repair"));
+}
+
+#[test]
+fn hardware_commands_work_at_a_partitioned_site() {
+    test_support::require!("ipmi_sim");
+    let Some(lab) = Lab::build(3) else { return };
+    let [office, _, branch] = &lab.three();
+    let (directory, mut bmcs) = (tempfile::tempdir().expect("a temporary directory"), Bmcs::default());
+    let mut simulator = clean("ip");
+    simulator.args(["netns", "exec", &lab.namespace(3), "ipmi_sim"]);
+    bmcs.add(simulator, &directory.path().join("fra1"), 1, "127.0.0.1:623".parse().expect("an address"));
+    ok(office, &format!("node define fra1 bmc=127.0.0.1 bmcuser=admin bmcpass={}", bmcs::PASSWORD));
+    ok(office, "node define hq1 bmc=10.0.1.1");
+    ok(office, "site add north --members mgt3 --nodes fra[1-9]");
+    ok(office, "wait --managed --converged");
+
+    lab.isolate(3);
+    prints(branch, "site list", "partitioned");
+    ok(branch, "wait --managed fra1");
+    assert_eq!(ok(branch, "bmcpassword fra1"), "fra1: password changed\n");
+    ok(branch, "bmcpassword fra1 admin chosen-4711");
+    ok(branch, "power fra1 on");
+    // The simulator lacks some of these features, but only the BMC may refuse them.
+    let mut refused = Vec::new();
+    for line in [
+        "power fra1 cycle",
+        "setboot fra1 network",
+        "setboot fra1 network --now",
+        "identify fra1",
+        "health fra1",
+        "sensors fra1",
+        "eventlog fra1",
+        "eventlog fra1 clear",
+        "inventory fra1 --store",
+        "bios fra1",
+        "bios fra1 Mode=fast",
+        "bios fra1 --apply",
+        "firmware fra1",
+        "firmware fra1 update http://127.0.0.1/image",
+        "media fra1",
+        "media fra1 detach",
+        "alive fra1",
+        "bmcnetwork fra1",
+        "bmcnetwork fra1 --apply --dry-run",
+        "bmcnetwork fra1 --apply",
+        "bios fra1 bmc.ipv4_method=static",
+        "node replace fra1 bmcpass=chosen-4711",
+        "bmcreset fra1",
+    ] {
+        let output = branch.run(&words(line));
+        if [64, 106].contains(&output.code) || output.stderr.contains("quorum") {
+            refused.push(format!("{line}: {output:?}"));
+        }
+    }
+    assert!(refused.is_empty(), "{refused:#?}");
 }
 
 #[test]

@@ -110,11 +110,9 @@ fn no_node_is_renamed_if_one_would_cross_the_boundary_of_a_site() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "a[1-2],b[1-2]"]);
     member.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9],b9"]);
-    for (nodes, to, way) in
-        [("a[1-2]", "a{n1+8}", "a10 would move it out of"), ("b[1-2]", "b{n1+7}", "b9 would move it into")]
-    {
+    for (nodes, to, name) in [("a[1-2]", "a{n1+8}", "a10"), ("b[1-2]", "b{n1+7}", "b9")] {
         let refused = member.run(&["node", "rename", nodes, to, "--yes"]);
-        assert!(refused.code == 65 && refused.stderr.contains(&format!("{way} site north")), "{refused:?}");
+        assert!(refused.code == 65 && [name, "site north"].iter().all(|it| refused.stderr.contains(it)), "{refused:?}");
     }
     assert_eq!(
         member.ok(&["range", "expand", "everything"]).split_whitespace().collect::<Vec<_>>(),

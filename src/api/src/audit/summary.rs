@@ -20,6 +20,8 @@ use super::{AuditRecord, ChangeLine, LogFilter, Outcome};
 
 /// The request after which one node has had two names.
 const RENAME_NODE: &str = "rename-node";
+/// The request that renames several.
+const RENAME_NODES: &str = "rename-nodes";
 
 /// What a line of the log is about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -144,6 +144,60 @@ impl Call for RenameNode {
     }
 }
 
+/// Renames nodes in one change, which has one undo. If any rename is refused, none is made. Needs quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RenameNodes {
+    /// The nodes with their new names. None of these names may be in use.
+    pub renames: Vec<Renaming>,
+    /// Whether the addresses that the new names would change are stored as the nodes' own values.
+    #[serde(default)]
+    pub keep_addresses: bool,
+}
+
+/// A node and its new name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Renaming {
+    /// The node.
+    pub node: NodeName,
+    /// The new name.
+    pub to: NodeName,
+    /// Addresses to set in the same change, as `NAME=VALUE`. An undo uses this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assignments: Vec<String>,
+    /// The names of own addresses to clear in the same change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clear: Vec<String>,
+}
+
+impl Renaming {
+    /// Creates a rename that writes no address.
+    pub const fn new(node: NodeName, to: NodeName) -> Self {
+        Self { node, to, assignments: Vec::new(), clear: Vec::new() }
+    }
+}
+
+impl RenameNodes {
+    /// Returns the request, which is `rename-node` where that does the same.
+    pub fn into_request(self) -> crate::Request {
+        match &self.renames[..] {
+            [Renaming { node, to, assignments, clear }]
+                if !self.keep_addresses && assignments.is_empty() && clear.is_empty() =>
+            {
+                RenameNode { node: node.clone(), to: to.clone() }.into()
+            }
+            _ => self.into(),
+        }
+    }
+}
+
+impl Call for RenameNodes {
+    type Output = Done;
+
+    fn scope(&self) -> Scope<'_> {
+        Scope::writes(Named::Renames(&self.renames))
+    }
+}
+
 // The crate that reads inventories declares this request.
 impl Call for Import {
     type Output = Done;

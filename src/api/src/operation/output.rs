@@ -8,6 +8,7 @@ mod text;
 use std::time::SystemTime;
 
 use collective_nodes::schema::bmc_password::SHARED_ACCOUNT;
+use collective_types::bmc::network::NetworkReport;
 use collective_types::bmc::output::{
     ALREADY_ON, BiosSetting, FirmwareImage, HealthDetails, InventoryItem, NOT_READ, PowerOutcome, Sensor,
 };
@@ -117,6 +118,11 @@ impl<'a> Entry<'a> {
 
     /// Reads a line of `bios-settings`. Its text alone is ambiguous, so it needs its value.
     pub fn bios_setting(self) -> Option<BiosSetting> {
+        self.value()
+    }
+
+    /// Reads the line of `bmcnetwork-show`.
+    pub fn network(self) -> Option<NetworkReport> {
         self.value()
     }
 

@@ -100,8 +100,8 @@ const RENAME_FILE: &str = "choose another name, or remove the file first";
 topics! {
     /// A change that causes a warning, such as one that creates a duplicate address.
     SideEffect => "side-effect", Yes, AsksUnlessConfluent, Proceeds,
-        &["adopt", "define-groups", "define-nodes", "import", "move", "rename-node", "set-attributes",
-          "set-attributes-if"],
+        &["adopt", "define-groups", "define-nodes", "import", "move", "rename-node", "rename-nodes",
+          "set-attributes", "set-attributes-if"],
         CONFIRM;
     /// An exclusion that is probably mistyped.
     Exclusion => "exclusion", Yes, AsksUnlessConfluent, Stops,
@@ -115,6 +115,9 @@ topics! {
     PlainSecret => "plain-secret", Anyway, Refuses, Stops,
         &["claim", "define-groups", "define-nodes", "set-attributes", "set-attributes-if"],
         "use that attribute, or add --anyway if the value is no secret";
+    /// A rename that changes the address of a node's BMC.
+    BmcAddress => "bmc-address", Anyway, Refuses, Stops, &["import", "rename-node", "rename-nodes"],
+        "to keep the present addresses: collective node rename --keep-addresses; to accept the change, add --anyway";
     /// Deleting the old SSH certificate authority while nodes may trust only that one.
     OldAuthority => "old-authority", Yes, Refuses, Stops, &["set-attributes", "set-attributes-if"],
         "sync these nodes, which needs their pubkeys.ssh, or lock them out: collective os ca retire --force";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use collective_nodes::attributes::derived::may_be_derived;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, check_name, list_text};
-use collective_nodes::schema::{self, bmc_password};
+use collective_nodes::schema::{self, bmc_network, bmc_password};
 use collective_nodes::secrets::HIDDEN;
 use collective_types::name::{AttributeName, GroupName};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -16,8 +16,10 @@ use crate::{ErrorCode, Refusal};
 
 /// The attributes that Collective writes itself. A client that describes a node does not know them, and clearing them
 /// would end a deployment or forget a trusted key.
-const RECORDED: [&str; 12] = [
+const RECORDED: [&str; 14] = [
     schema::INDEX,
+    bmc_network::FORMER,
+    bmc_network::PENDING,
     bmc_password::CHANGED,
     bmc_password::PENDING,
     "deployment.lock",

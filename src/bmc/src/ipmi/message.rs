@@ -23,6 +23,8 @@ pub(super) const RESERVATION_LOST: u8 = 0xc5;
 pub(super) const NOT_PRESENT: u8 = 0xcb;
 pub(super) const FORBIDDEN: u8 = 0xd4;
 
+/// The number that stands for the channel on which a request arrives.
+pub(super) const THIS_CHANNEL: u8 = 0x0e;
 /// The BMC's address on the IPMB.
 pub(super) const BMC_ADDRESS: u8 = 0x20;
 /// The software ID of a remote console.

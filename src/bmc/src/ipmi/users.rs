@@ -1,14 +1,12 @@
 //! User accounts (IPMI 2.0, sections 22.27 to 22.30): finds a user by name and sets the password.
 
 use super::Session;
-use super::message::{APP, reason};
+use super::message::{APP, THIS_CHANNEL, reason};
 use crate::{Access, CommandError, printable};
 
 const GET_USER_ACCESS: u8 = 0x44;
 const GET_USER_NAME: u8 = 0x46;
 const SET_USER_PASSWORD: u8 = 0x47;
-/// The number that stands for the channel on which a request arrives.
-const THIS_CHANNEL: u8 = 0x0e;
 /// The operation of Set User Password that stores a password, and the flag for its 20-byte form.
 const SET: u8 = 0x02;
 const LONG_FORM: u8 = 0x80;

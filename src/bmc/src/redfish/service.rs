@@ -518,7 +518,7 @@ impl<'a> Service<'a> {
             no_session()
         } else if demands_new_password(answer) {
             self.expired_account = account_in(answer);
-            CommandError::Refused("the BMC requires a password change first: collective bmcpassword NODE".to_owned())
+            CommandError::PasswordExpired
         } else if at_login {
             self.is_rejected = true;
             CommandError::Login

@@ -17,8 +17,8 @@ use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 pub(crate) enum Changed {
     /// These nodes or groups were defined or removed.
     Names(Vec<String>, &'static str),
-    /// This node or group was renamed.
-    Renamed(String, String),
+    /// These nodes or groups were renamed, each from the first name to the second.
+    Renamed(Vec<(String, String)>),
     /// These attributes of nodes were set.
     Values(String, Vec<String>),
     /// A change for which Confluent prints nothing.
@@ -42,8 +42,15 @@ impl Changed {
                 let found = cx.call(request, ANSWER_TIMEOUT)?;
                 Self::Names(found.nodes.iter().map(ToString::to_string).collect(), "deleted")
             }
-            Request::RenameNode(call::RenameNode { node, to }) => Self::Renamed(node.to_string(), to.to_string()),
-            Request::RenameGroup(call::RenameGroup { group, to }) => Self::Renamed(group.to_string(), to.to_string()),
+            Request::RenameNode(call::RenameNode { node, to }) => {
+                Self::Renamed(vec![(node.to_string(), to.to_string())])
+            }
+            Request::RenameNodes(call::RenameNodes { renames, .. }) => {
+                Self::Renamed(renames.iter().map(|it| (it.node.to_string(), it.to.to_string())).collect())
+            }
+            Request::RenameGroup(call::RenameGroup { group, to }) => {
+                Self::Renamed(vec![(group.to_string(), to.to_string())])
+            }
             Request::SetAttributes(call::SetAttributes {
                 target: Target::Nodes(nodes),
                 assignments,
@@ -64,7 +71,7 @@ impl Changed {
     pub(crate) fn print(self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         let lines = match self {
             Self::Names(names, done) => names.iter().map(|name| format!("{name}: {done}\n")).collect(),
-            Self::Renamed(node, name) => format!("{node}: {name}\n"),
+            Self::Renamed(names) => names.iter().map(|(old, new)| format!("{old}: {new}\n")).collect(),
             Self::Silent => String::new(),
             Self::Values(nodes, names) => {
                 let target = Target::Nodes(nodes);

@@ -5,7 +5,9 @@
 
 mod alive;
 mod bios;
+mod bmcnetwork;
 mod bmcpassword;
+pub(crate) mod commission;
 mod eventlog;
 mod firmware;
 mod inventory;
@@ -24,7 +26,8 @@ use collective_types::power::PowerCommand;
 
 pub(crate) use self::alive::{AliveArgs, alive};
 pub(crate) use self::bios::{BiosArgs, bios};
-pub(crate) use self::bmcpassword::{BmcpasswordArgs, bmcpassword};
+pub(crate) use self::bmcnetwork::{BmcnetworkArgs, bmcnetwork, make_static};
+pub(crate) use self::bmcpassword::{BmcpasswordArgs, bmcpassword, change_passwords};
 pub(crate) use self::eventlog::{EventlogArgs, eventlog};
 pub(crate) use self::firmware::{FirmwareArgs, firmware};
 pub(crate) use self::inventory::{InventoryArgs, inventory};
@@ -33,7 +36,7 @@ pub(crate) use self::power::{PowerArgs, power};
 pub(crate) use self::sensors::{SensorQuery, SensorsArgs, sensors};
 pub(crate) use self::setboot::{SetbootArgs, set_boot};
 pub(crate) use self::shell::{ShellArgs, shell};
-pub(crate) use self::store::{Identities, read_macs, store_identities};
+pub(crate) use self::store::{Identities, store_identities};
 use super::run::{ActionCall, Run, RunOptions};
 use crate::aliases::formats::ConfluentFormat;
 use crate::context::{Context, Failure};

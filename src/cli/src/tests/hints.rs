@@ -153,25 +153,16 @@ fn an_expression_renames_several_nodes() {
     let daemon = small();
     assert_eq!(daemon.run("noderename n[1-2] web{n1}").out, "n1: web1\nn2: web2\n");
     let renamed = |request: &Request| match request {
-        Request::RenameNode(call::RenameNode { node, to }) => Some(format!("{node} {to}")),
+        Request::RenameNodes(call::RenameNodes { renames, .. }) => Some(renames.len()),
         _ => None,
     };
-    assert_eq!(daemon.asked().iter().filter_map(renamed).collect::<Vec<_>>(), ["n1 web1", "n2 web2"]);
+    assert_eq!(daemon.asked().iter().filter_map(renamed).collect::<Vec<_>>(), [2]);
 
     let daemon = small();
-    let lines = [
-        ("collective node rename n[1-2] web{n0/9}", 108),
-        ("collective node rename n1 {location.rack}sw1", 108),
-        ("collective node rename n[1-2] web{n2}", 65),
-        ("collective node rename n[1-2] web", 65),
-    ];
+    let lines = [("collective node rename n[1-2] web{n2}", 65), ("collective node rename n[1-2] web", 65)];
     assert_data_eq!(
         lines.map(|(line, code)| daemon.run(line).error(code)).concat(),
         str![[r#"
-collective: n2: the new name web0 is already in use
-hint: nothing was changed; use another name or expression
-collective: n1: the new name sw1 is already in use
-hint: nothing was changed; use another name or expression
 collective: n1: the name n1 has no number 2, only 1
 hint: nothing was changed; use another name or expression
 collective: n[1-2] names several nodes, but only one can be given here

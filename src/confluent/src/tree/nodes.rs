@@ -223,7 +223,7 @@ async fn evaluate(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Ve
     Ok(values)
 }
 
-/// Renames nodes one by one, once all new names are known to be valid and distinct.
+/// Renames nodes in one change.
 async fn rename(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Reply, Error> {
     let names = evaluate(backend, scope, text).await?;
     refuse_very_many(names.len())?;
@@ -235,18 +235,16 @@ async fn rename(backend: &dyn Backend, scope: &Scope, text: &str) -> Result<Repl
     let mut renames = Vec::new();
     let mut taken = BTreeSet::new();
     for (node, name) in &names {
-        renames.push(call::RenameNode { node: parse(node)?, to: parse(name)? });
+        renames.push(call::Renaming::new(parse(node)?, parse(name)?));
         if !taken.insert(name) {
             return Err(Error::bad_request(format!("several nodes would be named {name}; use an expression")));
         }
     }
 
-    let mut replies = Vec::new();
-    for ((node, name), request) in names.into_iter().zip(renames) {
-        replies.push(match backend.call(request).await {
-            Ok(_) => NodeReply::value(node, "rename", &name),
-            Err(refusal) => NodeReply { node, outcome: Err(refusal.into()) },
-        });
-    }
-    reply(scope, replies.into_iter())
+    let outcome = backend.call(call::RenameNodes { renames, keep_addresses: false }).await;
+    let replies = names.into_iter().map(move |(node, name)| match &outcome {
+        Ok(_) => NodeReply::value(node, "rename", &name),
+        Err(refusal) => NodeReply { node, outcome: Err(refusal.clone().into()) },
+    });
+    reply(scope, replies)
 }

@@ -30,6 +30,7 @@ use collective_planner::action_results::ActionResults;
 use collective_planner::deployment::status::PowerOn;
 use collective_planner::jobs::holds::Hold;
 use collective_planner::placement::bmc_index::BmcIndex;
+use collective_planner::placement::login_index::LoginIndex;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
@@ -88,6 +89,8 @@ pub(crate) struct Actions {
     job_holds: BTreeMap<NodeName, Hold>,
     /// The nodes by their BMCs. It is brought up to date only before a change through a BMC starts.
     bmcs: BmcIndex,
+    /// The nodes by their IP addresses. It is brought up to date only before a login starts.
+    logins: LoginIndex,
     /// The user who has powered off one of those nodes, by its ID. Its job must not power it on again.
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.

@@ -31,7 +31,10 @@ impl Queue {
             ["inventory" | "sensors" | "health" | "firmware", ..]
             | ["events"]
             | ["bios", "show" | "drift" | "compare" | "verify", ..] => Self::Surveys,
-            ["power" | "bootdev" | "bootprogress" | "certificate" | "media"] | ["media", "list"] => Self::Questions,
+            ["power" | "bootdev" | "bootprogress" | "certificate" | "media"]
+            | ["media", "list"]
+            | ["network"]
+            | ["network", "check", ..] => Self::Questions,
             ["power", word] => match PowerCommand::parse(word) {
                 PowerCommand::Status => Self::Questions,
                 PowerCommand::Shutdown => Self::Shutdowns,

@@ -11,6 +11,7 @@ use collective_api::{REBOOT, only_read};
 use collective_nodes::interfaces::login::BOOT_ADDRESS;
 use collective_nodes::schema;
 use collective_planner::rights::secret_routes::is_sent_to_node;
+use collective_types::bmc::network::PENDING_CHANGE;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, NodeName};
 use serde_json::json;
@@ -347,6 +348,10 @@ impl Action {
         env.insert("COLLECTIVE_ACTION".to_owned(), self.name.clone());
         for (name, template) in &self.env {
             env.insert(name.clone(), template.fill(&values)?);
+        }
+        // The BMC may be at either address of an unfinished move.
+        if env.contains_key("BMC_HOST") {
+            env.extend(attributes(schema::bmc_network::PENDING).map(|change| (PENDING_CHANGE.to_owned(), change)));
         }
         let stdin = json!({
             "schema": "collective.action/1",

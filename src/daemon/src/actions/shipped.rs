@@ -5,12 +5,14 @@ use std::sync::LazyLock;
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
-const SHIPPED: [(&str, &str); 27] = [
+const SHIPPED: [(&str, &str); 29] = [
     ("alive", include_str!("shipped/alive.toml")),
     ("bios-apply", include_str!("shipped/bios-apply.toml")),
     ("bios-compare", include_str!("shipped/bios-compare.toml")),
     ("bios-drift", include_str!("shipped/bios-drift.toml")),
     ("bios-settings", include_str!("shipped/bios-settings.toml")),
+    ("bmcnetwork", include_str!("shipped/bmcnetwork.toml")),
+    ("bmcnetwork-show", include_str!("shipped/bmcnetwork-show.toml")),
     ("bmcpassword", include_str!("shipped/bmcpassword.toml")),
     ("bmcreset", include_str!("shipped/bmcreset.toml")),
     ("boot-id", concat!(include_str!("shipped/ssh-script.toml"), include_str!("shipped/boot-id.toml"))),
@@ -63,8 +65,17 @@ mod tests {
         use collective_api::Right;
 
         for action in all().filter(|action| {
-            !["shell", "bios-apply", "bmcpassword", "firmware-install", "firmware-watch", "os-diff", "os-sync"]
-                .contains(&&*action.name)
+            ![
+                "shell",
+                "bios-apply",
+                "bmcnetwork",
+                "bmcpassword",
+                "firmware-install",
+                "firmware-watch",
+                "os-diff",
+                "os-sync",
+            ]
+            .contains(&&*action.name)
                 && !action.terminal
         }) {
             let lists = action.reads.iter().map(|word| vec![word.clone()]);

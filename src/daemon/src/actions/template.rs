@@ -143,12 +143,14 @@ impl Template {
     }
 }
 
-/// Returns the value of an attribute for an action. `{address}`, `{bios}` and `{firmware}` are derived from several.
+/// Returns the value of an attribute for an action. `{address}`, `{bios}`, `{firmware}` and `{net.bmc}` are derived from
+/// several.
 pub(crate) fn look_up(attributes: &BTreeMap<String, String>, name: &str) -> Option<String> {
     match name {
         ADDRESS => login_host(attributes),
         "bios" => Some(family_as_json(attributes, schema::BIOS)),
         "firmware" => Some(family_as_json(attributes, schema::FIRMWARE)),
+        "net.bmc" => Some(family_as_json(attributes, "net.bmc.")),
         _ => attributes.get(name).cloned(),
     }
 }

@@ -494,7 +494,8 @@ async fn an_action_runs_with_the_attributes_of_its_node() {
 
     let broken = |name: &str| Actions::find(dir.path(), &Definitions::new(), name).expect_err(name).to_string();
     assert!(broken("typo").contains("typo.toml:2: unknown field `quorom`"), "{}", broken("typo"));
-    let others = "alive, bios-apply, bios-compare, bios-drift, bios-settings, bmcpassword, bmcreset, boot-id, \
+    let others = "alive, bios-apply, bios-compare, bios-drift, bios-settings, bmcnetwork, bmcnetwork-show, \
+        bmcpassword, bmcreset, boot-id, \
         boot-progress, certificate, console, eventlog, firmware-compare, firmware-drift, firmware-install, \
         firmware-versions, firmware-watch, health, identify, inventory, os-diff, os-sync, power, sensors, setboot, \
         shell, virtual-media";

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::departure::HalfClose;
 use super::tokens::Bearer;
-use crate::clock;
+use crate::{clock, token_owners};
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -274,8 +274,15 @@ impl Caller {
         let invalid = || Refusal::new(ErrorCode::Usage, format!("invalid header {PRECONDITION_HEADER}"), "");
         let parse = |text| Precondition::parse(text).map(Arc::new).ok_or_else(invalid);
         let precondition = self.precondition.as_deref().map(parse).transpose()?;
+        let mut is_only_root = false;
+        if peer.uid == Some(0) && matches!(request, Request::CreateToken(_)) {
+            let user = user.clone();
+            is_only_root =
+                run_lookup(GROUPS_WITHIN, move || token_owners::is_administrator(&user)).await == Some(false);
+        }
         let mut requester = Requester {
             limited,
+            is_only_root,
             precondition,
             answers: Some(Arc::clone(&self.answers)),
             ..Requester::new(user, command)

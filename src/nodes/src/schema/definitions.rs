@@ -1,6 +1,6 @@
 //! The table of all defined attributes.
 
-use super::{Definition, Effect, Kind, SERVICE_TIMEOUT, SINGLE_MANAGER, Values, bmc_password};
+use super::{Definition, Effect, Kind, SERVICE_TIMEOUT, SINGLE_MANAGER, Values, bmc_network, bmc_password};
 
 const fn any(name: &'static str, about: &'static str) -> Definition {
     Definition { name, about, values: Values::Any }
@@ -155,11 +155,13 @@ attributes! {
         values: Values::Groups,
     },
     Management: any("hardwaremanagement.deviceid", "ID of the device on its hardware manager"),
+    Management + Record: any(bmc_network::FORMER, "The addresses from which bmcnetwork has moved the BMC"),
     Management + Identity: address("hardwaremanagement.manager", "BMC address, with an optional prefix length \
         or port, or BMC URL"),
     None: any("hardwaremanagement.manager_tls_name", "Name in the BMC's TLS certificate, if it differs from the \
         address"),
     Management + Identity: any("hardwaremanagement.method", "BMC protocol; default: ipmi"),
+    Management + Record: any(bmc_network::PENDING, "The change of the BMC's network settings that is incomplete"),
     Information + Record: any(bmc_password::CHANGED, "When bmcpassword last changed the BMC's password"),
     Management + Record: any(bmc_password::PENDING, "True while a password change by bmcpassword is incomplete"),
     Management: any("hardwaremanagement.port", "TCP or UDP port of the BMC if a number; otherwise its physical network \
@@ -219,10 +221,10 @@ attributes! {
     Boot: Definition { name: "ntp.servers", about: "NTP servers", values: Values::Addresses },
     Information: any("power.outlet", "PDU outlet that powers the node"),
     Information: any("power.pdu", "Power distribution unit (PDU) that powers the node"),
-    None: one_of(
+    Management: one_of(
         "pubkeys.addpolicy",
         &["tofu", "manual", "ca", "ca-only", "automatic"],
-        "Policy for unknown public keys: trust on first use, manual approval, or a trusted CA",
+        "Policy for new host keys and BMC certificates: with manual, ca or ca-only, a user must approve each",
     ),
     Management + Fingerprint: any("pubkeys.ssh", "The node's public SSH host key, or its fingerprint"),
     Management + Fingerprint: any("pubkeys.ssh_hardwaremanager", "The fingerprint of the BMC's SSH host key"),

@@ -17,7 +17,7 @@ pub enum Kind {
     Fingerprint,
     /// A protection against deployments.
     Lock,
-    /// The progress of a deployment or of a password change.
+    /// The progress of a deployment, or of a change of a BMC.
     Record,
     /// An encrypted value.
     Secret,

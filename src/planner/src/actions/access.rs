@@ -2,6 +2,8 @@
 
 use collective_api::Right::{Look, Switch};
 use collective_api::{BOOT_ID_ACTION, CONSOLE_ACTION, LIST_ACTIONS, Refusal, Right, SYNC_ACTION, call};
+use collective_nodes::schema::bmc_network;
+use collective_types::bmc::network::Mode;
 
 use crate::requests::Authorize;
 use crate::rights::needs::User;
@@ -15,6 +17,11 @@ impl Authorize for call::Run {
         }
         if nodes.is_empty() && action == LIST_ACTIONS {
             return user.somewhere(Look, "list actions");
+        }
+
+        // The address of a BMC decides where its password is sent.
+        if action == bmc_network::ACTION && arguments.iter().any(|word| Mode::parse(word) == Some(Mode::Move)) {
+            user.everywhere(Right::Secrets, "move a BMC to another address")?;
         }
 
         let right = Right::of_action(action, arguments);

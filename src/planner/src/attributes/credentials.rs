@@ -85,6 +85,7 @@ impl Planner {
             {
                 remembered.push(put(node, LAST_ROTATION, serde_json::to_string(&rotation).ok().as_deref()));
             }
+            remembered.extend(self.remember_move(entity));
             if let Some(authority) = self.values.get(entity, SSH_AUTHORITY).filter(|stored| !stored.is_empty()) {
                 let value = Some(authority.to_owned());
                 remembered.push(Put { entity: entity.clone(), attribute: LAST_AUTHORITY.into(), value });
@@ -94,7 +95,7 @@ impl Planner {
     }
 
     /// Returns an internal attribute of the node or group that has this name, or had it last.
-    fn remembered(&self, entity: &Entity, attribute: &str) -> Option<String> {
+    pub(super) fn remembered(&self, entity: &Entity, attribute: &str) -> Option<String> {
         self.values.all_by_id(&self.values.last_holder(entity), attribute).into_iter().next()
     }
 
@@ -137,6 +138,7 @@ impl Planner {
         if !pinned.is_empty() {
             plan.notes.push(Note::info(format!("{TPM_KEY} of {} is kept", some_of(&pinned))));
         }
+        self.keep_moved_bmcs(plan);
         self.keep_passwords(plan, replay);
         self.revive_passwords(plan, replay)?;
         self.revive_authorities(plan, replay);

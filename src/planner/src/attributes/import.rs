@@ -187,6 +187,7 @@ impl Planner {
         plan.message = outcome(&plan, &report);
         self.add_removal(&report, &mut plan)?;
         plan.questions.extend(question);
+        plan.questions.extend(self.question_on_renames(&report.renames, &plan.puts));
         if plan.puts.is_empty() {
             plan.unreported.extend(scope);
         } else {

@@ -7,7 +7,7 @@ use collective_api::{DeploymentState, TPM_KEY};
 use collective_db::internal_keys::{ASSIGNED_REVISION, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{EVERYTHING, Source};
-use collective_nodes::schema::{INDEX, bmc_password};
+use collective_nodes::schema::{INDEX, bmc_network, bmc_password};
 use collective_types::name::{GroupName, NodeName};
 
 use crate::attributes::indexes::AUTO;
@@ -25,8 +25,14 @@ const DEPLOYMENT_STATE: [&str; 6] = [
     "deployment.sealedapikey",
 ];
 /// The attributes that record a contact with the BMC.
-const OF_BMC: [&str; 4] =
-    ["pubkeys.tls_hardwaremanager", "pubkeys.ssh_hardwaremanager", bmc_password::CHANGED, bmc_password::PENDING];
+const OF_BMC: [&str; 6] = [
+    bmc_network::FORMER,
+    bmc_network::PENDING,
+    "pubkeys.tls_hardwaremanager",
+    "pubkeys.ssh_hardwaremanager",
+    bmc_password::CHANGED,
+    bmc_password::PENDING,
+];
 
 /// Returns whether Collective maintains this attribute of a stored node, whether or not it has a value now.
 pub(super) fn is_observed(values: &Values, node: &NodeName, attribute: &str) -> bool {
@@ -46,7 +52,7 @@ pub(super) fn is_observed(values: &Values, node: &NodeName, attribute: &str) -> 
     }
 }
 
-/// Returns whether an attribute is a fingerprint of a BMC, or the state of its password. A file may set these, but
+/// Returns whether an attribute is a fingerprint of a BMC, or the state of its password or address. A file may set these, but
 /// an export omits them.
 pub(super) fn is_bmc_record(attribute: &str) -> bool {
     OF_BMC.contains(&attribute)

@@ -1,6 +1,11 @@
-//! Plans the rename of a node or group. It needs only one put, because everything is stored under a stable ID (R19).
+//! Plans the renames of nodes and groups. Each needs only one put, because everything is stored under a stable ID (R19).
+
+pub(crate) mod addresses;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::Right::Edit;
+use collective_api::call::Renaming;
 use collective_api::{ErrorCode, Refusal, Target, call};
 use collective_db::internal_keys::{NAME, RENAMED_FROM};
 use collective_db::{Entity, Put};
@@ -8,14 +13,15 @@ use collective_nodes::attributes::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, PRESENT, Problem, Source, group_exists, list_text, listed,
 };
 use collective_nodes::{noderange, schema};
+use collective_types::count::count;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::NodeName;
 
 use crate::attributes::names::{note_on_case, refuse_range_as_name, refuse_shared_name};
 use crate::audit_text::AuditTarget;
-use crate::lookups::owners;
+use crate::lookups::{fold, owners};
 use crate::placement::manager_records::{put_record, raised};
-use crate::planner::Planner;
+use crate::planner::{Planner, footprint};
 use crate::plans::PlannedWrite;
 use crate::refusals::refuse_attribute;
 use crate::requests::{Audit, Authorize, Write};
@@ -35,7 +41,27 @@ impl Audit for call::RenameNode {
 
 impl Write for call::RenameNode {
     fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
-        planner.plan_rename(&self.node, &self.to)
+        planner.plan_renames(&[Renaming::new(self.node.clone(), self.to.clone())], false)
+    }
+}
+
+impl Authorize for call::RenameNodes {
+    fn authorize(&self, user: &User<'_>) -> Result<(), Refusal> {
+        user.somewhere(Edit, "rename nodes")?;
+        user.on_each(Edit, "rename", self.renames.iter().map(|it| &it.node))
+    }
+}
+
+impl Audit for call::RenameNodes {
+    fn audit_target(&self) -> AuditTarget {
+        let (old, new): (Vec<_>, Vec<_>) = self.renames.iter().map(|it| (it.node.clone(), it.to.clone())).unzip();
+        AuditTarget::new(fold(&old)).argument(fold(&new)).flag(self.keep_addresses, "--keep-addresses")
+    }
+}
+
+impl Write for call::RenameNodes {
+    fn plan(&self, planner: &Planner, _: bool) -> Result<PlannedWrite, Refusal> {
+        planner.plan_renames(&self.renames, self.keep_addresses)
     }
 }
 
@@ -69,38 +95,86 @@ impl Write for call::RenameGroup {
                 plan.puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(groups)));
             }
         }
-        Ok(PlannedWrite { notes: notes_on_noderanges(stored, group.as_str(), to.as_str()).into(), ..plan })
+        let notes = notes_on_noderanges(stored, &BTreeMap::from([(group.as_str(), to.as_str())]));
+        Ok(PlannedWrite { notes: notes.into(), ..plan })
     }
 }
 
 impl Planner {
-    pub(crate) fn plan_rename(&self, node: &NodeName, to: &NodeName) -> Result<PlannedWrite, Refusal> {
+    /// Plans the renames of nodes as one change.
+    pub(crate) fn plan_renames(&self, renames: &[Renaming], keep_addresses: bool) -> Result<PlannedWrite, Refusal> {
+        self.check_names(renames)?;
+        let old_owners: Vec<_> = renames.iter().map(|it| Owner::Node(it.node.clone())).collect();
+        self.memory.spend(2 * footprint::of_removal(&self.values, &old_owners))?;
+
+        let mut plan = PlannedWrite::default();
+        for Renaming { node, to, .. } in renames {
+            let one = self.plan_node_name(node, to);
+            plan.puts.extend(one.puts);
+            plan.stored_as.get_or_insert_default().extend(one.stored_as.into_iter().flatten());
+            plan.message = one.message;
+        }
+        if renames.len() > 1 {
+            let names: Vec<_> = renames.iter().map(|it| it.to.clone()).collect();
+            plan.message = format!("{} are now called {}", count(names.len(), "node"), fold(&names));
+        }
+
+        self.write_addresses(&mut plan, renames, keep_addresses)?;
+        // An undo returns to addresses that the nodes have had.
+        if !self.is_undo() {
+            plan.questions.extend(self.question_on_bmcs(renames, &plan.puts));
+        }
+
+        let new_names = renames.iter().map(|it| (it.node.as_str(), it.to.as_str())).collect();
+        plan.notes.extend(notes_on_noderanges(&self.values, &new_names));
+        // Users who change only the letter case of a name know both names.
+        let others = renames.iter().filter(|it| !it.to.as_str().eq_ignore_ascii_case(it.node.as_str()));
+        plan.notes.extend(note_on_case(&self.values, &Vec::from_iter(others.map(|it| Owner::Node(it.to.clone())))));
+        Ok(plan)
+    }
+
+    /// Checks that each node exists and is named once, and that each new name is free.
+    fn check_names(&self, renames: &[Renaming]) -> Result<(), Refusal> {
         let stored = &self.values;
-        if !stored.node_exists(node) {
-            let nearest = schema::nearest_name(node.as_str(), stored.nodes().map(NodeName::as_str));
-            let hint =
-                nearest.map_or_else(|| "collective node list".to_owned(), |name| format!("did you mean {name}?"));
-            return Err(Refusal::new(ErrorCode::NotFound, format!("node {node} not found"), hint));
+        if renames.is_empty() {
+            return Err(Refusal::new(ErrorCode::NotFound, "no node is selected", "collective node list"));
         }
-        if stored.node_exists(to) {
-            return Err(name_in_use("node", node.as_str(), to.as_str()));
+
+        let mut seen = BTreeSet::new();
+        for Renaming { node, to, .. } in renames {
+            if !stored.node_exists(node) {
+                let nearest = schema::nearest_name(node.as_str(), stored.nodes().map(NodeName::as_str));
+                let hint =
+                    nearest.map_or_else(|| "collective node list".to_owned(), |name| format!("did you mean {name}?"));
+                return Err(Refusal::new(ErrorCode::NotFound, format!("node {node} not found"), hint));
+            }
+            if stored.node_exists(to) {
+                return Err(name_in_use("node", node.as_str(), to.as_str()));
+            }
+            if !seen.insert(node) {
+                return Err(Refusal::new(ErrorCode::BadData, format!("{node} has two new names"), ""));
+            }
+            if !seen.insert(to) {
+                let message = format!("several nodes would be named {to}");
+                return Err(Refusal::new(ErrorCode::Exists, message, "use an expression such as 'web{n1}'"));
+            }
+            refuse_range_as_name(to.as_str())?;
+            refuse_shared_name(stored, &Owner::Node(to.clone()))?;
         }
-        refuse_range_as_name(to.as_str())?;
-        refuse_shared_name(stored, &Owner::Node(to.clone()))?;
+        Ok(())
+    }
+
+    /// Plans the new name of one node, with the fencing token that this name needs.
+    fn plan_node_name(&self, node: &NodeName, to: &NodeName) -> PlannedWrite {
         let (old, new) = (Entity::Node(node.clone()), Entity::Node(to.clone()));
         let mut plan = self.plan_new_name(&old, &new);
         let puts = plan.stored_as.get_or_insert_default();
         puts.extend(self.mark_as_gone(node));
-        if let Some(floor) = self.token_floor(&new, &stored.id(&old)) {
+        if let Some(floor) = self.token_floor(&new, &self.values.id(&old)) {
             let record = self.record(&old).unwrap_or_else(|| ManagerRecord::of_nobody(floor));
             puts.push(put_record(&old, &ManagerRecord { token: raised(record.token, floor), ..record }));
         }
-        plan.notes.extend(notes_on_noderanges(stored, node.as_str(), to.as_str()));
-        // Users who change only the letter case of a name know both names.
-        if !to.as_str().eq_ignore_ascii_case(node.as_str()) {
-            plan.notes.extend(note_on_case(stored, &[Owner::Node(to.clone())]));
-        }
-        Ok(plan)
+        plan
     }
 
     /// Plans the put of a new name. Its effect, which is reviewed and recorded, is that all values move to that name.
@@ -131,18 +205,17 @@ fn name_in_use(kind: &str, old: &str, new: &str) -> Refusal {
 
 /// Returns a note on each dynamic group that selects its nodes by the old name of a node or group, with the command to
 /// correct it.
-fn notes_on_noderanges(source: &impl Source, old: &str, new: &str) -> Vec<String> {
-    let names = |noderange: &str| {
-        let words = noderange::parse(noderange).map(|parsed| parsed.words()).unwrap_or_default();
-        words.iter().any(|word| word == old)
-    };
-    let groups = source.groups().filter(|group| group.as_str() != old);
-    let found = groups.filter(|group| source.group_attribute(group, NODERANGE).is_some_and(names));
-    let note = |group| {
-        format!(
-            "the noderange of {group} still refers to {old}; replace that with {new}: collective attrib \
-             --group {group} {NODERANGE}=..."
-        )
-    };
-    found.map(note).collect()
+fn notes_on_noderanges(source: &impl Source, new_names: &BTreeMap<&str, &str>) -> Vec<String> {
+    let mut notes = Vec::new();
+    for group in source.groups().filter(|group| !new_names.contains_key(group.as_str())) {
+        let Some(Ok(parsed)) = source.group_attribute(group, NODERANGE).map(noderange::parse) else { continue };
+        for old in BTreeSet::from_iter(parsed.words()) {
+            let Some(new) = new_names.get(old.as_str()) else { continue };
+            notes.push(format!(
+                "the noderange of {group} still refers to {old}; replace that with {new}: collective attrib \
+                 --group {group} {NODERANGE}=..."
+            ));
+        }
+    }
+    notes
 }

@@ -38,6 +38,7 @@ use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 use crate::audit_text::AuditTarget;
 use crate::deployment::consent::{Consent, WIPE_DISKS};
 use crate::deployment::interfaces::{interfaces_of, without_bootable_interface};
+use crate::deployment::key_approval::awaits_approval;
 use crate::deployment::plans::reports::{FailureReport, host_key, one_line};
 use crate::deployment::revisions::Cause;
 use crate::deployment::{
@@ -545,6 +546,7 @@ impl Deployer<'_> {
             InstallerReport::Fetched(name) => progress.note = one_line(&format!("fetched {name}")),
             InstallerReport::Running => progress.note = report.word().to_owned(),
             InstallerReport::Progress(note) => progress.note = one_line(note),
+            InstallerReport::HostKey(text) if awaits_approval(self.data.values, node, &host_key(text)?) => {}
             InstallerReport::HostKey(text) => {
                 let key = host_key(text)?;
                 if !self.data.needs_proof(node, &record.profile) {

@@ -113,7 +113,9 @@ impl Query for call::ProfileSettings {
         let name_servers = NameServers::of(&snapshot.values, &snapshot.election.roster);
         let mut scan = Scan::new(&snapshot.values, |_| true);
         let mut authorities = Authorities::new();
-        for node in nodes.map(|range| nodes_of(&snapshot.values, range)).transpose()?.unwrap_or_default() {
+        let nodes = nodes.map(|range| nodes_of(&snapshot.values, range)).transpose()?.unwrap_or_default();
+        let mut refusals = snapshot.caches.addresses.refuse_logins(&snapshot.values, &snapshot.election.roster, &nodes);
+        for node in nodes {
             let candidates = candidates_of(&snapshot.election, &snapshot.values, &node, &mut expressions);
             let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
             let attributes = scan.show(&node);
@@ -133,6 +135,7 @@ impl Query for call::ProfileSettings {
                 untrusted_host_key: data.withheld_host_key(&node),
                 pin: data.pin(&node),
                 trust: data.trust(&node),
+                login_refusal: refusals.remove(&node),
                 log: log.unwrap_or_default(),
                 node,
             });

@@ -8,6 +8,7 @@ use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, Source, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key};
 use collective_nodes::noderange;
+use collective_nodes::replacement::BMC_CERTIFICATE;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::count::count;
 use collective_types::name::{AttributeName, MemberName, NodeName};
@@ -15,6 +16,7 @@ use collective_types::name::{AttributeName, MemberName, NodeName};
 use crate::attributes::names::refuse_shared_name;
 use crate::audit_text::AuditTarget;
 use crate::deployment::put;
+use crate::discovery::replacement::attributes_to_clear;
 use crate::discovery::{AdoptedValues, KnownMachines, keys_of_several_nodes};
 use crate::lookups::fold;
 use crate::placement::eligibility::RosterPlacement;
@@ -51,6 +53,8 @@ impl Write for call::Adopt {
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
         let mut uuids = BTreeMap::new();
+        let mut cleared = BTreeMap::<&NodeName, BTreeSet<String>>::new();
+        let mut confirmed = BTreeMap::<&NodeName, BTreeSet<Key>>::new();
         let shared = keys_of_several_nodes(machines.iter().map(|it| (&it.node, it.sighting.keys())));
         for Adoption { node, sighting, seen_by } in machines {
             let mut sighting = sighting.clone().sanitized().ok_or_else(|| {
@@ -89,9 +93,18 @@ impl Write for call::Adopt {
                     return Err(already_known(&fold(&holders), &format!("BMC {}", sighting.label())));
                 }
             }
+            confirmed.entry(node).or_default().extend(keys.iter().cloned());
             known.identities.insert(node, keys);
             let AdoptedValues { mut values, replaced, other_nics } =
                 AdoptedValues::of(&planner.values, node, &sighting);
+            if replace && replaced.is_some() {
+                let old = attributes_to_clear(&planner.values, node, &sighting);
+                cleared.entry(node).or_default().extend(old);
+                // The new machine may present the certificate that is stored.
+                if !sighting.certificate.is_empty() {
+                    values.insert(BMC_CERTIFICATE.to_owned(), sighting.certificate.clone());
+                }
+            }
             if let Some(attribute) = replaced
                 && !replace
             {
@@ -121,6 +134,14 @@ impl Write for call::Adopt {
         for (node, values) in &nodes {
             let owner = planner.owner_to_define(node)?;
             draft.define(&owner);
+            for name in cleared.get(node).into_iter().flatten().filter(|name| !values.contains_key(*name)) {
+                // An identifier that an adopted machine shows is not that of the old hardware.
+                let stored = identity::keys_of([(name.as_str(), planner.effective_value(node, name))]);
+                if stored.is_disjoint(&confirmed[node]) {
+                    let clear = attributes::parse_clear(name).map_err(|error| refuse_attribute(&error))?;
+                    draft.assign(&owner, &clear).map_err(|error| refuse_attribute(&error))?;
+                }
+            }
             for (name, value) in values {
                 draft.assign(&owner, &set(name, value)?).map_err(|error| refuse_attribute(&error))?;
             }

@@ -143,8 +143,12 @@ impl Planner {
         }
         let mut spec = spec.clone().with_defaults();
         let channel = take_channel(&mut spec);
-        let spec = &spec;
         let nodes = self.some_machines(&spec.nodes)?;
+        if nodes.len() == 1 && matches!(Operation::from_job(&spec), Operation::ConfigureBmc { .. }) {
+            // No other node waits for this one, so its failure leaves no rollout to resume.
+            (spec.canary, spec.max_failures) = (None, None);
+        }
+        let spec = &spec;
         if spec.named_at.is_some() && self.values.named_at(&nodes).map(|time| time.0) > spec.named_at {
             let message = "nothing was done: a selected name now belongs to another node";
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h"));

@@ -259,7 +259,7 @@ impl ReadSnapshot {
         let past = self.past.as_ref().ok_or_else(lacks_past)?;
         let only = self.named_nodes(nodes.unwrap_or_default())?;
         let undo = Undo { now: &self.values, returning: BTreeSet::new() };
-        Ok(undo.takeback(past, change, only.as_ref())?.into_inventory())
+        undo.takeback(past, change, only.as_ref())?.into_inventory()
     }
 
     /// Returns the condition that the values which an inventory sets or clears are still as in this snapshot.

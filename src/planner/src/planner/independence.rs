@@ -93,7 +93,7 @@ fn noderange_of(request: &Request) -> Option<&str> {
     match request.named() {
         Named::Range(nodes) => Some(nodes),
         Named::Node(node) => Some(node.as_str()),
-        Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => None,
+        Named::Nothing | Named::Rename(..) | Named::Renames(_) | Named::Machines(_) | Named::Groups => None,
     }
 }
 

@@ -22,7 +22,7 @@ use collective_nodes::attributes::{EVERYTHING, Origin, Owner, Shown, Source, gro
 use collective_nodes::expression::Expression;
 use collective_nodes::identity::{self, POLICY};
 use collective_nodes::interfaces::login::{self, UNNAMED_ADDRESSES};
-use collective_nodes::schema::{self, CONTROLLER, bmc_password};
+use collective_nodes::schema::{self, CONTROLLER, bmc_network, bmc_password};
 use collective_types::name::{GroupName, MemberName, NodeName};
 use data_encoding::HEXLOWER;
 use ring::digest;
@@ -75,6 +75,7 @@ pub fn is_sent_to_node(attribute: &str) -> bool {
 pub(super) fn is_relevant(attribute: &str) -> bool {
     is_transmitted(attribute)
         || attribute == CONTROLLER
+        || attribute == bmc_network::PENDING
         || BMC_SETTINGS.contains(&attribute)
         || login::depends_on(attribute)
         || attribute == POLICY
@@ -109,6 +110,8 @@ fn routes_with(
     let mut routes = BTreeSet::new();
     for (&secret, value) in values.iter().filter(|(name, value)| is_transmitted(name) && !value.text().is_empty()) {
         let mut destinations = vec![(CONTROLLER, text(CONTROLLER), BMC_SETTINGS.map(text).to_vec())];
+        // While a move is unfinished, actions also try its new address.
+        destinations.push((bmc_network::PENDING, text(bmc_network::PENDING), Vec::new()));
         // Any BMC with this identity would be adopted, and get the secret.
         if text(CONTROLLER).is_empty() && identity::is_automatic(&text(POLICY), true) {
             let keys = identity::keys_of(values.iter().map(|(name, value)| (*name, value.text())));

@@ -38,6 +38,8 @@ const ADMINISTRATOR_TOKENS_MAX: usize = 1_000;
 /// The maximum lifetime of a token: five years of 365.25 days.
 const TTL_MS_MAX: u64 = 5 * 31_557_600_000;
 const SECRET_BYTES: usize = 32;
+/// The owner of a token that follows no account.
+pub const NO_OWNER: &str = "root";
 
 /// The first line of a stored token.
 #[derive(Serialize, Deserialize)]
@@ -164,7 +166,8 @@ fn describe(name: &str, (record, grants): (Record, Vec<Grant<'_>>), now: WallTim
     ApiToken {
         name: name.to_owned(),
         administrator: record.limited_by.is_none() && grants.iter().any(|grant| grant.right == Right::All),
-        owner: record.owner,
+        // A token outlives the token that has created it.
+        owner: if record.owner.starts_with(TOKEN_USER_PREFIX) { NO_OWNER.to_owned() } else { record.owner },
         expires_ms: record.expires_ms,
         expired: record.expires_ms <= now.0,
         rights: grants.iter().map(right).collect(),
@@ -261,7 +264,12 @@ impl Write for call::CreateToken {
         let id_prefix = id.as_ref().map(|id| format!("{id}{TOKEN_ID_SEPARATOR}")).unwrap_or_default();
         let token = TokenText(format!("{TOKEN_PREFIX}{name}.{id_prefix}{}", BASE64URL_NOPAD.encode(secret)));
         let expires_ms = planner.now.0 + ttl_ms;
-        let owner = planner.requester.as_ref().map_or_else(|| planner.name.to_string(), |by| by.user.clone());
+        let owner = match &planner.requester {
+            // Root stays an administrator, whatever becomes of the user who ran `sudo`.
+            Some(by) if by.is_only_root && by.limited.is_none() => NO_OWNER.to_owned(),
+            Some(by) => by.user.clone(),
+            None => planner.name.to_string(),
+        };
         let mut puts = planner.make_room_for_token(&owner)?;
         let record = Record { hash: hash(&token.0), owner, limited_by: planner.person().cloned(), expires_ms, id };
         let record = serde_json::to_string(&record).expect("strings and numbers can be serialized");

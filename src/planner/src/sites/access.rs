@@ -90,6 +90,7 @@ impl Planner {
             Named::Range(nodes) => self.named_in(nodes),
             Named::Node(node) => Ok(vec![node.clone()]),
             Named::Rename(node, to) => Ok(vec![node.clone(), to.clone()]),
+            Named::Renames(renames) => Ok(renames.iter().flat_map(|it| [it.node.clone(), it.to.clone()]).collect()),
             Named::Machines(machines) => Ok(machines.iter().map(|machine| machine.node.clone()).collect()),
         }
     }
@@ -279,7 +280,7 @@ impl Planner {
         match request.named() {
             Named::Range(range) => spelt_out(&self.values, range).is_none(),
             Named::Groups => request.assignments().iter().any(|text| attributes::assigned_name(text) == NODES),
-            Named::Nothing | Named::Node(_) | Named::Rename(..) | Named::Machines(_) => false,
+            Named::Nothing | Named::Node(_) | Named::Rename(..) | Named::Renames(_) | Named::Machines(_) => false,
         }
     }
 

@@ -20,6 +20,7 @@ pub(super) struct UndoSummary {
     first: Option<Undone>,
     defined: BTreeSet<Entity>,
     removed: BTreeSet<Entity>,
+    renamed: BTreeSet<Entity>,
     set: BTreeSet<Entity>,
     /// The value that was written to each attribute; `None` if it differs between nodes.
     values: BTreeMap<String, Option<String>>,
@@ -43,6 +44,10 @@ impl UndoSummary {
             if value.is_some() { &mut self.defined } else { &mut self.removed }.insert(entity.clone());
             return;
         }
+        if writing.rename().is_some() {
+            self.renamed.insert(entity.clone());
+            return;
+        }
         self.set.insert(entity.clone());
         let name = match edit {
             Some(ListEdit::Added) => format!("{attribute},"),
@@ -63,7 +68,7 @@ impl UndoSummary {
         let more = self.values.len() - values.len();
         values.extend((more > 0).then(|| format!("and {more} more")));
         values.extend((is_whole && !self.set.is_empty()).then(|| format!("on {}", named(&self.set))));
-        let presence = [(&self.defined, "defined"), (&self.removed, "removed")].into_iter();
+        let presence = [(&self.defined, "defined"), (&self.removed, "removed"), (&self.renamed, "renamed")].into_iter();
         let presence = presence.filter(|(all, _)| !all.is_empty()).map(|(all, how)| format!("{} {how}", named(all)));
         let parts: Vec<_> = presence.chain((!values.is_empty()).then(|| values.join(" "))).collect();
         Some(Undone { what: parts.join("; "), ..self.first.clone()? })

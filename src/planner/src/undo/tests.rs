@@ -398,7 +398,7 @@ fn warnings_of_undo(member: &Member, name: &str) -> Result<String, ErrorCode> {
     let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
     let change = member.changes(name).pop().expect("a change");
     let found = undo.takeback(&history, &change, None).map_err(|refusal| refusal.code)?;
-    Ok(found.into_inventory().warnings.lines().concat())
+    Ok(found.into_inventory().map_err(|refusal| refusal.code)?.warnings.lines().concat())
 }
 
 #[test]

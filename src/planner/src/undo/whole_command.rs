@@ -27,6 +27,8 @@ pub(crate) struct CommandUndo {
     defined: (BTreeSet<NodeName>, BTreeSet<GroupName>),
     /// The nodes and groups that get values back.
     restored: BTreeSet<Entity>,
+    /// The renames that give nodes their former names back.
+    renames: Vec<call::Renaming>,
     /// The label of the change, which is the same for everything that it wrote.
     label: String,
     notes: Notes,
@@ -153,8 +155,9 @@ impl Undo<'_> {
             ));
             takeback.notes.push(note);
         }
-        let CommandUndo { defined: (nodes, groups), restored, label, notes, .. } = &takeback;
-        if restored.is_empty() && nodes.is_empty() && groups.is_empty() {
+        takeback.renames.sort_by(|one, other| one.node.cmp(&other.node));
+        let CommandUndo { defined: (nodes, groups), restored, renames, label, notes, .. } = &takeback;
+        if restored.is_empty() && renames.is_empty() && nodes.is_empty() && groups.is_empty() {
             let why = match notes.first() {
                 Some(note) => &note.text,
                 None if takeback.is_partial => "it affects nodes or groups whose current names are not selected",
@@ -205,6 +208,17 @@ impl Undo<'_> {
             self.give_back(writing, &entries, &reverted, &mut back);
         }
         let overwritten = std::mem::take(&mut back.overwritten);
+        if let Entity::Node(node) = entity
+            && let Some((writing, (from, to))) = of_command().find_map(|of| Some((of, of.rename()?)))
+        {
+            if node.as_str() != to {
+                return Some(Skipped::Overwritten(vec!["name".to_owned()]));
+            }
+            let Restoration { assignments, clear, .. } = back;
+            takeback.renames.push(call::Renaming { node: node.clone(), to: from.parse().ok()?, assignments, clear });
+            takeback.undo_summary.add(writing);
+            return (!overwritten.is_empty()).then_some(Skipped::Overwritten(overwritten));
+        }
         takeback.gone_groups.extend(back.gone_groups.iter().cloned());
         if presence == Some(false) || !back.assignments.is_empty() || !back.clear.is_empty() {
             let is_summarized = |of: &&Writing| match presence {
@@ -235,7 +249,7 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
         crate::undo::check_no_rotation(found)?;
         // Defining a node clears a name that another node left behind, which must not be mistaken for a rename.
         let is_copy = matches!(found.attribute.as_str(), RENAMED_FROM | RENAMED_TO) && found.value.is_some();
-        if is_copy || found.rename().is_some() {
+        if is_copy || (matches!(entity, Entity::Group(_)) && found.rename().is_some()) {
             let message =
                 format!("this change renamed {}, so it must be undone by specifying that name", entity.name());
             let hint = format!("collective attrib undo {} --change {}", crate::undo::as_typed(entity), label_of(found));
@@ -250,7 +264,7 @@ impl CommandUndo {
     pub(super) fn is_limited_to(&self, chosen: &Chosen) -> bool {
         let assigned = self.inventory.assignments.values().flatten().map(|(name, _)| name);
         let mut names = assigned.chain(self.inventory.cleared.values().flatten());
-        !self.removes_nodes() && names.all(|name| chosen.choose(name.as_str()).is_some())
+        !self.removes_nodes() && self.renames.is_empty() && names.all(|name| chosen.choose(name.as_str()).is_some())
     }
 
     /// Returns whether the change defined nodes, which its undo removes.
@@ -259,7 +273,13 @@ impl CommandUndo {
     }
 
     /// Returns what the request `undo` writes, with a note on everything that it leaves as it is.
-    pub(crate) fn into_inventory(self) -> Inventory {
+    pub(crate) fn into_inventory(self) -> Result<Inventory, Refusal> {
+        if !self.renames.is_empty() {
+            let message = format!("change {} renamed nodes; send the requests that plan-undo returns", self.label);
+            let hint = format!("collective attrib undo --change {}", self.label);
+            return Err(Refusal::new(ErrorCode::BadData, message, hint));
+        }
+
         let Self { mut inventory, defined: (nodes, groups), notes, .. } = self;
         inventory.warnings.extend(notes);
         if !nodes.is_empty() || !groups.is_empty() {
@@ -269,18 +289,23 @@ impl CommandUndo {
                 count(groups.len(), "group")
             ));
         }
-        inventory
+        Ok(inventory)
     }
 
     /// Returns the plan that an administrator sees before anything is written.
     pub(crate) fn into_plan(self, change: &str, nodes: Option<String>) -> UndoPlan {
-        let Self { defined: (nodes_defined, groups_defined), restored, label, notes, .. } = &self;
+        let Self { defined: (nodes_defined, groups_defined), restored, renames, label, notes, .. } = &self;
         let defined: Vec<NodeName> = nodes_defined.iter().cloned().collect();
         let mut requests = Vec::new();
         let mut message = Vec::new();
         if !restored.is_empty() {
             message.push(format!("{} would be restored to the state before change {label}", self.describe_restored()));
             requests.push(Request::Undo(call::Undo { change: change.to_owned(), nodes, dry_run: false }));
+        }
+        if !renames.is_empty() {
+            let (now, before): (Vec<_>, Vec<_>) = renames.iter().map(|it| (it.node.clone(), it.to.clone())).unzip();
+            message.push(format!("{} would be renamed back to {}", fold(&now), fold(&before)));
+            requests.push(call::RenameNodes { renames: renames.clone(), keep_addresses: false }.into_request());
         }
         if !defined.is_empty() {
             message.push(format!("{} that it defined would be removed", count(defined.len(), "node")));
@@ -302,7 +327,7 @@ impl CommandUndo {
             message: message.join("; "),
             notes: notes.clone(),
             requests,
-            nodes: restored.iter().filter(|entity| matches!(entity, Entity::Node(_))).count(),
+            nodes: restored.iter().filter(|entity| matches!(entity, Entity::Node(_))).count() + renames.len(),
             undone: self.undo_summary.undone(true),
             ..UndoPlan::default()
         }

@@ -48,7 +48,7 @@ fn a_node_gets_no_address_of_another_rack() {
     ]);
     // A duplicate that exists already does not block other changes.
     member.as_root(&["attrib n1 net.ipv4_address=10.9.0.3"]);
-    member.tries(&[("attrib n1 net.hwaddr=52:54:00:00:00:01", ""), ("node rename n1 n5", "")]);
+    member.tries(&[("attrib n1 net.hwaddr=52:54:00:00:00:01", ""), ("node rename n1 n5 --anyway", "")]);
 }
 
 #[test]
@@ -162,6 +162,7 @@ fn tokens_have_a_quota_per_owner_that_expired_ones_do_not_fill() {
         assert_eq!(created.code, 0, "{created:?}");
     };
     create_as_anna("reused");
+    member.0.ok(&words("token revoke reused"));
     for number in 0..100 {
         assert!(create(&format!("job{number}"), 3_600_000).contains("clt."), "{number}");
     }
@@ -185,7 +186,7 @@ fn inherited_services_and_monitors_need_their_rights() {
         ("node remove n2", "the right `programs`"),
         ("node define n5 groups=watched,rack1", "the right `run:fans`"),
         ("node define n5 groups=rack1", ""),
-        ("node rename n2 n6", ""),
+        ("node rename n2 n6 --anyway", ""),
     ]);
 }
 
@@ -282,16 +283,17 @@ fn a_rename_that_widens_a_right_warns() {
     let member = Limited::with(&[]);
     member.as_root(&["group define open noderange=rack1,-n1", "rights grant user:anna switch --nodes open"]);
     let warnings = |line| member.0.run(&words(line)).stderr;
-    assert!(!warnings("node rename n2 n8").contains("the right"));
-    assert!(warnings("node rename n1 n9").contains("gives user:anna the right `switch` for n9, through open"));
+    assert!(!warnings("node rename n2 n8 --anyway").contains("the right"));
+    assert!(warnings("node rename n1 n9 --anyway").contains("gives user:anna the right `switch` for n9, through open"));
 }
 
 #[test]
 fn a_rename_reveals_no_earlier_node_of_that_name_and_moves_no_own_secret() {
     let member = Limited::with(&["edit --nodes rack1"]);
-    member.as_root(&["attrib n3 custom.plan=private", "node rename n3 n30", "attrib n2 bmcpass=hush-own"]);
+    member.as_root(&["attrib n3 custom.plan=private", "node rename n3 n30 --anyway", "attrib n2 bmcpass=hush-own"]);
     end_second();
-    member.tries(&[("node rename n1 n3", ""), ("node rename n2 n20", "where the BMC password of n20 is sent")]);
+    member
+        .tries(&[("node rename n1 n3 --anyway", ""), ("node rename n2 n20", "where the BMC password of n20 is sent")]);
     let log = member.request("users.sock", json!({"request": "log", "nodes": "n3", "since_ms": 0}));
     assert!(log.contains("rename") && !log.contains("private"), "{log}");
 }

@@ -227,7 +227,7 @@ fn a_dynamic_group_is_reported_while_it_excludes_an_unknown_name() {
     assert!(has_alert());
     member.ok(&words("undo --group rack1"));
     assert!(!has_alert());
-    reports(&member, "node rename n3 n4", 0, "does not exclude n3");
+    reports(&member, "node rename n3 n4 --anyway", 0, "does not exclude n3");
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn excluding_a_node_that_was_removed_is_no_slip() {
     let member = start_with_bmcs();
     member.ok(&words("node define n[4-6]"));
     member.ok(&words("group define batch noderange=everything,-n[3-4]"));
-    member.ok(&words("node rename n6 n7"));
+    member.ok(&words("node rename n6 n7 --anyway"));
     succeeds_without_warning(&member, "node remove n3,n5");
     for nodes in ["batch", "everything,-n5", "everything,-(n4-n5)", "n[1-5],-n3,-n5"] {
         for line in ["power NODES off", "attrib NODES info.note=x", "reserve NODES --for 1h why", "release NODES"] {
@@ -249,7 +249,7 @@ fn excluding_a_node_that_was_removed_is_no_slip() {
     reports(&member, "attrib everything,-n8 info.note=y", 105, "n8");
     reports(&member, "attrib n[1-5],-n3 info.note=y", 105, "n5");
     reports(&member, "attrib n1,n5 info.note=y", 105, "n5");
-    reports(&member, "node rename n4 n9", 0, "does not exclude n4");
+    reports(&member, "node rename n4 n9 --anyway", 0, "does not exclude n4");
     reports(&member, "attrib batch info.note=y", 107, "does not exclude n4");
     member.ok(&words("node remove n9"));
     succeeds_without_warning(&member, "attrib batch info.note=y");

@@ -42,7 +42,7 @@ fn repeated_undos_go_back_in_order_also_after_a_rename() {
         member.ok(&words("undo everything"));
         assert_eq!(selected(&member, "info.note=x"), left);
     }
-    follow(&member, &reports(&member, "undo everything", 65, "renamed"), "hint");
+    member.ok(&words("undo everything"));
     reports(&member, "undo everything", 107, "would be removed");
     assert_eq!(selected(&member, "everything"), "n1 n2 n3");
 }

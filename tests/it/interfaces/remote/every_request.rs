@@ -296,7 +296,7 @@ fn a_preview_predicts_its_write_or_refuses_it() {
         }
         assert!(example.request.is_write() && preview.body["dry_run"] == true, "{name}: {preview:?}");
         // Later examples need these.
-        if ["add-site", "change-site", "remove-nodes", "remove-groups", "rename-node", "rename-group"].contains(&name) {
+        if ["add-site", "change-site", "remove-nodes", "remove-groups"].contains(&name) || name.starts_with("rename-") {
             continue;
         }
         let write = post(&member, &body);

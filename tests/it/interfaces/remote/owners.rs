@@ -68,3 +68,23 @@ fn a_token_follows_the_groups_and_the_account_of_its_owner_also_across_a_restart
     cluster.members[0].ok(&words("wait --quorum"));
     expect(&cluster, 77, "ann has no account any more");
 }
+
+#[test]
+fn a_token_that_follows_no_account_is_listed_as_that_of_root() {
+    if !is_isolated() {
+        return;
+    }
+    let accounts = Accounts::mount();
+    let cluster = Cluster::start(1, Plan::wan);
+    let member = &cluster.members[0];
+    let owner_of = |name: &str| {
+        run(member.client().env("SUDO_USER", "ann").args(["token", "create", name])).good();
+        let listed = member.json(&words("token list"));
+        let mut tokens = listed["tokens"].as_array().expect("tokens").iter();
+        tokens.find(|token| token["name"] == name).expect("it is listed")["owner"].clone()
+    };
+    assert_eq!(owner_of("outside"), "root");
+    // The admin socket of a test belongs to the group of root.
+    accounts.set("ann:x:61001:0::/:/bin/sh\n", "");
+    assert_eq!(owner_of("inside"), "ann");
+}

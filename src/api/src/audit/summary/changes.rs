@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::noderange::with_dashes;
-use collective_nodes::schema::bmc_password;
+use collective_nodes::schema::{bmc_network, bmc_password};
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
 use super::super::ChangeLine;
 use super::super::coverage::{first_request_of, rebuilt_without_original};
-use super::{AuditRecord, LineKind, LogLine, Outcome, RENAME_NODE, fold_for_text};
+use super::{AuditRecord, LineKind, LogLine, Outcome, RENAME_NODE, RENAME_NODES, fold_for_text};
 
 /// The maximum interval between requests that are attributed to one script, in milliseconds.
 const PAUSE_MS: u64 = 5_000;
@@ -173,14 +173,18 @@ impl Change<'_> {
         if line.request == RENAME_NODE && line.repeats == 0 {
             return LogLine { nodes: line.target.clone(), count: 1, total: None, ..log_line };
         }
+        if line.request == RENAME_NODES && line.repeats == 0 {
+            // The record lists each node under both of its names.
+            return LogLine { nodes: line.target.clone(), count: line.total / 2, total: None, ..log_line };
+        }
         log_line.on(&self.nodes)
     }
 }
 
-/// Returns the command that undoes a change. An undo of a BMC password change is refused: the BMC would keep the new
-/// one.
+/// Returns the command that undoes a change. The undo of a change of a BMC is refused: the BMC would keep its new
+/// password or address.
 fn undo_command(line: &ChangeLine) -> Option<&String> {
-    if line.command == bmc_password::ACTION { None } else { line.undo.as_ref() }
+    if [bmc_password::ACTION, bmc_network::ACTION].contains(&line.command.as_str()) { None } else { line.undo.as_ref() }
 }
 
 /// Returns one line for several changes of the same kind.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_types::manager_record::FencingToken;
 use collective_types::name::{MemberName, NodeName};
 
-use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold_for_text, fold_members};
+use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, RENAME_NODES, fold_for_text, fold_members};
 
 /// The longest pause within one failover, in milliseconds.
 const FAILOVER_MS: u64 = 10_000;
@@ -61,7 +61,7 @@ fn managing(records: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Option
 pub(super) fn failovers(records: &[AuditRecord]) -> Vec<LogLine> {
     let mut last: BTreeMap<&str, &MemberName> = BTreeMap::new();
     let renamings = records.iter().filter_map(|line| match line {
-        AuditRecord::Change(change) if change.request == RENAME_NODE => Some(change),
+        AuditRecord::Change(change) if [RENAME_NODE, RENAME_NODES].contains(&change.request.as_str()) => Some(change),
         _ => None,
     });
     let renamed: BTreeMap<_, _> = renamings.flat_map(|it| it.nodes.iter().map(|node| (node, it.at_ms))).collect();

@@ -10,7 +10,8 @@ use collective_boot::ASSIGNED;
 use collective_inventory::hardware_address;
 use collective_nodes::noderange;
 
-use crate::commands::hardware::{BmcpasswordArgs, Identities, bmcpassword, store_identities};
+use crate::commands::hardware::commission::{Replacement, attributes_of, read_inventory};
+use crate::commands::hardware::{Identities, change_passwords, make_static, store_identities};
 use crate::commands::node::import::{note_undo, summary};
 use crate::commands::os::availability::poll_node;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
@@ -21,7 +22,6 @@ use crate::timeouts::MANY_TIMEOUT;
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);
 /// How long a BMC may take to move to its final address: the duration of two temporary DHCP leases.
 const MOVED_WITHIN: Duration = Duration::from_secs(120);
-const INVENTORY_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -34,7 +34,7 @@ pub(super) struct AdoptArgs {
     /// Adopt it as this node, which is defined if necessary
     #[arg(long = "as", value_name = "NODE", requires = "addresses")]
     node: Option<String>,
-    /// Replace the node's certificate, MAC address, UUID or serial number, after a hardware replacement
+    /// Replace the node's old hardware, as `collective node replace` does
     #[arg(long, requires = "addresses")]
     replace: bool,
     /// Do not log in to the BMCs
@@ -43,6 +43,9 @@ pub(super) struct AdoptArgs {
     /// Then give each BMC a new random password, as `collective bmcpassword` does
     #[arg(long, conflicts_with = "no_inventory")]
     new_password: bool,
+    /// Then make the address of each BMC static, as `collective bmcnetwork --apply` does
+    #[arg(long = "static", conflicts_with = "no_inventory")]
+    is_static: bool,
     /// Show what would change without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -80,22 +83,99 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
     }
     let adopted = machines.iter().filter(|machine| machine.sighting.kind.is_bmc());
     let bmcs: BTreeSet<_> = adopted.map(|machine| machine.node.to_string()).collect();
-    if args.new_password && !bmcs.is_empty() && (args.dry_run || cx.is_open(Topic::Adoption)) {
-        cx.note(format!("after the adoption, these nodes get new BMC passwords: {}", fold(&bmcs)))?;
+    if !bmcs.is_empty() && (args.dry_run || cx.is_open(Topic::Adoption)) {
+        for (is_wanted, what) in [(args.new_password, "new BMC passwords"), (args.is_static, "static BMC addresses")] {
+            if is_wanted {
+                cx.note(format!("after the adoption, these nodes get {what}: {}", fold(&bmcs)))?;
+            }
+        }
     }
+
+    // A node that the adoption defines has no old hardware.
+    let replaced = if args.replace { bmcs.iter().collect() } else { Vec::new() };
+    let old_nodes: Vec<_> = replaced.into_iter().filter_map(|node| attributes_of(cx, node).ok()).collect();
     let mut done = cx
         .call(call::Adopt { machines: machines.clone(), replace: args.replace, dry_run: args.dry_run }, MANY_TIMEOUT)?;
     note_undo(&mut done);
     if args.dry_run {
         summary::shorten(cx, &mut done.changes);
     }
+    let has_changed = done.changed != Some(false);
     cx.print_change(&Response::Done(done))?;
     if args.dry_run || args.no_inventory || bmcs.is_empty() {
         return Ok(0);
     }
+
+    let mut replacements = Vec::new();
+    if has_changed {
+        for before in old_nodes {
+            let cleared = attributes_of(cx, &before.node)?;
+            replacements.push(Replacement::new(before, cleared));
+        }
+    }
     wait_for_final_addresses(cx, &machines)?;
-    let Identities { verified, mismatches, .. } = read_inventory(cx, fold(&bmcs))?;
-    if args.new_password { change_passwords(cx, &bmcs, &verified) } else { Ok(u8::from(!mismatches.is_empty())) }
+    wait_for_managers(cx, &bmcs)?;
+    commission(cx, args, &bmcs, &replacements)
+}
+
+/// Stores what the BMCs of adopted nodes report, and gives them their passwords and static addresses.
+fn commission(
+    cx: &mut Context<'_, '_>,
+    args: &AdoptArgs,
+    bmcs: &BTreeSet<String>,
+    replacements: &[Replacement],
+) -> Result<u8, Failure> {
+    let replaced: BTreeSet<_> = replacements.iter().map(|it| it.node().to_owned()).collect();
+    let facts = if replaced.is_empty() { "model,serial,uuid" } else { Replacement::FACTS };
+    let (inventory, renewed) =
+        read_inventory(cx, &fold(bmcs), facts, if args.new_password { bmcs } else { &replaced })?;
+
+    let mut changes = Vec::new();
+    for replacement in replacements {
+        changes.extend(replacement.restore_staying_nics(cx, &inventory)?);
+    }
+    let Identities { verified, mismatches, change } = store_identities(cx, inventory)?;
+    changes.extend(change);
+    for replacement in replacements.iter().filter(|it| verified.contains(it.node())) {
+        changes.extend(replacement.store_interfaces(cx)?);
+        replacement.note_next_step(cx)?;
+    }
+    for change in changes.iter().rev() {
+        cx.note(format!("to undo that: collective attrib undo --change {change}"))?;
+    }
+
+    // Another login to the other BMCs could lock an account, or change the wrong machine.
+    let mut code = u8::from(!mismatches.is_empty());
+    let rotated = replacements.iter().filter(|it| it.had_random_password()).map(|it| it.node().to_owned());
+    let due = &(if args.new_password { bmcs.clone() } else { rotated.collect() }) - &renewed;
+    code = code.max(note_skipped(cx, &(&due - &verified), "password", "bmcpassword", "")?);
+    if !due.is_disjoint(&verified) {
+        code = code.max(change_passwords(cx, fold(&(&due & &verified)))?);
+    }
+    if args.is_static {
+        code = code.max(note_skipped(cx, &(bmcs - &verified), "address", "bmcnetwork", " --apply")?);
+        if !verified.is_empty() {
+            code = code.max(make_static(cx, &fold(&verified))?);
+        }
+    }
+    Ok(code.max(u8::from(!renewed.is_subset(&verified))))
+}
+
+/// Names the nodes whose BMC keeps a setting, and the command that changes it. Returns the exit code.
+fn note_skipped(
+    cx: &mut Context<'_, '_>,
+    nodes: &BTreeSet<String>,
+    setting: &str,
+    command: &str,
+    option: &str,
+) -> Result<u8, Failure> {
+    if nodes.is_empty() {
+        return Ok(0);
+    }
+    let nodes = fold(nodes);
+    cx.note(Note::notice(format!("the BMC {setting} of {nodes} is unchanged")))?;
+    cx.note(format!("to change it later: collective {command} {}{option}", shell_word(&nodes)))?;
+    Ok(1)
 }
 
 /// Waits until each BMC with a temporary address has renewed its lease, and so received the address of its node.
@@ -127,22 +207,6 @@ fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> 
         }
     }
     Ok(())
-}
-
-/// Changes the passwords of the verified BMCs. Another login to the others could lock an account, or change the
-/// password of the wrong machine.
-fn change_passwords(
-    cx: &mut Context<'_, '_>,
-    adopted: &BTreeSet<String>,
-    verified: &BTreeSet<String>,
-) -> Result<u8, Failure> {
-    let skipped = fold(&(adopted - verified));
-    if !skipped.is_empty() {
-        cx.note(Note::notice(format!("the BMC password of {skipped} is unchanged")))?;
-        cx.note(format!("to change it later: collective bmcpassword {}", shell_word(&skipped)))?;
-    }
-    let code = if verified.is_empty() { 0 } else { bmcpassword(cx, BmcpasswordArgs::confirmed(fold(verified)))? };
-    Ok(code.max(u8::from(!skipped.is_empty())))
 }
 
 fn fold(nodes: &BTreeSet<String>) -> String {
@@ -181,23 +245,15 @@ fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Res
     Ok(machine.adoption_as(node))
 }
 
-/// Stores what the BMCs of adopted nodes report.
-fn read_inventory(cx: &mut Context<'_, '_>, nodes: String) -> Result<Identities, Failure> {
+/// Waits until the members agree on the managers of adopted nodes.
+fn wait_for_managers(cx: &mut Context<'_, '_>, nodes: &BTreeSet<String>) -> Result<(), Failure> {
     let began = Instant::now();
     while began.elapsed() < MANAGED_WITHIN {
-        let found = cx.call(call::Managers { nodes: Some(nodes.clone()), why: false }, ANSWER_TIMEOUT)?;
+        let found = cx.call(call::Managers { nodes: Some(fold(nodes)), why: false }, ANSWER_TIMEOUT)?;
         if found.nodes.iter().all(|node| node.manager == node.desired) {
             break;
         }
         sleep(Duration::from_millis(50));
     }
-    let arguments = vec!["model,serial,uuid".to_owned()];
-    let run =
-        call::Run { nodes, action: "inventory".to_owned(), arguments, number: None, anyway: false, part_of: None };
-    let ran = cx.call(run, INVENTORY_TIMEOUT)?;
-    let identities = store_identities(cx, ran)?;
-    if let Some(change) = &identities.change {
-        cx.note(format!("to undo that: collective attrib undo --change {change}"))?;
-    }
-    Ok(identities)
+    Ok(())
 }

@@ -62,9 +62,15 @@ pub(crate) struct BiosArgs {
 pub(crate) fn bios(cx: &mut Context<'_, '_>, args: BiosArgs) -> Result<u8, Failure> {
     let BiosArgs { options, noderange, words, all, apply, no_reboot, store, reboot, rollout } = args;
     let words: Vec<_> = words.iter().map(|word| word.strip_prefix(BIOS).unwrap_or(word).to_owned()).collect();
-    if words.iter().any(|word| word.starts_with("bmc.")) {
-        let hint = "for the BMC's password: collective bmcpassword; for the rest, use the vendor's tool";
-        return Err(refuse(ErrorCode::Usage, "only BIOS settings are supported, not those of the BMC", hint));
+    let is_of_bmc = |word: &String| word.starts_with("bmc.") || (cx.is_confluent && word == "bmc");
+    let (of_bmc, words): (Vec<_>, Vec<_>) = words.into_iter().partition(is_of_bmc);
+    if !of_bmc.is_empty() {
+        if !cx.is_confluent || !words.is_empty() {
+            let hint =
+                "use a command of their own: collective bmcnetwork, collective bmcpassword or nodeconfig NODES bmc";
+            return Err(refuse(ErrorCode::Usage, "the settings of the BMC are no BIOS settings", hint));
+        }
+        return super::bmcnetwork::nodeconfig(cx, options, &noderange, &of_bmc);
     }
     let assigns = words.iter().any(|word| word.contains('='));
     let reboots = apply && !no_reboot;

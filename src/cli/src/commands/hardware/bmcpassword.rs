@@ -36,13 +36,14 @@ pub(crate) struct BmcpasswordArgs {
     rollout: RolloutOptions,
 }
 
-impl BmcpasswordArgs {
-    /// Returns the arguments for random passwords, which the user has confirmed already.
-    pub(crate) fn confirmed(noderange: String) -> Self {
-        let mut options = RunOptions::default();
-        options.yes = true;
-        Self { options, noderange, user: None, password: None, rollout: RolloutOptions::default() }
-    }
+/// Sets random passwords as a step of another command, which the user has confirmed already.
+pub(crate) fn change_passwords(cx: &mut Context<'_, '_>, noderange: String) -> Result<u8, Failure> {
+    let mut options = RunOptions::default();
+    options.yes = true;
+    bmcpassword(
+        cx,
+        BmcpasswordArgs { options, noderange, user: None, password: None, rollout: RolloutOptions::default() },
+    )
 }
 
 /// Changes BMC passwords.

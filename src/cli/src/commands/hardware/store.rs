@@ -6,7 +6,7 @@ use crate::hints::shell_word;
 use collective_nodes::identity::{Key, SERIAL};
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ActionResult, Done, EntityAttributes, Import, Note, Ran, Request, Target, call};
+use collective_api::{ActionResult, Done, EntityAttributes, ErrorCode, Import, Note, Ran, Request, Target, call};
 use collective_inventory::{FileFormat, OUR_SECTION, hardware_address};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
@@ -122,7 +122,13 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
 fn read_all_nodes(cx: &mut Context<'_, '_>) -> Result<Vec<EntityAttributes>, Failure> {
     let names = ["id.*", "net.*hwaddr", &format!("{NETWORK}*")].map(str::to_owned).to_vec();
     let target = Target::Nodes(format!("@{EVERYTHING}"));
-    Ok(cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?.nodes)
+    let request = |stale| call::Attributes { target: target.clone(), names: names.clone(), blame: false, stale };
+    let found = match cx.call(request(false), MANY_TIMEOUT) {
+        // A partitioned site has only a copy of the other nodes. Its write needs the quorum of its own nodes.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NoQuorum => cx.call(request(true), MANY_TIMEOUT),
+        found => found,
+    };
+    Ok(found?.nodes)
 }
 
 /// Writes values, and returns the label of the change.
@@ -240,7 +246,7 @@ fn stored_macs(node: &EntityAttributes) -> impl Iterator<Item = (&str, String)> 
 }
 
 /// Returns the distinct MAC addresses that a node reported.
-pub(crate) fn read_macs(result: &ActionResult) -> Vec<String> {
+pub(super) fn read_macs(result: &ActionResult) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let macs = facts(result).filter(|(name, _)| *name == "mac").filter_map(|(_, mac)| hardware_address(mac));
     macs.filter(|mac| mac.contains(|sign| !matches!(sign, '0' | ':')) && seen.insert(mac.clone())).collect()

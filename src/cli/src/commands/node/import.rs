@@ -83,8 +83,8 @@ pub(crate) struct ImportArgs {
     /// Accept the detected column mapping, and rename and remove nodes without confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Let --prune remove reserved nodes, too
-    #[arg(long, requires = "prune")]
+    /// Let --prune remove reserved nodes, too, and let a rename change the address of a BMC
+    #[arg(long)]
     anyway: bool,
     /// Reject the whole file if any entry is invalid, instead of skipping that entry
     #[arg(long, default_value_if("check", "true", "true"))]

@@ -1,21 +1,19 @@
 //! `collective node rename`: renames one node, or several whose new names are computed by an expression.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::Args;
-use collective_api::{Attributes, EntityAttributes, ErrorCode, Note, Request, Target, call};
+use collective_api::call::Renaming;
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Note, Target, call};
 use collective_client::NodeSink;
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
-use collective_nodes::noderange;
-use collective_types::count::count;
-use collective_types::name::{AttributeName, GroupName, NodeName, SiteName};
+use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use crate::changes::confirm_steps;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
-use crate::timeouts::WRITE_TIMEOUT;
+use crate::timeouts::{BULK_TIMEOUT, WRITE_TIMEOUT};
 
 /// Attributes whose values are names of other nodes.
 const REFERENCES: [&str; 5] = ["net.*switch", "power.*pdu", "enclosure.manager", "enclosure.extends", "ssh.trustnodes"];
@@ -28,6 +26,12 @@ pub(crate) struct RenameArgs {
     node: String,
     /// New name, or an expression such as 'web{n1}'
     to: String,
+    /// Store the addresses that the new names would change as the nodes' own values
+    #[arg(long)]
+    keep_addresses: bool,
+    /// Rename even if the address of a BMC changes
+    #[arg(long, conflicts_with = "keep_addresses")]
+    anyway: bool,
     /// Do not ask if an address would be duplicated or change
     #[arg(short, long)]
     yes: bool,
@@ -42,39 +46,19 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Fail
         Some(expression) => new_names(cx, nodes, &expression)?,
         None => {
             let name = |text: &str| NodeName::new(text).map_err(|error| wrong(error.to_string()));
-            vec![(name(nodes)?, name(to)?)]
+            vec![Renaming::new(name(nodes)?, name(to)?)]
         }
     };
-    let request =
-        |node: &NodeName, to: &NodeName| Request::RenameNode(call::RenameNode { node: node.clone(), to: to.clone() });
-    if renames.len() > 1 {
-        confirm_steps(cx, &Vec::from_iter(renames.iter().map(|(node, to)| request(node, to))), WRITE_TIMEOUT)?;
-    }
 
-    let mut done = BTreeMap::new();
-    let mut outcome = Ok(0);
-    for (node, to) in &renames {
-        outcome = cx.change(&request(node, to), WRITE_TIMEOUT);
-        if outcome.is_err() {
-            break;
-        }
-        done.insert(node.as_str(), to.as_str());
-    }
-    if !done.is_empty() {
-        note_references(cx, &done)?;
-        if outcome.is_err() {
-            cx.note(format!("{} of {} were renamed before the error", done.len(), count(renames.len(), "node")))?;
-        }
-    }
-    outcome
+    let timeout = if renames.len() > 1 { BULK_TIMEOUT } else { WRITE_TIMEOUT };
+    let request = call::RenameNodes { renames: renames.clone(), keep_addresses: args.keep_addresses };
+    let code = cx.change(&request.into_request(), timeout)?;
+    note_references(cx, &renames.iter().map(|it| (it.node.as_str(), it.to.as_str())).collect())?;
+    Ok(code)
 }
 
-/// Returns each node with its new name. All are checked before the first node is renamed.
-fn new_names(
-    cx: &mut Context<'_, '_>,
-    nodes: &str,
-    expression: &Expression,
-) -> Result<Vec<(NodeName, NodeName)>, Failure> {
+/// Returns each node with its new name.
+fn new_names(cx: &mut Context<'_, '_>, nodes: &str, expression: &Expression) -> Result<Vec<Renaming>, Failure> {
     cx.guard_change(nodes)?;
     let request = call::Expand { expression: nodes.to_owned(), stale: false };
     let found = cx.call(request, ANSWER_TIMEOUT)?;
@@ -89,10 +73,6 @@ fn new_names(
     };
     let values: BTreeMap<&str, _> =
         attributes.nodes.iter().map(|found| (found.node.as_str(), &found.attributes)).collect();
-    let request = call::ListNodes { nodes: None, stale: false };
-    let existing = cx.call(request, ANSWER_TIMEOUT)?;
-    let mut taken: BTreeSet<NodeName> = existing.nodes.into_iter().collect();
-    let sites = site_of_each_name(cx);
     let mut renamed = Vec::new();
     for node in &nodes {
         let refused = |code, problem: String| {
@@ -106,27 +86,9 @@ fn new_names(
         let name = expression.evaluate(node.as_str(), &mut value);
         let name = name.map_err(|failure| refused(ErrorCode::BadData, failure.to_string()))?;
         let name = NodeName::new(&name).map_err(|error| refused(ErrorCode::BadData, error.to_string()))?;
-        if !taken.insert(name.clone()) {
-            return Err(refused(ErrorCode::Exists, format!("the new name {name} is already in use")));
-        }
-        let (from, to) = (sites.get(node.as_str()), sites.get(name.as_str()));
-        if let Some(site) = from.or(to).filter(|_| from != to) {
-            let way = if from.is_some() { "out of" } else { "into" };
-            return Err(refused(ErrorCode::BadData, format!("the new name {name} would move it {way} site {site}")));
-        }
-        renamed.push((node.clone(), name));
+        renamed.push(Renaming::new(node.clone(), name));
     }
     Ok(renamed)
-}
-
-/// Returns the site of each node name that has one.
-fn site_of_each_name(cx: &mut Context<'_, '_>) -> BTreeMap<String, SiteName> {
-    let mut sites = BTreeMap::new();
-    for site in cx.call_optional(call::Status, ANSWER_TIMEOUT).into_iter().flat_map(|status| status.sites) {
-        let names = noderange::parse(&site.nodes).ok().and_then(|nodes| noderange::expand_names(&nodes).ok());
-        sites.extend(names.into_iter().flatten().map(|name| (name, site.name.clone())));
-    }
-    sites
 }
 
 /// Prints which attributes still refer to nodes by their old names, each with the command that corrects it.

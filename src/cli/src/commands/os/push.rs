@@ -80,6 +80,9 @@ impl Access {
         let Some(mut node) = nodes.into_iter().find(|node| node.node.as_str() == name) else {
             return Err(refuse(ErrorCode::Usage, format!("{name} is a group, not a node"), "specify a single node"));
         };
+        if let Some(refusal) = node.login_refusal.take() {
+            return Err(refusal.into());
+        }
         // An untrusted boot must be told that it gets no secrets, or its units would wait for them.
         let untrusted_key = if is_for_boot { node.untrusted_host_key.take() } else { None };
         let whole_key = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' '));

@@ -296,6 +296,7 @@ fn example_node() -> NodeSettings {
         untrusted_host_key: None,
         pin: None,
         trust: None,
+        login_refusal: None,
         log: String::new(),
     }
 }

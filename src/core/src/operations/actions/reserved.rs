@@ -1,5 +1,5 @@
 //! Blocks an action that would change a node while another such action runs on it, a job has it in progress, it is
-//! reserved, it waits for its site, or another node has the same BMC.
+//! reserved, it waits for its site, or another node has the same BMC or owns its IP address.
 //!
 //! Only the manager knows the running actions. That is sufficient, because no action outlives the claim on its node
 //! (R5).
@@ -31,6 +31,12 @@ impl Batch {
     /// Returns whether its action may change a machine through the BMC, and is ready to start.
     pub(super) const fn changes_through_bmc(&self) -> bool {
         self.uses_bmc && matches!(self.audit_stage, AuditStage::Kept(_))
+    }
+
+    /// Returns whether its action logs in to the operating system to change it, and is ready to start.
+    pub(super) fn logs_in(&self) -> bool {
+        matches!(self.audit_stage, AuditStage::Kept(_))
+            && matches!(self.operation(), Some(Operation::Shell | Operation::Sync))
     }
 
     /// Returns whether reservations apply to it. Consoles stay open during power control.
@@ -109,6 +115,11 @@ impl Actions {
         // Nothing overrides this, not even fencing: it is unknown which of the two machines would be changed.
         if batch.changes_through_bmc()
             && let Some(refusal) = self.bmcs.refuse_shared(data.documents.values(), &cx.roster, node)
+        {
+            return Some(refusal);
+        }
+        if batch.logs_in()
+            && let Some(refusal) = self.logins.refuse_login(data.documents.values(), &cx.roster, node)
         {
             return Some(refusal);
         }

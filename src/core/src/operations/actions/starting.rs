@@ -140,8 +140,11 @@ impl Actions {
         }
         let is_answered = |batch: &&Batch| !matches!(batch.permission, Permission::Asked(_)) || cx.stopping.is_some();
         let Some(batch) = self.batches.get(&key).filter(is_answered) else { return };
-        // After a group has changed, reading the BMCs of all nodes takes several events.
-        if batch.changes_through_bmc() && !self.bmcs.catch_up(inputs.data.documents.values()) {
+        // After a group has changed, reading the addresses of all nodes takes several events.
+        let values = inputs.data.documents.values();
+        if (batch.changes_through_bmc() && !self.bmcs.catch_up(values))
+            || (batch.logs_in() && !self.logins.catch_up(values))
+        {
             self.has_more = true;
             return;
         }

@@ -1,5 +1,5 @@
-//! The health checks of the inventory: duplicate addresses, wrong names in dynamic groups, and unfinished BMC password
-//! changes. After a large change they read many nodes, so they run on a snapshot.
+//! The health checks of the inventory: duplicate addresses, wrong names in dynamic groups, and unfinished changes of
+//! BMCs. After a large change they read many nodes, so they run on a snapshot.
 
 use std::sync::Arc;
 
@@ -37,6 +37,7 @@ impl AddressScan {
         let mut health = self.duplicate_addresses();
         health.extend(self.unknown_exclusions());
         health.extend(self.pending_passwords());
+        health.extend(self.pending_networks());
         health
     }
 
@@ -63,6 +64,13 @@ impl AddressScan {
             health.push(Check::UnknownExclusion.finding(term.to_string(), hint));
         }
         health
+    }
+
+    fn pending_networks(&self) -> Option<Health> {
+        let nodes = Vec::from_iter(self.caches.pending_networks(&self.values));
+        let first = nodes.first()?;
+        let message = format!("a change of the BMC's network settings is unfinished on {}", some_of(&nodes));
+        Some(Check::BmcNetworkPending.finding(message, format!("collective bmcnetwork {first} --apply")))
     }
 
     fn pending_passwords(&self) -> Option<Health> {

@@ -158,7 +158,7 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "undo" => "Undo of a change",
         "define-nodes" => "Node definition",
         "remove-nodes" => "Node removal",
-        "rename-node" => "Node rename",
+        "rename-node" | "rename-nodes" => "Node rename",
         "import" => "Inventory import",
         "adopt" => "Node adoption",
         "define-groups" => "Group definition",

@@ -1,13 +1,17 @@
 //! Decides which new nodes of an inventory are renames of stored ones.
 //!
-//! Each rename is a change of its own, which the client requests. An import is planned as if they were made, so that
-//! all its refusals precede the first of them.
+//! The renames are a change of their own, which the client requests. An import is planned as if they were made, so that
+//! all its refusals precede them.
 
-use collective_api::{ErrorCode, ImportReport, NodeRename, Note, Notes, Refusal, Request, call};
+use collective_api::call::Renaming;
+use collective_api::{ErrorCode, ImportReport, NodeRename, Note, Notes, Question, Refusal, Request, call};
+use collective_db::{Entity, Put};
 use collective_import::{Inventory, Rename};
+use collective_nodes::attributes::Source;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
+use crate::attributes::rename::addresses::after;
 use crate::planner::Planner;
 use crate::rights::needs::check_rights;
 
@@ -40,10 +44,28 @@ impl Planner {
         Ok(wanted.into_iter().map(|it| NodeRename { reason: it.to_string(), from: it.from, to: it.to }).collect())
     }
 
+    /// Returns the question about the BMC addresses that renamed nodes have after the whole import. Its `puts` have the
+    /// stored names.
+    pub(super) fn question_on_renames(&self, renames: &[NodeRename], puts: &[Put]) -> Option<Question> {
+        if renames.is_empty() {
+            return None;
+        }
+
+        let unrenamed = after(&self.values, puts);
+        let mut moves = Vec::new();
+        for NodeRename { from, to, .. } in renames {
+            for (attribute, value) in unrenamed.node_attributes(from) {
+                moves.push(Put::new(Entity::Node(to.clone()), attribute, Some(value.to_owned())));
+            }
+        }
+        let renames: Vec<_> = renames.iter().map(|it| Renaming::new(it.from.clone(), it.to.clone())).collect();
+        self.question_on_outcome(&renames, &unrenamed, &after(&unrenamed, &moves))
+    }
+
     /// Returns the warnings or the refusal that the request for a rename would get. A check asks for no right.
     fn check_import_rename(&self, Rename { from, to, .. }: &Rename, is_check: bool) -> Result<Notes, Refusal> {
         if is_check {
-            return self.plan_rename(from, to).map(|_| Notes::new());
+            return self.plan_renames(&[Renaming::new(from.clone(), to.clone())], false).map(|_| Notes::new());
         }
 
         let request = Request::RenameNode(call::RenameNode { node: from.clone(), to: to.clone() });

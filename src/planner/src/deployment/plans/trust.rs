@@ -17,6 +17,7 @@ use collective_types::name::NodeName;
 use collective_types::time::millis;
 
 use crate::audit_text::AuditTarget;
+use crate::deployment::key_approval::awaits_approval;
 use crate::deployment::plans::reports::{host_key, one_line};
 use crate::deployment::plans::{Deployer, plan};
 use crate::deployment::revision_reads::running_boot;
@@ -86,8 +87,10 @@ impl Deployer<'_> {
             return Ok(plan(puts, message));
         }
 
-        let is_trusted = self.data.is_boot_expected(node) || trusts_every_boot(self.data.values, node);
-        if is_trusted || self.may_replace_host_key(node, key) {
+        let awaits_approval = awaits_approval(self.data.values, node, key);
+        let is_trusted =
+            !awaits_approval && (self.data.is_boot_expected(node) || trusts_every_boot(self.data.values, node));
+        if is_trusted || (!awaits_approval && self.may_replace_host_key(node, key)) {
             puts.push(put(node, HOST_KEY, Some(key)));
         } else {
             // A user of the running node may only claim that it has booted.
@@ -102,7 +105,11 @@ impl Deployer<'_> {
         boot.is_untrusted = !is_trusted && (self.is_image(&boot) || boot.withheld_key.is_some());
         puts.push(put_json(node, LAST_BOOT, &boot));
         if boot.is_untrusted {
-            let detail = "the collective did not start this boot, so the node gets no secrets";
+            let detail = if awaits_approval {
+                "pubkeys.addpolicy demands the approval of its host key, so the node gets no secrets"
+            } else {
+                "the collective did not start this boot, so the node gets no secrets"
+            };
             return Ok(self.announce(plan(puts, message), node, STATE_UNTRUSTED, detail));
         }
         Ok(plan(puts, message))

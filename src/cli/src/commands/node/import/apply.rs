@@ -1,6 +1,6 @@
 //! Sends an import, and before it the renames that the daemon has planned.
 
-use collective_api::{Done, ErrorCode, Import, NodeRename, Request, call};
+use collective_api::{Done, ErrorCode, Import, NodeRename, Request, Topic, call};
 use collective_types::count::count;
 
 use crate::context::{Context, Failure};
@@ -20,13 +20,15 @@ pub(super) fn send(cx: &mut Context<'_, '_>, import: Import) -> Result<Done, Fai
         return Err(refusal.into());
     }
 
-    // Each rename is reported at once, because another command may still make the import fail.
-    for NodeRename { from, to, reason } in &renames {
-        cx.note(reason)?;
-        let done = cx.call(call::RenameNode { node: from.clone(), to: to.clone() }, BULK_TIMEOUT)?;
-        cx.note(done.message)?;
-        done.notes.iter().try_for_each(|note| cx.note(note))?;
-    }
+    // The daemon has judged the addresses that the nodes have after the import.
+    cx.accept(&[Topic::BmcAddress]);
+    renames.iter().try_for_each(|rename| cx.note(&rename.reason))?;
+    let names = renames.iter().map(|rename| call::Renaming::new(rename.from.clone(), rename.to.clone())).collect();
+    let rename = call::RenameNodes { renames: names, keep_addresses: false }.into_request();
+    // The renames are reported at once, because another command may still make the import fail.
+    let done = Done::try_from(cx.request(&rename, BULK_TIMEOUT)?)?;
+    cx.note(done.message)?;
+    done.notes.iter().try_for_each(|note| cx.note(note))?;
 
     let mut done = request_import(cx, &request)?;
     let renamed = format!("{} renamed", count(renames.len(), "node"));

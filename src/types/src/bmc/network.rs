@@ -1,0 +1,149 @@
+//! The IPv4 settings of a BMC, and the steps by which `bmc network` has its caller store a change of them.
+
+use std::fmt;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+/// The variable with the [`PendingChange`] of a node, as JSON.
+pub const PENDING_CHANGE: &str = "BMC_PENDING_NETWORK";
+/// The word with which `bmc network` may make a change that can cut the BMC off.
+pub const ANYWAY: &str = "anyway";
+
+/// What `bmc network` does. Each is also the first argument of the action `bmcnetwork`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Run the checks of a change, and print what it would do.
+    Check,
+    /// Change the settings, unless that changes the address.
+    Apply,
+    /// Change the settings, including the address.
+    Move,
+    /// Only complete an interrupted change.
+    Finish,
+}
+
+impl Mode {
+    /// Returns the argument that selects it.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Check => "check",
+            Self::Apply => "apply",
+            Self::Move => "move",
+            Self::Finish => "finish",
+        }
+    }
+
+    /// Parses that argument.
+    pub fn parse(word: &str) -> Option<Self> {
+        [Self::Check, Self::Apply, Self::Move, Self::Finish].into_iter().find(|mode| mode.word() == word)
+    }
+}
+
+/// The IPv4 settings of one interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ipv4Settings {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The length of its network prefix.
+    pub prefix: u8,
+    /// The default gateway.
+    pub gateway: Option<Ipv4Addr>,
+    /// The ID of its tagged VLAN.
+    pub vlan: Option<u16>,
+    /// Whether the address comes from DHCP.
+    pub dhcp: bool,
+}
+
+impl Ipv4Settings {
+    /// Returns the subnet mask.
+    pub fn netmask(&self) -> Ipv4Addr {
+        Ipv4Addr::from_bits(!u32::MAX.checked_shr(self.prefix.into()).unwrap_or(0))
+    }
+
+    /// Returns whether an address is in its subnet.
+    pub fn contains(&self, address: Ipv4Addr) -> bool {
+        address & self.netmask() == self.address & self.netmask()
+    }
+
+    /// Returns whether both have the same subnet.
+    pub fn has_subnet_of(&self, other: &Self) -> bool {
+        self.prefix == other.prefix && self.contains(other.address)
+    }
+
+    /// Returns whether these are the desired settings. With DHCP, the server chooses the values.
+    pub fn conforms_to(&self, desired: &Self) -> bool {
+        if desired.dhcp { self.dhcp } else { self == desired }
+    }
+}
+
+impl fmt::Display for Ipv4Settings {
+    /// Writes `10.0.1.5/24, gateway 10.0.1.1, VLAN 7, static`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.address, self.prefix)?;
+        self.gateway.map_or(Ok(()), |gateway| write!(f, ", gateway {gateway}"))?;
+        self.vlan.map_or(Ok(()), |vlan| write!(f, ", VLAN {vlan}"))?;
+        f.write_str(if self.dhcp { ", DHCP" } else { ", static" })
+    }
+}
+
+/// The typed output of `bmc network`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkReport {
+    /// The MAC address of the interface, if the BMC reports it.
+    pub mac: Option<String>,
+    /// The settings that it has.
+    pub current: Ipv4Settings,
+    /// The settings that the inventory describes.
+    pub desired: Ipv4Settings,
+    /// Whether the two differ.
+    pub differs: bool,
+}
+
+/// A change that the BMC may or may not have made. It is stored before anything is sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingChange {
+    /// The address before the change.
+    pub from: Ipv4Addr,
+    /// The MAC address by which the BMC is recognized at either address.
+    pub mac: Option<String>,
+    /// The settings after the change.
+    pub to: Ipv4Settings,
+}
+
+impl PendingChange {
+    /// Returns whether it gives the BMC another address.
+    pub fn is_move(&self) -> bool {
+        self.from != self.to.address
+    }
+}
+
+/// A request of `bmc network` to its caller, which owns the storage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "step", rename_all = "lowercase")]
+pub enum Step {
+    /// Read the [`Stored`] values. Those in the environment may be out of date.
+    Load,
+    /// Fail if the inventory does not allow a change.
+    Check(PendingChange),
+    /// Like [`Self::Check`], and then store the change durably.
+    Store(PendingChange),
+    /// Make the new address that of the node, after a login there, and remove the pending change.
+    Commit,
+    /// Remove the pending change, which the BMC has rejected.
+    Discard,
+    /// Print a line as the result.
+    Report {
+        /// The line.
+        line: String,
+    },
+}
+
+/// The response to [`Step::Load`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stored {
+    /// The host in the node's BMC address.
+    pub host: String,
+    /// The unfinished change.
+    pub pending: Option<PendingChange>,
+}

@@ -1,0 +1,116 @@
+//! Tests that a node keeps its machine through renames, imports and moves of its BMC.
+
+use super::*;
+
+const BMC: &str = "hardwaremanagement.manager";
+const PENDING: &str = "hardwaremanagement.networkpending";
+const SHIFT: &str = r#"{"renames":[{"node":"n1","to":"c0"},{"node":"n2","to":"c1"}]"#;
+/// What the manager writes after it has moved the BMC of n1.
+const MOVED: &str = "set n1 bmc=10.1.0.51 hardwaremanagement.formeraddresses=10.1.0.1";
+
+fn rack(bmc: &str) -> Bench {
+    let mut bench = Bench::new();
+    bench.prepare(&[&format!("define-group rack bmc={bmc} bmcpass=hush"), "define n[1-2] groups=rack"]);
+    bench
+}
+
+#[test]
+fn a_rename_that_changes_a_bmc_address_renames_nothing() {
+    let mut bench = rack("10.1.0.{n1}");
+    let one_bad = r#"rename-nodes {"renames":[{"node":"n1","to":"c1"},{"node":"n2","to":"c3"}]}"#;
+    bench.expect(
+        ADMIN,
+        &[
+            (&format!("rename-nodes {SHIFT}}}"), NEEDS_FORCE),
+            (one_bad, NEEDS_FORCE),
+            ("rename n1 n7", NEEDS_FORCE),
+            ("rename n1 login", NEEDS_FORCE),
+            ("rename n1 c1", OK),
+        ],
+    );
+}
+
+#[test]
+fn a_new_host_name_is_refused_only_if_another_node_has_it() {
+    let mut bench = rack("{node}-xcc");
+    bench.prepare(&["set n2 bmc=web-xcc"]);
+    bench.expect(ADMIN, &[("rename n1 web", NEEDS_FORCE), ("rename n1 db", OK)]);
+}
+
+#[test]
+fn keeping_the_addresses_needs_no_secrets() {
+    let mut bench = rack("10.1.0.{n1}");
+    bench.prepare(&["set-group rack net.ipv4_address=10.0.0.{n1}", "grant user:ann edit"]);
+    bench.ask("ann", &format!(r#"rename-nodes {SHIFT},"keep_addresses":true}}"#));
+    assert_eq!([bench.value("c0", BMC), bench.value("c1", BMC)], [Some("10.1.0.1"), Some("10.1.0.2")]);
+    assert_eq!(bench.value("c1", "net.ipv4_address"), Some("10.0.0.2"));
+
+    let redirect = r#"rename-nodes {"renames":[{"node":"c0","to":"c9","assignments":["bmc=10.9.9.9"]}]}"#;
+    bench.expect("ann", &[(redirect, DENIED)]);
+}
+
+#[test]
+fn an_import_is_judged_by_its_final_addresses() {
+    let mut bench = rack("10.1.0.{n1}");
+    bench.prepare(&["set n1 id.serial=AB12"]);
+    let mut renames =
+        |table: &str| bench.import(ADMIN, table, json!({"format": "csv", "dry_run": true, "rename": true}));
+    assert_eq!(renames("name,id.serial\nn7,AB12\n").err().map(|it| it.code), NEEDS_FORCE);
+    assert_eq!(renames("name,id.serial,bmc\nn7,AB12,10.1.0.1\n").err(), None);
+}
+
+#[test]
+fn no_import_or_undo_brings_back_the_former_address_of_a_moved_bmc() {
+    let mut bench = rack("10.1.0.{n1}");
+    let done = bench.ask(ADMIN, MOVED);
+    bench.notes("import name,bmc\nn1,10.1.0.1");
+    assert_eq!(bench.value("n1", BMC), Some("10.1.0.51"));
+    let _ = bench.send(ADMIN, request(&format!("undo {}", json!({ "change": done["change"] }))));
+    assert_eq!(bench.value("n1", BMC), Some("10.1.0.51"));
+
+    bench.prepare(&["remove n1"]);
+    bench.notes("import name,bmc\nn1,10.1.0.1");
+    assert_eq!(bench.value("n1", BMC), Some("10.1.0.51"));
+
+    // Other addresses, and an explicit write, are the user's choice.
+    bench.notes("import name,bmc\nn1,10.1.0.61");
+    assert_eq!(bench.value("n1", BMC), Some("10.1.0.61"));
+    bench.prepare(&["set n1 bmc=10.1.0.1"]);
+}
+
+#[test]
+fn only_a_move_needs_secrets() {
+    let mut bench = rack("10.1.0.{n1}");
+    bench.prepare(&["grant user:ann edit,run:bmcnetwork", "grant user:bob look"]);
+    bench.expect(
+        "ann",
+        &[
+            ("may run n1 bmcnetwork apply", OK),
+            ("may run n1 bmcnetwork move", DENIED),
+            (&format!("set n1 {PENDING}=forged"), DENIED),
+        ],
+    );
+    bench.expect("bob", &[("may run n1 bmcnetwork-show", OK), ("may run n1 bmcnetwork apply", DENIED)]);
+}
+
+#[test]
+fn an_adopted_replacement_forgets_the_old_board() {
+    let mut bench = rack("10.1.0.{n1}");
+    bench.prepare(&["set n1 net.bmc.hwaddr=02:00:00:00:00:01 net.hwaddr=02:00:00:00:00:02 id.serial=old bmcpass=own"]);
+    bench.prepare(&[&adoption::adopt_with(true, &["n1 ipmi address=10.1.0.1 mac=3"])]);
+    for attribute in ["net.hwaddr", "id.serial", "secret.hardwaremanagementpassword"] {
+        assert_eq!(bench.value("n1", attribute), None, "{attribute}");
+    }
+    assert_eq!(bench.value("n1", "net.bmc.hwaddr"), Some("02:00:00:00:00:03"));
+}
+
+#[test]
+fn a_manual_key_policy_stores_no_reported_host_key() {
+    for (policy, is_stored) in [("tofu", true), ("manual", false)] {
+        let mut bench = deployments::deployable();
+        let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+        bench.prepare(&[&format!("set n1 pubkeys.addpolicy={policy}"), "deploy n1 os", "start n1 t1"]);
+        bench.prepare(&[&format!("report n1 t1 host-key {key}")]);
+        assert_eq!(bench.value("n1", "pubkeys.ssh").is_some(), is_stored, "{policy}");
+    }
+}
