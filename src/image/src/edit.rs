@@ -1,8 +1,8 @@
 //! Unpacks a stored image, so that a command can change it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, Metadata, Permissions};
-use std::io;
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -35,9 +35,17 @@ pub struct Edit<'a> {
     binds: Vec<Bind>,
     /// The mount points that the image lacks, each after its parent.
     created: Vec<PathBuf>,
-    /// The path of each stand-in, and where the image's own file is meanwhile.
-    stand_ins: Vec<(PathBuf, PathBuf)>,
+    stand_ins: Vec<StandIn>,
     before: Snapshot,
+}
+
+/// A file that takes the place of the image's own while a command runs.
+#[derive(Debug)]
+struct StandIn {
+    path: PathBuf,
+    content: Vec<u8>,
+    /// Where the image's own file is meanwhile, if it has one.
+    original: PathBuf,
 }
 
 /// What a command has done to an image.
@@ -45,7 +53,7 @@ pub struct Edit<'a> {
 pub struct Changes {
     /// Whether it has touched anything that an import keeps.
     pub exist: bool,
-    /// The stand-ins that it has edited. They stay in the image, in place of its own files.
+    /// The stand-ins that it has rewritten. They stay in the image, in place of its own files.
     pub edited_stand_ins: Vec<PathBuf>,
 }
 
@@ -122,13 +130,15 @@ impl Edit<'_> {
         let root = &self.image.root;
         let after = snapshot(root)?;
         let mut edited_stand_ins = Vec::new();
-        for (path, original) in &self.stand_ins {
-            if after.get(path) != self.before.get(path) {
-                edited_stand_ins.extend(after.contains_key(path).then(|| Path::new("/").join(root.relative(path))));
-            } else if original.symlink_metadata().is_ok() {
-                fs::rename(original, path).map_err(Error::at(path))?;
+        for stand_in in &self.stand_ins {
+            let path = &stand_in.path;
+            // The command has deleted it, or replaced a parent by a link.
+            let Some(state) = after.get(path) else { continue };
+
+            if self.before.get(path) == Some(state) || stand_in.pass_on_added_lines().map_err(Error::at(path))? {
+                stand_in.withdraw().map_err(Error::at(path))?;
             } else {
-                fs::remove_file(path).map_err(Error::at(path))?;
+                edited_stand_ins.push(Path::new("/").join(root.relative(path)));
             }
         }
         // One that the command has put files into is not empty, and stays. It may also have replaced a parent by a link.
@@ -160,8 +170,36 @@ impl Edit<'_> {
             fs::rename(&path, &original).map_err(Error::at(&path))?;
         }
         fs::write(&path, content).and_then(|()| set_mode(&path, mode)).map_err(Error::at(&path))?;
-        self.stand_ins.push((path, original));
+        self.stand_ins.push(StandIn { path, content: content.to_owned(), original });
         Ok(())
+    }
+}
+
+impl StandIn {
+    /// Appends to the image's own file what a command has appended to the stand-in. Returns false after any other edit.
+    fn pass_on_added_lines(&self) -> io::Result<bool> {
+        // A link would lead to a file of this machine.
+        let own = self.original.symlink_metadata().ok();
+        if !self.path.symlink_metadata()?.is_file() || own.as_ref().is_some_and(|own| !own.is_file()) {
+            return Ok(false);
+        }
+        let edited = fs::read(&self.path)?;
+        let Some(added) = edited.strip_prefix(&self.content[..]) else { return Ok(false) };
+
+        File::options().append(true).create(true).open(&self.original)?.write_all(added)?;
+        if own.is_none() {
+            set_mode(&self.original, 0o644)?;
+        }
+        Ok(true)
+    }
+
+    /// Puts the image's own file back.
+    fn withdraw(&self) -> io::Result<()> {
+        if self.original.symlink_metadata().is_ok() {
+            fs::rename(&self.original, &self.path)
+        } else {
+            fs::remove_file(&self.path)
+        }
     }
 }
 

@@ -26,6 +26,9 @@ impl WorkDir {
         // Other users must not reach the set-user-ID programs of the image.
         let private = std::fs::Permissions::from_mode(0o700);
         let dir = tempfile::Builder::new().prefix("collective-image-").permissions(private).tempdir_in(parent)?;
+        // A default ACL of the parent would change the modes of all new files. Most directories have none.
+        let _ = rustix::fs::removexattr(dir.path(), "system.posix_acl_default");
+
         let mut command = Command::new("/bin/sh");
         command.args(["-c", CLEANER, "collective-image-cleaner"]).arg(dir.path()).process_group(0);
         let cleaner = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;

@@ -93,6 +93,26 @@ fn a_command_changes_the_image_which_keeps_its_private_files_its_overlay_and_its
 }
 
 #[test]
+fn an_edit_takes_nothing_from_the_host_and_a_further_public_path_is_a_change() {
+    test_support::require!("setfacl");
+    let Some(editor) = Editor::start("") else { return };
+    let member = &editor.rack.member;
+    run(clean("setfacl").args(["-d", "-m", "o::---"]).arg(&editor.tmp)).good();
+    run(&mut editor.exec(&[], "umask 022; echo first >>/etc/hosts; echo new >/etc/new")).good();
+    run(&mut editor.exec(&[], "echo second >>/etc/hosts; umask 077; echo own >/etc/own")).good();
+
+    ok(member, &format!("os export compute {}", member.in_clear("root.tar").display()));
+    let read = "mkdir out; tar -C out -xpf root.tar; cd out; cat etc/hosts; stat -c %a etc/hosts etc/new bin/busybox";
+    assert_eq!(
+        run(clean("sh").args(["-ec", read]).current_dir(member.in_clear(""))).good(),
+        "first\nsecond\n644\n644\n755\n"
+    );
+
+    let output = run(&mut editor.exec(&["--public", "/etc/own"], "true"));
+    assert!(output.stdout.contains("replaced") && output.stderr.contains("1 private file"), "{output:?}");
+}
+
+#[test]
 fn a_command_that_fails_is_interrupted_or_changes_nothing_leaves_nothing() {
     let Some(editor) = Editor::start("") else { return };
     let before = editor.shown()["files"].take();

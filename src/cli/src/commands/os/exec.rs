@@ -75,11 +75,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ExecArgs) -> Result<u8, Failu
         return Ok(code);
     }
     let changes = edit.finish().map_err(refusal_of)?;
-    if !changes.exist {
+    // Further public paths change the version too.
+    if !changes.exist && args.public.is_empty() {
         return base.report_no_change(cx);
     }
     for path in changes.edited_stand_ins {
-        cx.note(Note::caution(format!("{} was edited, so it may keep lines of this host", path.display())))?;
+        cx.note(Note::caution(format!(
+            "{} was rewritten from this host's copy, and replaces the image's own",
+            path.display()
+        )))?;
     }
 
     // The command may have taken hours, so its result outlasts any refusal.
