@@ -56,7 +56,9 @@ fn an_import_is_judged_by_its_final_addresses() {
     let mut renames =
         |table: &str| bench.import(ADMIN, table, json!({"format": "csv", "dry_run": true, "rename": true}));
     assert_eq!(renames("name,id.serial\nn7,AB12\n").err().map(|it| it.code), NEEDS_FORCE);
-    assert_eq!(renames("name,id.serial,bmc\nn7,AB12,10.1.0.1\n").err(), None);
+    for chosen in ["10.1.0.1", "10.1.0.7"] {
+        assert_eq!(renames(&format!("name,id.serial,bmc\nn7,AB12,{chosen}\n")).err(), None);
+    }
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub fn changes(
         if let (true, Owner::Node(node)) = (plan.is_flat, entity) {
             let groups = draft.own(entity, GROUPS).unwrap_or_default().split(',');
             let groups: Vec<GroupName> = groups.filter_map(|name| GroupName::new(name.trim()).ok()).collect();
-            leave_repeated(source, node, &groups, attributes.to_mut(), open);
+            leave_repeated(source, node, plan.new_names.get(node), &groups, attributes.to_mut(), open);
         }
         for (attribute, value) in &*attributes {
             let assignment = Assignment::Set { attribute: attribute.clone(), value: value.clone() };

@@ -72,6 +72,8 @@ pub struct Inventory {
     /// Whether the format has no attributes of groups, as in a table. Then a value that a node already has, from its
     /// groups or an expression, is not written.
     pub is_flat: bool,
+    /// The names that the file has for the nodes which it renames, by their stored names.
+    pub new_names: BTreeMap<NodeName, NodeName>,
     /// Values that are only suspected to be secrets, each with the attribute that would hold it in clear text.
     pub supposed: BTreeMap<AttributeName, AttributeName>,
     /// Nodes that may be groups: in most tables of xCAT, rows about both look the same.
@@ -156,6 +158,7 @@ impl Inventory {
         self.assignments.extend(part.assignments);
         self.cleared.extend(part.cleared);
         self.left_groups.extend(part.left_groups);
+        self.new_names.extend(part.new_names);
     }
 
     /// Returns the note that lists the columns and keys which are not imported.
@@ -233,6 +236,7 @@ impl Inventory {
                 part.assignments.extend(self.assignments.remove_entry(&entity));
                 part.cleared.extend(self.cleared.remove_entry(&entity));
                 part.left_groups.extend(self.left_groups.remove_entry(&node));
+                part.new_names.extend(self.new_names.remove_entry(&node));
                 part.nodes.insert(node, groups);
             }
         }

@@ -46,8 +46,9 @@ impl Inventory {
                 self.places.insert(Owner::Node(stored.clone()), places);
             }
             if let Some(groups) = self.nodes.remove(&listed) {
-                self.nodes.insert(stored, groups);
+                self.nodes.insert(stored.clone(), groups);
             }
+            self.new_names.insert(stored, listed);
         }
     }
 

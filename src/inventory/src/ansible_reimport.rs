@@ -122,7 +122,7 @@ fn read_host(
             && ansible_host(value) != Some(&**address)
     };
     let reached_at = reached_at.filter(is_new);
-    leave_repeated(&kept, node, groups, &mut imported_values, &|_, secret| Some(secret.to_owned()));
+    leave_repeated(&kept, node, None, groups, &mut imported_values, &|_, secret| Some(secret.to_owned()));
     own.retain(|name, _| !gone.contains(name));
     own.extend(imported_values);
     builder.plan.assignments.extend((!own.is_empty()).then(|| (owner.clone(), own.into_iter().collect())));

@@ -11,12 +11,13 @@ use crate::expression::{Expression, has_braces};
 use crate::schema;
 
 /// Removes the values that a node already inherits or computes from those that are to be set on it. `open` decrypts a
-/// stored secret, given its attribute.
+/// stored secret, given its attribute. A node that is about to get a `new_name` must compute a value under both names.
 ///
 /// A copy on the node would mask later changes of the group, and would replace the expression by a constant.
 pub fn leave_repeated(
     source: &impl Source,
     node: &NodeName,
+    new_name: Option<&NodeName>,
     groups: &[GroupName],
     assigned: &mut Vec<(AttributeName, String)>,
     open: &dyn Fn(&str, &str) -> Option<String>,
@@ -53,8 +54,10 @@ pub fn leave_repeated(
             Some(assigned) if other != name => Some(*assigned),
             _ => typed(other),
         };
-        let found = Derivation::new(node.as_str(), &raw, &texts).value(name, text);
-        wanted.is_none_or(|wanted| found.ok().as_deref() != Some(wanted.as_str()))
+        let Some(wanted) = wanted else { return true };
+        [node].into_iter().chain(new_name).any(|node| {
+            Derivation::new(node.as_str(), &raw, &texts).value(name, text).ok().as_deref() != Some(wanted.as_str())
+        })
     };
     let needed: Vec<bool> = assigned.iter().map(is_needed).collect();
     let mut needed = needed.into_iter();
