@@ -50,6 +50,19 @@ fn keeping_the_addresses_needs_no_secrets() {
 }
 
 #[test]
+fn a_restore_computes_no_address_from_a_later_name() {
+    let mut bench = rack("10.1.0.{n1}");
+    bench.ask(ADMIN, &format!(r#"rename-nodes {SHIFT},"keep_addresses":true}}"#));
+    bench.prepare(&["define n3 groups=rack bmc=10.1.0.93"]);
+
+    let (inherits, literal) = (json!({"groups": ["rack"]}), json!({"groups": ["rack"], BMC: {"value": "10.1.0.80"}}));
+    let rack = json!({BMC: {"expression": "10.1.0.{n1}"}});
+    let dump = json!({"nodegroups": {"rack": rack}, "nodes": {"c0": literal, "c1": inherits, "n3": inherits}});
+    assert!(bench.restore(&dump).contains("the addresses of c1 are kept"));
+    assert_eq!(["c0", "c1", "n3"].map(|node| bench.value(node, BMC)), [Some("10.1.0.80"), Some("10.1.0.2"), None]);
+}
+
+#[test]
 fn an_import_is_judged_by_its_final_addresses() {
     let mut bench = rack("10.1.0.{n1}");
     bench.prepare(&["set n1 id.serial=AB12"]);

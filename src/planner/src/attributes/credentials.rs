@@ -133,6 +133,7 @@ impl Planner {
         self.keep_common_keys(plan, replay)?;
         if replay == Replay::Restore {
             plan.puts.retain(|put| !self.replaces_trusted_host_key(put));
+            self.keep_addresses_of_renamed(plan);
         }
         let pinned = keep_pins(&self.values, &mut plan.puts);
         if !pinned.is_empty() {

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::call::Renaming;
-use collective_api::{ErrorCode, Question, Refusal, Topic};
+use collective_api::{ErrorCode, Note, Question, Refusal, Topic};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, BMC_PORT, BMC_SYSTEM, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{self, Changed, Owner, Shown, Source};
+use collective_nodes::attributes::{self, Changed, Owner, PRESENT, Shown, Source, effective};
 use collective_nodes::expression::Expression;
 use collective_types::name::NodeName;
 
@@ -59,6 +59,46 @@ impl Planner {
             plan.stored_as.get_or_insert_default().push(put(&rename.node));
         }
         Ok(())
+    }
+
+    /// Keeps a restore from replacing a node's own address by one that is computed from a name which it has got since.
+    pub(crate) fn keep_addresses_of_renamed(&self, plan: &mut PlannedWrite) {
+        let mut endangered = Vec::new();
+        for put in &plan.puts {
+            let Entity::Node(node) = &put.entity else { continue };
+            if is_address(&put.attribute) && self.was_renamed_with(node, &put.attribute) {
+                endangered.push((node.clone(), put.attribute.to_string()));
+            }
+        }
+        if endangered.is_empty() {
+            return;
+        }
+
+        let restored = after(&self.values, &plan.puts);
+        let is_computed = |(node, attribute): &(NodeName, String)| {
+            effective(&restored, node, attribute).is_some_and(|it| matches!(Expression::parse(it.value), Ok(Some(_))))
+        };
+        let kept: BTreeSet<_> = endangered.into_iter().filter(is_computed).collect();
+        drop(restored);
+
+        plan.puts.retain(|put| match &put.entity {
+            Entity::Node(node) => !kept.contains(&(node.clone(), put.attribute.to_string())),
+            _ => true,
+        });
+        let nodes: BTreeSet<_> = kept.into_iter().map(|(node, _)| node).collect();
+        if !nodes.is_empty() {
+            let nodes = some_of(&Vec::from_iter(nodes));
+            plan.notes.push(Note::notice(format!("the addresses of {nodes} are kept, because of a rename")));
+        }
+    }
+
+    /// Returns whether a node has had its own value of an attribute since it was last renamed.
+    fn was_renamed_with(&self, node: &NodeName, attribute: &str) -> bool {
+        let entity = Entity::Node(node.clone());
+        let named_at = self.values.named_at(std::slice::from_ref(node));
+        self.values.get(&entity, attribute).is_some()
+            && self.values.written_at(&entity, PRESENT) < named_at
+            && self.values.written_at(&entity, attribute) <= named_at
     }
 
     /// Returns the question about the BMC addresses that change with these renames, which have these puts.
