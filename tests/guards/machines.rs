@@ -94,6 +94,17 @@ fn no_import_or_undo_brings_back_the_former_address_of_a_moved_bmc() {
 }
 
 #[test]
+fn the_former_address_of_a_moved_bmc_does_not_return_as_the_desired_one() {
+    const DESIRED: &str = "net.bmc.ipv4_address";
+    let mut bench = rack("10.1.0.{n1}");
+    bench.prepare(&[&format!("{MOVED} {DESIRED}=10.1.0.51/24")]);
+    for (imported, expected) in [("10.1.0.1/24", "10.1.0.51/24"), ("10.1.0.61/24", "10.1.0.61/24")] {
+        bench.notes(&format!("import name,{DESIRED}\nn1,{imported}"));
+        assert_eq!(bench.value("n1", DESIRED), Some(expected));
+    }
+}
+
+#[test]
 fn only_a_move_needs_secrets() {
     let mut bench = rack("10.1.0.{n1}");
     bench.prepare(&["grant user:ann edit,run:bmcnetwork", "grant user:bob look"]);

@@ -8,7 +8,7 @@ use collective_db::{Entity, Put};
 use collective_nodes::addresses::Endpoint;
 use collective_nodes::attributes::Source;
 use collective_nodes::schema::CONTROLLER;
-use collective_nodes::schema::bmc_network::{FORMER, PENDING};
+use collective_nodes::schema::bmc_network::{ADDRESS, FORMER, PENDING};
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::rename::addresses::after;
@@ -20,6 +20,8 @@ use crate::rights::needs::has_right;
 
 /// The internal attribute of a removed node with its [`Move`].
 const LAST_MOVE: &str = "!bmc-move";
+/// The attributes whose puts may have to be dropped.
+const GUARDED: [&str; 4] = [CONTROLLER, ADDRESS, FORMER, PENDING];
 
 /// The own values of a node whose BMC has been moved.
 #[derive(Serialize, Deserialize)]
@@ -61,7 +63,7 @@ impl Planner {
                 if returning.last().is_none_or(|(last, _)| *last != node) {
                     returning.push((node, self.remembered(entity, LAST_MOVE)));
                 }
-            } else if [CONTROLLER, FORMER, PENDING].contains(&&**attribute) {
+            } else if GUARDED.contains(&&**attribute) {
                 written.entry(node).or_default().insert(&**attribute);
             }
         }
@@ -81,6 +83,13 @@ impl Planner {
                 dropped.insert((node.clone(), FORMER));
             }
 
+            // DHCP and the next `bmcnetwork --apply` would move the BMC back.
+            let desired = value_of(&after, node, ADDRESS);
+            if attributes.contains(ADDRESS) && moved.as_ref().is_some_and(|it| it.has_left(&desired)) {
+                dropped.insert((node.clone(), ADDRESS));
+                kept.insert(node.clone());
+            }
+
             let bmc = value_of(&after, node, CONTROLLER);
             let is_outdated = moved.is_some_and(|it| bmc.is_empty() || it.has_left(&bmc));
             let is_moving = !value_of(&self.values, node, PENDING).is_empty();
@@ -95,6 +104,11 @@ impl Planner {
         let mut revived = Vec::new();
         for (node, remembered) in returning {
             let Some(moved) = remembered.and_then(|text| serde_json::from_str::<Move>(&text).ok()) else { continue };
+            if moved.has_left(&value_of(&after, node, ADDRESS)) {
+                dropped.insert((node.clone(), ADDRESS));
+                // An empty value also hides that of a group.
+                revived.push(put(node, ADDRESS, Some("")));
+            }
             if moved.has_left(&value_of(&after, node, CONTROLLER)) {
                 dropped.extend([(node.clone(), CONTROLLER), (node.clone(), FORMER)]);
                 let bmc = if may_set { moved.bmc.as_str() } else { "" };
@@ -105,7 +119,7 @@ impl Planner {
 
         drop(after);
         plan.puts.retain(|put| {
-            let attribute = [CONTROLLER, FORMER, PENDING].into_iter().find(|name| *name == &*put.attribute);
+            let attribute = GUARDED.into_iter().find(|name| *name == &*put.attribute);
             let (Entity::Node(node), Some(attribute)) = (&put.entity, attribute) else { return true };
             !dropped.contains(&(node.clone(), attribute))
         });
