@@ -5,7 +5,7 @@ use collective_api::{Done, EntityAttributes, ErrorCode, Note, Question, Topic};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::replacement::{BMC_CERTIFICATE, old_hardware};
 use collective_nodes::schema::key_policy::{KEY_POLICY, needs_approval};
-use collective_nodes::schema::{self, CONTROLLER};
+use collective_nodes::schema::{self, CONTROLLER, bmc_network};
 
 use crate::commands::hardware::commission::{
     Replacement, attributes_of, interfaces_of, read_inventory, run_action, store, value, write,
@@ -46,6 +46,7 @@ pub(crate) struct ReplaceArgs {
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Failure> {
     let name = one_node(&args.node)?.to_string();
     let node = attributes_of(cx, &name)?;
+    refuse_during_move(&node)?;
     let clear = attributes_to_clear(&node, &args.assignments, &args.keep)?;
 
     // No BMC reports an InfiniBand adapter, so its address would not come back.
@@ -124,6 +125,17 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     Ok(0)
 }
 
+/// Refuses while only the record of an unfinished change knows where the BMC may be.
+fn refuse_during_move(node: &EntityAttributes) -> Result<(), Failure> {
+    if value(node, bmc_network::PENDING).is_none() {
+        return Ok(());
+    }
+    let name = &node.node;
+    let message = format!("nothing was changed: a change of the network settings of the BMC of {name} is unfinished");
+    let hint = format!("wait for it, or if that BMC is gone: collective attrib {name} -c {}", bmc_network::PENDING);
+    Err(refuse(ErrorCode::TryAgain, message, hint))
+}
+
 /// Names the commands that undo all changes. Undoing only one would mix the old hardware with the new.
 fn note_undo(cx: &mut Context<'_, '_>, changes: &[String]) -> Result<(), Failure> {
     if changes.is_empty() {
@@ -197,6 +209,14 @@ mod tests {
         assert_eq!(cleared(&[], &[]).as_deref(), Some("id.serial net.eth0.hwaddr net.hwaddr net.ib0.hwaddr"));
         assert_eq!(cleared(&["net.eth0.hwaddr=new"], &["ib0"]).as_deref(), Some("id.serial net.hwaddr"));
         assert_eq!(cleared(&[], &["ib1"]), None);
+    }
+
+    #[test]
+    fn a_node_is_not_replaced_while_its_bmc_is_moving() {
+        for (attribute, is_refused) in [(bmc_network::PENDING, true), (bmc_network::FORMER, false)] {
+            let node = json!({ "node": "n1", "attributes": { attribute: { "value": "10.0.1.1" } } });
+            assert_eq!(refuse_during_move(&serde_json::from_value(node).expect("a node")).is_err(), is_refused);
+        }
     }
 
     #[test]
