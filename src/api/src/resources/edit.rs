@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use collective_nodes::attributes::derived::may_be_derived;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, check_name, list_text};
-use collective_nodes::schema::{self, bmc_network, bmc_password};
+use collective_nodes::schema::{self, Kind};
 use collective_nodes::secrets::HIDDEN;
 use collective_types::name::{AttributeName, GroupName};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -13,25 +13,6 @@ use serde_json::Value;
 
 use super::Resource;
 use crate::{ErrorCode, Refusal};
-
-/// The attributes that Collective writes itself. A client that describes a node does not know them, and clearing them
-/// would end a deployment or forget a trusted key.
-const RECORDED: [&str; 14] = [
-    schema::INDEX,
-    bmc_network::FORMER,
-    bmc_network::PENDING,
-    bmc_password::CHANGED,
-    bmc_password::PENDING,
-    "deployment.lock",
-    "deployment.pendingprofile",
-    "deployment.profile",
-    "deployment.state",
-    "deployment.state_detail",
-    "pubkeys.ssh",
-    "pubkeys.ssh_hardwaremanager",
-    "pubkeys.tls",
-    "pubkeys.tls_hardwaremanager",
-];
 
 /// The values to store for a node or group. The response to a GET is a valid body.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -172,7 +153,12 @@ impl AttributeChanges {
 fn is_kept_if_omitted(resource: &Resource, attribute: &str) -> bool {
     // A new collective sets this, and without it no node would have a manager.
     let is_default_for_managers = resource.name == EVERYTHING && attribute == schema::CANDIDATES;
-    schema::is_sealed(attribute) || RECORDED.contains(&attribute) || is_default_for_managers
+    match schema::kind(attribute) {
+        // A client that describes a node does not know what Collective writes itself. Clearing that would end a
+        // deployment, lose a BMC or forget a trusted key.
+        Kind::Assignable | Kind::Fingerprint | Kind::Lock | Kind::Record | Kind::Secret => true,
+        Kind::Configuration | Kind::Identity => is_default_for_managers,
+    }
 }
 
 fn stored_values(resource: &Resource) -> OwnValues {
@@ -270,6 +256,14 @@ mod tests {
             typed(body.replace(&stored())),
             " | custom.home location.u net.ipv4_address pubkeys.ssh secret.ipmikg"
         );
+    }
+
+    #[test]
+    fn a_put_keeps_a_pin_and_the_records_of_a_moving_bmc() {
+        let names = ["pubkeys.tpm", schema::bmc_network::PENDING, schema::bmc_network::FORMER, "id.serial"];
+        let attributes = names.map(|name| (name.to_owned(), "stored".to_owned())).into();
+        let node = Resource { name: "n1".to_owned(), attributes, ..Resource::default() };
+        assert_eq!(typed(edit(json!({})).replace(&node)), " | id.serial");
     }
 
     #[test]
