@@ -14,7 +14,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::text::shell_word;
-use collective_api::{ErrorCode, Notes, Refusal, Request, Target, UndoPlan, Wait, call};
+use collective_api::{ErrorCode, Notes, Refusal, Request, TPM_KEY, Target, UndoPlan, Wait, call};
 use collective_db::internal_keys::{RENAMED_FROM, RENAMED_TO};
 use collective_db::{ChangeHistory, ChangeId, Entity, Precondition, Values, Writing};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, PRESENT, Source};
@@ -200,7 +200,8 @@ impl Undo<'_> {
             PRESENT => names.is_empty() && !is_everything,
             attribute => !schema::is_internal(attribute) && chosen.choose(attribute).is_some(),
         };
-        let entries = history.entries.iter().filter(is_meant).filter(|entry| !is_by_member(&entry.writing));
+        let can_be_undone = |entry: &&Entry| !is_by_member(&entry.writing) && !sets_pin(&entry.writing);
+        let entries = history.entries.iter().filter(is_meant).filter(can_be_undone);
         let entries: Vec<_> = entries.collect();
         let reverted = Reverted::find(&entries, &|_| false);
         let is_there = is_everything || self.now.entity(entity).is_some();
@@ -458,6 +459,13 @@ fn is_by_member(writing: &Writing) -> bool {
         None => false,
         Some(requester) => requester.command == RENAME_MEMBER && matches!(attribute.as_str(), MANAGER | CANDIDATES),
     }
+}
+
+/// Returns whether a write pins a TPM, which no undo takes back. An undo that has brought a pin back still counts, since
+/// it shows which change is undone.
+fn sets_pin(writing: &Writing) -> bool {
+    let is_undo = writing.requester.as_ref().is_some_and(|by| by.undoes.is_some());
+    writing.attribute == TPM_KEY && writing.value.is_some() && !is_undo
 }
 
 /// Returns the request that gives a node or group the name of another one of its kind. `back` restores the addresses

@@ -317,12 +317,14 @@ fn no_import_undo_or_restore_replaces_a_pin_and_a_backup_brings_it_back() {
     let pin = || member.attribute("n1", "pubkeys.tpm");
     ok(&member, "attrib n1 pubkeys.tpm=old");
     ok(&member, &format!("backup --secrets {backup}"));
-    ok(&member, "attrib n1 pubkeys.tpm=new location.rack=r1");
+    ok(&member, "attrib n1 location.rack=r1");
+    ok(&member, "attrib n1 pubkeys.tpm=new");
 
     fs::write(&file, "node,pubkeys.tpm\nn1,other\n").expect("our directory");
     for line in ["attrib undo n1 -y".to_owned(), format!("node import {file} -y"), format!("restore {backup} -y")] {
         ok(&member, &line);
         assert_eq!(pin().as_deref(), Some("new"), "{line}");
+        assert_eq!(member.attribute("n1", "location.rack"), None, "the undo passes the pin");
     }
     ok(&member, "node remove n1");
     ok(&member, &format!("restore {backup} -y"));
