@@ -51,6 +51,11 @@ fn a_canary_that_has_not_rebooted_is_never_checked() {
     let id = detach(&member, "power n[1-3] reset --canary 1 --check check --check-timeout 3s");
     assert_eq!(outcome(&member, &id), "paused: failed waiting waiting");
     assert_eq!(machines.calls(), ["n1 power reset"]);
+
+    machines.set("stuck n4");
+    member.refuses(&words("power n4 reset --boot-timeout 3s"), 64);
+    let id = detach(&member, "power n4 reset --canary 1 --boot-timeout 3s");
+    assert!(outcome(&member, &id).ends_with(": failed"));
 }
 
 #[test]

@@ -60,7 +60,7 @@ pub(super) struct RebootArgs {
     /// With reboot: wait this long for a node to shut down, in whole minutes [default: 3m]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     shutdown_timeout: Option<Duration>,
-    /// With reboot: wait this long for a node to come up [default: --check-timeout, or 30m]
+    /// Wait this long for a rebooted node to come up [default: --check-timeout, or 30m]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     boot_timeout: Option<Duration>,
 }
@@ -77,12 +77,19 @@ impl RebootArgs {
 
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
-    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, reboot, rollout } = args;
+    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, mut reboot, mut rollout } =
+        args;
     let operation = word.as_deref().map_or(PowerCommand::Status, PowerCommand::parse);
     let changes_power = operation != PowerCommand::Status;
+
+    // A rollout also waits for the boot after a reset, but only `reboot` takes that time as an argument.
+    if matches!(operation, PowerCommand::Reset | PowerCommand::Cycle | PowerCommand::Boot) {
+        reboot.boot_timeout.take_if(|time| rollout.set_boot_timeout(*time));
+    }
     let options = reboot.words();
     if !options.is_empty() && word.as_deref() != Some(REBOOT) {
-        let message = "--force, --shutdown-timeout and --boot-timeout apply only to reboot; nothing was done";
+        let message = "--force and --shutdown-timeout need reboot, and --boot-timeout needs reboot or a rollout without \
+            --check-timeout; nothing was done";
         return Err(refuse(ErrorCode::Usage, message, "to override reservations, use --anyway"));
     }
     let action = ActionCall::new(&noderange, "power", word.into_iter().chain(options));

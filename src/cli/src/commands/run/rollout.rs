@@ -59,6 +59,11 @@ impl RolloutOptions {
         *self != Self::default()
     }
 
+    /// Sets how long the job waits for a rebooted node. Returns false if it is no rollout, or has that time already.
+    pub(crate) fn set_boot_timeout(&mut self, time: Duration) -> bool {
+        self.is_set() && self.check_timeout.replace(time).is_none()
+    }
+
     /// Returns the actions that run besides the operation, each with its option.
     pub(super) fn actions(&self) -> impl Iterator<Item = (&'static str, &JobAction)> {
         let actions = [("before", &self.before), ("check", &self.check), ("after", &self.after)];
