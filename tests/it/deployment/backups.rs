@@ -239,6 +239,21 @@ fn private_files_are_encrypted_again_if_the_new_collective_has_its_own_key() {
 }
 
 #[test]
+fn a_whole_restore_brings_back_the_private_overlay_of_a_removed_image_only_on_request() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    let dir = member.in_clear("backup").display().to_string();
+    ok(member, &format!("backup --complete --secrets {dir}"));
+    ok(member, &format!("restore {dir} -y"));
+
+    ok(member, "os remove compute");
+    assert!(fails(member, &format!("restore {dir} -y"), 107).contains("--overlay"));
+    assert!(!ok(member, "os list").contains("compute"));
+    ok(member, &format!("restore {dir} -y --overlay"));
+    assert!(ok(member, "os list").contains("compute"));
+}
+
+#[test]
 fn a_restored_image_keeps_its_present_overlay_and_an_older_one_returns_with_a_warning() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;

@@ -50,8 +50,8 @@ pub(crate) struct RestoreArgs {
     /// Restore only this image, overlay or other profile from a complete backup; no node is changed
     #[arg(long, value_name = "NAME", alias = "image", conflicts_with = "noderange")]
     profile: Option<String>,
-    /// With --profile, also restore the overlay of the image; default: keep the present one
-    #[arg(long, requires = "profile", conflicts_with = "noderange")]
+    /// Also restore the overlay of the image of --profile, or the private overlays of removed images
+    #[arg(long, conflicts_with = "noderange")]
     overlay: bool,
     /// Show what would change without changing anything
     #[arg(long)]
@@ -95,6 +95,10 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     }
     if is_elsewhere && noderange.is_none() && backup.lacks_key_of_authority() {
         cx.note(Note::caution(WITHOUT_AUTHORITY))?;
+    }
+    // A new collective has replaced no secrets.
+    if !is_elsewhere && noderange.is_none() && !args.overlay {
+        restore_profile::refuse_overlays_of_removed_images(cx, &source)?;
     }
     if !args.dry_run {
         cx.confirm_change(|cx| {

@@ -49,10 +49,8 @@ pub(super) fn restore(cx: &mut Context<'_, '_>, source: &Source, options: Option
     let service = if paths.is_empty() { None } else { Some(own_service(cx)?) };
     let private_overlay = complete.private_overlay(&profile)?;
     let has_private_files = private_overlay.is_some();
-    // Nothing shows any more whether its secrets were replaced before the image was removed.
     if present.is_none() && has_private_files && profile.is_image() && !with_overlay {
-        let message = format!("nothing was changed: the overlay of {name} may have secrets that were replaced since");
-        return Err(Question::new(Topic::OlderOverlay, message).refusal().into());
+        return Err(refuse_overlay_of_removed(name));
     }
     let foreign_overlay = match private_overlay {
         Some(overlay) => prepare_overlay(cx, backup, &overlay, dry_run)?,
@@ -194,4 +192,27 @@ fn prepare_key<T>(
         adopt_overlay_key(cx, &saved_key)?;
     }
     Ok(None)
+}
+
+/// Refuses a restore of everything that would bring back the private overlay of a removed image.
+pub(super) fn refuse_overlays_of_removed_images(cx: &mut Context<'_, '_>, source: &Source) -> Result<(), Failure> {
+    let Source { backup, complete: Some(complete) } = source else { return Ok(()) };
+    let stored = cx.call(call::Profiles, MANY_TIMEOUT)?.profiles;
+
+    for name in backup.profile_names().into_iter().filter(|name| stored.iter().all(|it| it.name != *name)) {
+        // The restore itself reports a damaged profile.
+        if let Ok(profile) = backup.profile(name)
+            && profile.is_image()
+            && let Ok(Some(_)) = complete.private_overlay(&profile)
+        {
+            return Err(refuse_overlay_of_removed(name));
+        }
+    }
+    Ok(())
+}
+
+/// Nothing shows any more whether the secrets of an image were replaced before it was removed.
+fn refuse_overlay_of_removed(name: &str) -> Failure {
+    let message = format!("nothing was changed: the overlay of {name} may have secrets that were replaced since");
+    Question::new(Topic::OlderOverlay, message).refusal().into()
 }
