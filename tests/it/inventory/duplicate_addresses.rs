@@ -124,6 +124,15 @@ fn the_renames_of_one_command_keep_their_addresses_and_have_one_undo() {
 }
 
 #[test]
+fn the_renames_of_an_import_are_judged_by_its_final_addresses() {
+    let member = rack();
+    member.ok(&words("attrib n1 id.serial=AB12CD3"));
+    assert_eq!(member.import("a.csv", b"name,id.serial\nn20,AB12CD3\n", &["-y"]).code, 107);
+    member.import("b.csv", b"name,id.serial,bmc\nn20,AB12CD3,192.0.2.1\n", &["-y"]).good();
+    assert_eq!(member.attribute("n20", "hardwaremanagement.manager").as_deref(), Some("192.0.2.1"));
+}
+
+#[test]
 fn no_login_reaches_an_address_that_belongs_to_another_node() {
     let member = rack();
     std::fs::create_dir(member.home().join("bin")).expect("our own directory");

@@ -166,7 +166,7 @@ fn an_expression_renames_several_nodes() {
 collective: n1: the name n1 has no number 2, only 1
 hint: nothing was changed; use another name or expression
 collective: n[1-2] names several nodes, but only one can be given here
-hint: usage: collective node rename [--yes] <NODE> <TO>
+hint: usage: collective node rename [--keep-addresses] [--anyway] [--yes] <NODE> <TO>
 
 "#]]
     );
