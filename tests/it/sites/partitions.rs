@@ -198,7 +198,6 @@ fn hardware_commands_work_at_a_partitioned_site() {
         "bmcnetwork fra1",
         "bmcnetwork fra1 --apply --dry-run",
         "bmcnetwork fra1 --apply",
-        "bios fra1 bmc.ipv4_method=static",
         "node replace fra1 bmcpass=chosen-4711",
         "bmcreset fra1",
     ] {

@@ -167,10 +167,15 @@ fn printed(line: &str) -> Response {
 fn a_replaced_node_keeps_only_a_mac_address_that_its_new_bmc_reports() {
     const OLD: &str = "net.data.hwaddr=02:00:00:00:00:01";
     for (inventory, is_kept) in [("mac: 02:00:00:00:00:01", true), ("mac: 02:00:00:00:00:02", false)] {
+        let cleared = std::sync::OnceLock::new();
         let member = ScriptedMember::start(move |request| match request {
+            Request::Attributes { .. } if cleared.get().is_some() => {
+                Some(attributes("n1", "hardwaremanagement.manager=127.0.0.1"))
+            }
             Request::Attributes { .. } => {
                 Some(attributes("n1", &format!("{OLD} hardwaremanagement.manager=127.0.0.1")))
             }
+            Request::SetAttributes { .. } => Some(cleared.get_or_init(|| Response::done("written")).clone()),
             Request::Run { .. } => Some(printed(inventory)),
             _ => Some(Response::done("written")),
         });
