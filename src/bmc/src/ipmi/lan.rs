@@ -61,7 +61,7 @@ impl Lan {
         loop {
             match Self::open(access) {
                 Err(CommandError::Unreachable(_)) if Instant::now() < until => {
-                    std::thread::sleep(access.timeouts.pause)
+                    std::thread::sleep(access.timeouts.pause);
                 }
                 result => return result,
             }
