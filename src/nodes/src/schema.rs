@@ -575,7 +575,7 @@ mod tests {
             assert!(!found.about.is_empty() && !found.about.ends_with('.'), "{}", found.name);
             assert!(families.contains(&found.name.split('.').next().unwrap_or_default()), "{}", found.name);
         }
-        assert_eq!(DEFINITIONS.len(), 113);
+        assert_eq!(DEFINITIONS.len(), 115);
     }
 
     #[test]

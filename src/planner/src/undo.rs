@@ -241,8 +241,11 @@ impl Undo<'_> {
             plan.undone.iter_mut().for_each(|it| it.what = format!("{} renamed to {}", to.name(), renamed.name()));
             plan.message = format!("{} would be renamed back to {}", renamed.name(), to.name());
             let mut back = Restoration::default();
-            for writing in of_change().filter(|writing| !schema::is_internal(&writing.attribute)) {
-                self.give_back(writing, &entries, &reverted, &mut back);
+            // Earlier releases copied every value to the new name, and kept no addresses.
+            if history.renames.contains(&wanted) {
+                for writing in of_change().filter(|writing| !schema::is_internal(&writing.attribute)) {
+                    self.give_back(writing, &entries, &reverted, &mut back);
+                }
             }
             plan.requests.extend(rename(renamed, to, back));
             return Ok(plan);

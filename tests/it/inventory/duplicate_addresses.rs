@@ -118,6 +118,11 @@ fn the_renames_of_one_command_keep_their_addresses_and_have_one_undo() {
     member.ok(&words("attrib --group rack1 bmc=192.0.3.{n1}"));
     assert_eq!(member.ok(&words("node list bmc=~^192.0.3")).lines().count(), 8);
 
+    member.ok(&words("node rename n7 n70 --keep-addresses"));
+    member.ok(&words("attrib undo n70"));
+    member.ok(&words("attrib --group rack1 bmc=192.0.4.{n1}"));
+    assert_eq!(member.attribute("n7", "hardwaremanagement.manager").as_deref(), Some("192.0.4.7"));
+
     // An undo only warns.
     member.ok(&words("node rename n8 n9 --anyway"));
     member.ok(&words("attrib undo n9"));

@@ -27,6 +27,8 @@ pub(crate) struct EntityHistory {
     pub(crate) moved: Vec<MovedNode>,
     /// For a former name: the name that replaced it. The last entry has the present name instead, which undo needs.
     pub(crate) next_name: Option<String>,
+    /// The changes that renamed it without copying its values.
+    pub(crate) renames: Vec<ChangeId>,
 }
 
 /// One value that was written, or the nodes that one command added to a group or removed from it.
@@ -183,6 +185,8 @@ impl EntityHistory {
         let end = if current == asked { None } else { self.entries.iter().rposition(gave_up) };
         self.entries.truncate(end.map_or(usize::MAX, |end| end + 1));
         let next_name = end.and_then(|end| self.entries[end].writing.rename()).map(|(_, to)| to.to_owned());
+        let writings = self.entries.iter().map(|entry| &entry.writing);
+        let renames = writings.filter(|it| it.rename().is_some()).map(|it| it.change).collect();
         let mut entries = Vec::new();
         for (place, Entry { writing, edit }) in self.entries.into_iter().enumerate() {
             let writing = Writing { entity: asked.clone(), ..writing.with_names(now) };
@@ -204,14 +208,15 @@ impl EntityHistory {
             before: now.group_names(&moved.before).into_owned(),
             ..moved
         };
-        Self { entity: asked, entries, moved: self.moved.into_iter().map(named).collect(), next_name }
+        Self { entity: asked, entries, moved: self.moved.into_iter().map(named).collect(), next_name, renames }
     }
 
     /// Collects what was written under one name.
     fn of(entity: &Entity, written: &[Writing], now: &Values) -> Self {
         let own = written.iter().filter(|writing| writing.entity == *entity).cloned();
         let entries = own.map(|writing| Entry { writing, edit: None }).collect();
-        let mut history = Self { entity: entity.clone(), entries, moved: Vec::new(), next_name: None };
+        let mut history =
+            Self { entity: entity.clone(), entries, moved: Vec::new(), next_name: None, renames: Vec::new() };
         if let Entity::Group(group) = entity {
             let of_nodes = written.iter().filter(|writing| matches!(writing.entity, Entity::Node(_))).cloned();
             history.add_nodes(group, of_nodes.collect(), now);
@@ -261,7 +266,13 @@ impl EntityHistory {
         let moved = names.into_values().flat_map(|history| history.moved);
         let moved = moved.filter(|moved| kept.contains(&moved.change)).collect();
         let named = |entry: Entry| Entry { writing: Writing { entity: entity.clone(), ..entry.writing }, ..entry };
-        Self { entries: entries.into_iter().map(named).collect(), moved, entity: entity.clone(), next_name: None }
+        Self {
+            entries: entries.into_iter().map(named).collect(),
+            moved,
+            entity: entity.clone(),
+            next_name: None,
+            renames: Vec::new(),
+        }
     }
 
     /// Adds the nodes that joined or left the group. They are found in what was written to the group lists of all
