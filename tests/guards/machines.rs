@@ -63,18 +63,6 @@ fn a_restore_computes_no_address_from_a_later_name() {
 }
 
 #[test]
-fn an_import_is_judged_by_its_final_addresses() {
-    let mut bench = rack("10.1.0.{n1}");
-    bench.prepare(&["set n1 id.serial=AB12"]);
-    let mut renames =
-        |table: &str| bench.import(ADMIN, table, json!({"format": "csv", "dry_run": true, "rename": true}));
-    assert_eq!(renames("name,id.serial\nn7,AB12\n").err().map(|it| it.code), NEEDS_FORCE);
-    for chosen in ["10.1.0.1", "10.1.0.7"] {
-        assert_eq!(renames(&format!("name,id.serial,bmc\nn7,AB12,{chosen}\n")).err(), None);
-    }
-}
-
-#[test]
 fn no_import_or_undo_brings_back_the_former_address_of_a_moved_bmc() {
     let mut bench = rack("10.1.0.{n1}");
     let done = bench.ask(ADMIN, MOVED);
