@@ -114,6 +114,25 @@ fn a_canary_without_a_login_must_answer_ping_before_and_after_its_reboot() {
 }
 
 #[test]
+fn a_rollout_of_power_on_stops_at_a_canary_that_shows_no_life() {
+    let (member, machines) = one_member();
+    let replace =
+        |program: &str, text: &str| crate::support::scripts::script(&member.home().join("bin").join(program), text);
+    replace("ssh", "exit 255");
+    replace("ping", "exit 1");
+    let id = detach(&member, "power n[1-3] on --canary 1 --boot-timeout 3s");
+    assert_eq!(outcome(&member, &id), "paused: failed waiting waiting");
+    assert!(member.ok(&["jobs", "show", &id]).contains("neither ping nor SSH"));
+    assert_eq!(machines.calls(), ["n1 power on"]);
+    assert_eq!(outcome(&member, &detach(&member, "power n[2-3] on --at-once 1")), "done: done done");
+    assert_eq!(outcome(&member, &detach(&member, "power n4 on --canary 1")), "done: done");
+
+    replace("ping", "exit 0");
+    member.ok(&["jobs", "retry", &id]);
+    assert_eq!(outcome(&member, &id), "done: done done done");
+}
+
+#[test]
 fn a_paced_cycle_whose_manager_dies_has_no_unknown_outcome() {
     let (mut members, machines) = three_members();
     machines.set("hold n1 power off");

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use collective_api::Right::Look;
 use collective_api::internal::Internal;
-use collective_api::operation::{Operation, POWER_ACTION};
+use collective_api::operation::{Operation, POWER_ACTION, PowerCommand};
 use collective_api::revision::Channel;
 use collective_api::{
     ActionDescription, Done, ErrorCode, JobSpec, Note, Notes, Refusal, Request, Response, StoredJobs, Wait, call,
@@ -28,7 +28,7 @@ use crate::jobs::holds::held_nodes;
 use crate::jobs::plans::validation::validate;
 use crate::jobs::reads::{find_job, report};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, Versions, one_line};
-use crate::jobs::steps::{Layout, Step, requests_of};
+use crate::jobs::steps::{Layout, Step, requests_of, requires_life};
 use crate::jobs::withdrawals::Withdrawal;
 use crate::lookups::{fold, some_of};
 use crate::planner::Planner;
@@ -175,7 +175,7 @@ impl Planner {
             let question = self.question_on_older_overlays(&nodes, &deployment.profile, channel);
             questions = self.confirmed(request).settle(question)?;
         }
-        let mut layout = self.layout_of(spec, actions);
+        let mut layout = self.layout_of(spec, actions, nodes.len());
         if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
             let message =
                 "nothing was done: a firmware update with a reboot needs the built-in action firmware-install";
@@ -276,7 +276,7 @@ impl Planner {
         targets
     }
 
-    fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {
+    fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription], nodes: usize) -> Layout {
         let has_built_in_power = actions.iter().any(|it| it.call.action == POWER_ACTION && it.is_built_in);
         let awaits_boot = spec.is_rollout() || spec.is_reboot();
         let splits_cycle = has_built_in_power && (awaits_boot || spec.is_paced());
@@ -284,7 +284,19 @@ impl Planner {
         // A custom action may need no Redfish.
         let converges =
             can_converge(spec) && actions.iter().any(|it| Some(&it.call) == spec.run.as_ref() && it.is_built_in);
-        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays, converges, promotes: false }
+        // A member of the previous release would not know the further step.
+        let awaits_power_on = Operation::from_job(spec) == Operation::Power(PowerCommand::On)
+            && requires_life(spec, nodes)
+            && self.pending_upgrades.is_empty();
+        Layout {
+            awaits_boot,
+            splits_cycle,
+            has_built_in_power,
+            assigns_overlays,
+            converges,
+            promotes: false,
+            awaits_power_on,
+        }
     }
 
     fn write_job(

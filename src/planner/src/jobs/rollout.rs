@@ -33,7 +33,7 @@ use crate::jobs::record::{
 };
 use crate::jobs::rollout::canaries::Successes;
 use crate::jobs::rollout::probes::Probe;
-use crate::jobs::steps::{BootSource, Role, Step};
+use crate::jobs::steps::{BootSource, Role, Step, requires_life};
 
 /// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It
 /// bounds the work per event, and the number of nodes that a failure can leave unknown.
@@ -176,7 +176,7 @@ impl Rollout {
             next_batch_at: now.boot + rest_of_pause.unwrap_or_default(),
             client_seen_at: now.boot,
             has_seen_client: is_new && age_ms < JOB_CLIENT_GRACE_MS,
-            requires_life: spec.is_rollout() && spec.check.is_none() && nodes.len() > 1,
+            requires_life: requires_life(spec, nodes.len()),
             nodes,
             facts,
             ..Self::default()
@@ -447,6 +447,10 @@ impl Rollout {
         }
         self.attempt(node).repeats = 0;
         self.note_reboot(node, step, now);
+        // No probe precedes `power on`, so any answer will do.
+        if self.steps[step].is_wait() && self.steps[..step].last().is_some_and(Step::is_plain_power_on) {
+            self.note_off(node);
+        }
         let mut old_boot = self.running_step(node).and_then(|running| running.old_boot.clone());
         // A retry must not settle for less evidence. The OS does not answer now, so any boot ID will be a new one.
         if self.facts[node].shows_boots && self.steps[..step].last() == Some(&Step::NoteBoot(BootSource::Os)) {

@@ -104,6 +104,14 @@ pub struct Layout {
     /// Whether [`Step::Promote`] follows the check.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) promotes: bool,
+    /// Whether `power on` ends only when the node answers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) awaits_power_on: bool,
+}
+
+/// Returns whether each of the nodes that a job boots must show life afterwards.
+pub(crate) fn requires_life(spec: &JobSpec, nodes: usize) -> bool {
+    spec.is_rollout() && spec.check.is_none() && nodes > 1
 }
 
 /// Returns the steps of a job, in their order.
@@ -159,6 +167,9 @@ pub(crate) fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout
         vec![power(Role::PowerQuery, "status"), power(Role::PowerOff, "off"), power(Role::PowerOn, "on")]
     } else if operation.is_restart() {
         vec![whole]
+    } else if whole.is_plain_power_on() && layout.awaits_power_on {
+        // The node may be running already, so its boot need not be a new one.
+        return vec![whole, Step::AwaitBoot { within: boot_within.unwrap_or(BOOT_WITHIN), was_off: true }];
     } else {
         return vec![whole];
     };
@@ -289,6 +300,11 @@ impl Step {
     /// Returns whether it would start a node that is off.
     pub(crate) fn may_power_on(&self) -> bool {
         self.operation().is_some_and(|it| it.is_restart() || it == Operation::Power(PowerCommand::On))
+    }
+
+    /// Returns whether it is a `power on` that is no part of a reboot.
+    pub(crate) const fn is_plain_power_on(&self) -> bool {
+        matches!(self, Self::Run(Role::Operation, Call { operation: Operation::Power(PowerCommand::On), .. }))
     }
 
     /// Returns whether it updates firmware. The BMC continues with that even if the action ends.

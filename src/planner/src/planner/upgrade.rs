@@ -13,6 +13,11 @@ pub struct PendingUpgrades {
 }
 
 impl PendingUpgrades {
+    /// Returns whether all members are known to run this release.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.outdated.is_empty() && self.unknown.is_empty()
+    }
+
     /// Refuses a feature unless all members run this release. If the feature `is_in_use`, all members ran it once, so
     /// one that is merely down is no obstacle.
     pub(crate) fn require_none(&self, feature: &str, is_in_use: bool) -> Result<(), Refusal> {

@@ -82,8 +82,8 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     let operation = word.as_deref().map_or(PowerCommand::Status, PowerCommand::parse);
     let changes_power = operation != PowerCommand::Status;
 
-    // A rollout also waits for the boot after a reset, but only `reboot` takes that time as an argument.
-    if matches!(operation, PowerCommand::Reset | PowerCommand::Cycle | PowerCommand::Boot) {
+    // A rollout also waits for other boots, but only `reboot` takes that time as an argument.
+    if matches!(operation, PowerCommand::On | PowerCommand::Reset | PowerCommand::Cycle | PowerCommand::Boot) {
         reboot.boot_timeout.take_if(|time| rollout.set_boot_timeout(*time));
     }
     let options = reboot.words();

@@ -93,6 +93,13 @@ impl Rollout {
         }
     }
 
+    /// Notes that a node is started from off, so that it must answer ping or SSH.
+    pub(super) fn note_off(&mut self, node: usize) {
+        let facts = self.facts_mut(node);
+        facts.was_off = true;
+        facts.ping = Some(Ping::Down);
+    }
+
     pub(super) fn was_seen_down(&self, node: usize) -> bool {
         self.facts[node].ping == Some(Ping::Down)
     }
@@ -126,11 +133,7 @@ impl Rollout {
                 self.refuse(node, failure, now);
                 return None;
             }
-            Probe::PowerState if power_outcome(result) == Some(PowerOutcome::Off) => {
-                let facts = self.facts_mut(node);
-                facts.was_off = true;
-                facts.ping = Some(Ping::Down);
-            }
+            Probe::PowerState if power_outcome(result) == Some(PowerOutcome::Off) => self.note_off(node),
             Probe::PowerState => {
                 self.stop_before_blind_reboot(node, step, &result.node, now);
                 return None;
