@@ -17,7 +17,7 @@ pub(crate) fn check(session: &mut dyn Session, request: &Request) -> Result<(), 
     for Revision { profile: name, version, .. } in planned.changes.iter().filter_map(|text| Revision::parse(text)) {
         match stored_profile(session, &name, Some(version.clone())) {
             Ok(profile) if profile.files.is_empty() => {}
-            Ok(profile) => require_server(session, &profile, CONSEQUENCE).map(drop)?,
+            Ok(profile) => check_files(session, &profile)?,
             // The rollback of one part of an image makes a version that is not stored yet.
             Err(refusal) if refusal.code == ErrorCode::NotFound => check_combination(session, &name, &version)?,
             Err(refusal) => return Err(refusal),
@@ -29,13 +29,23 @@ pub(crate) fn check(session: &mut dyn Session, request: &Request) -> Result<(), 
     Ok(())
 }
 
+/// Refuses a version whose files are lost, or whose system has private files that cannot be decrypted.
+fn check_files(session: &mut dyn Session, profile: &OsProfile) -> Result<(), Refusal> {
+    require_server(session, profile, CONSEQUENCE)?;
+    match image_files::load_archive(session, profile) {
+        // A release needs no right to read secrets.
+        Err(refusal) if refusal.code == ErrorCode::Permission => Ok(()),
+        loaded => loaded.map(drop),
+    }
+}
+
 /// Runs the checks of `os overlay` on a version that joins a stored system and a stored overlay.
 fn check_combination(session: &mut dyn Session, name: &str, version: &str) -> Result<(), Refusal> {
     let mut stored = session.call(call::Profiles)?.versions;
     stored.retain(|it| it.profile.name == name && it.role != VersionRole::Staged);
     let system = find_part(session, &stored, version, is_same_system)?;
     let profile = system.with_overlay_of(&find_part(session, &stored, version, is_same_overlay)?);
-    require_server(session, &profile, CONSEQUENCE)?;
+    check_files(session, &profile)?;
 
     let mut overlay = layers::load(session, &profile)?;
     // The templates of the present overlay do not depend on the system, so they must not block its rollback.

@@ -107,6 +107,7 @@ fn a_collective_with_another_key_encrypts_the_private_files_of_an_image_again() 
     assert!(fails(&new.member, &format!("-q restore {backup}"), 65).contains("the private files of login"));
     ok(&new.member, &format!("restore {backup} --profile login"));
     ok(&new.member, "os release login");
+    assert!(fails(&new.member, "os rollback login", 65).contains("cannot decrypt the private files of login"));
     ok(&new.member, "deploy n1 login");
     assert!(has(&new.sent_at_boot(1), "hush-first"));
 }
