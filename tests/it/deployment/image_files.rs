@@ -76,6 +76,28 @@ fn a_node_gets_the_private_files_of_the_system_that_it_runs_and_only_over_a_trus
 }
 
 #[test]
+fn a_node_does_not_get_the_private_files_of_a_system_that_it_only_claims_to_run() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    ok(member, &rack.import_with_key("hush-first"));
+    let former = member.json(&["os", "show", "compute"])["versions"][0]["version"].take();
+    ok(member, &rack.import_with_key("hush-second"));
+    ok(member, "deploy n1 compute");
+    assert!(has(&rack.sent_at_boot(1), "hush-second"));
+
+    let client = serde_json::json!({"address": "127.0.0.101"});
+    let claim =
+        serde_json::json!({"request": "start-boot", "node": "n1", "client": client, "ticket": "t", "version": former});
+    member.request(&claim);
+    assert_eq!(
+        member.request(&serde_json::json!({"request": "revisions", "nodes": "n1"}))["nodes"][0]["is_unassigned"],
+        true
+    );
+    ok(member, "os sync n1 --trust");
+    assert!(has(&rack.sent(), "hush-second") && !has(&rack.sent(), "hush-first"));
+}
+
+#[test]
 fn a_rollback_and_a_restore_name_the_private_files_that_they_change() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;

@@ -74,13 +74,13 @@ fn require_upgraded_members(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Re
     cx.call(call::Preview { question: Box::new(call::StageProfile { profile }.into()) }, MANY_TIMEOUT).map(drop)
 }
 
-/// Returns the system that a node runs, if that has private files. It may be older than the one that is assigned.
-pub(super) fn running_system(
+/// Returns the system of a revision, if that has private files.
+pub(super) fn private_system(
     cx: &mut Context<'_, '_>,
-    running: Option<&Revision>,
+    revision: Option<&Revision>,
 ) -> Result<Option<OsProfile>, Failure> {
-    let Some(running) = running else { return Ok(None) };
-    Ok(stored_system(cx, &running.profile, &running.version)?.filter(OsProfile::has_private_system_files))
+    let Some(revision) = revision else { return Ok(None) };
+    Ok(stored_system(cx, &revision.profile, &revision.version)?.filter(OsProfile::has_private_system_files))
 }
 
 /// Returns the private files of a system, unless the node has had them. `run` runs a script on the node.

@@ -248,8 +248,9 @@ fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result
     let withheld: Vec<_> = found.withheld.iter().map(String::as_str).collect();
     let mode =
         node.settings.attributes.get("deployment.profile").map_or(DeployMode::Boot, |it| DeployMode::from_name(it));
-    // Only those of its own system fit a node, even if it was not assigned that one.
-    let mut private_system = image_files::running_system(cx, found.running.as_ref())?;
+    // A node gets the private files of the system that it runs, but must not choose another one's by claiming to run it.
+    let system = if found.is_unassigned { &found.to_sync } else { &found.running };
+    let mut private_system = image_files::private_system(cx, system.as_ref())?;
     let withheld_system = private_system.take_if(|system| withheld.contains(&system.name.as_str()));
     // The secrets of a boot must match the public files that it has fetched, as long as those are stored.
     let booted = if part == Part::Boot && !found.is_unassigned { found.running } else { None };
