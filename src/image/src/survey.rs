@@ -46,6 +46,8 @@ pub(crate) struct Survey {
     pub(crate) excluded: Vec<PathBuf>,
     /// The links whose names suggest that they lead to a key.
     key_links: Vec<String>,
+    /// The files with several names that stay public although others may not read them, by their inodes.
+    exposed_inodes: BTreeMap<(u64, u64), String>,
 }
 
 /// A directory that is still to be read.
@@ -106,6 +108,9 @@ impl Survey {
                 } else if is_hidden && !boot_files.contains(&path) {
                     survey.private.insert(root.relative(&source), metadata);
                 } else if is_hidden || is_searched(&path) {
+                    if is_hidden && metadata.nlink() > 1 {
+                        survey.exposed_inodes.insert((metadata.dev(), metadata.ino()), path.clone());
+                    }
                     // Packages do not hide their samples, so a hidden file is searched wherever it lies.
                     survey.search(&source, path)?;
                 }
@@ -114,6 +119,7 @@ impl Survey {
 
         survey.modes.retain(|changed| !survey.private.contains_key(&changed.path));
         survey.search_link_targets(root)?;
+        survey.refuse_exposed_links()?;
         Ok(survey)
     }
 
@@ -148,6 +154,20 @@ impl Survey {
                 && !self.private.contains_key(&root.relative(&target))
             {
                 self.search(&target, link)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a private file whose content would be public under another name.
+    fn refuse_exposed_links(&self) -> Result<(), Error> {
+        for (path, metadata) in &self.private {
+            if let Some(public) = self.exposed_inodes.get(&(metadata.dev(), metadata.ino())) {
+                let path = path.display();
+                return Err(Error::BadImage(format!(
+                    "the private file /{path} is a hard link of {public}, which must stay public; remove one of them, or \
+                     if it has no secret, add --public /{path}"
+                )));
             }
         }
         Ok(())

@@ -161,6 +161,23 @@ fn private_files_fill_their_limit_and_beyond_it_the_largest_directories_are_name
 }
 
 #[test]
+fn a_private_file_must_not_be_public_under_another_name() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    change(
+        &dir,
+        "echo open >usr/open; mkdir -m 700 cache; ln usr/open cache; umask 077; echo text >etc/a; ln etc/a etc/b",
+    );
+    assert_eq!(private_paths(&dir, &[]), "/cache/open /etc/a /etc/b");
+
+    change(&dir, "rm etc/b; ln etc/a usr/a");
+    assert!(error_of(&dir, "@root").starts_with("the private file /etc/a is a hard link of /usr/a"));
+    assert_eq!(private_paths(&dir, &["/etc/a".into()]), "/cache/open");
+}
+
+#[test]
 fn a_program_with_capabilities_must_be_declared_public() {
     if !can_build() {
         return;
