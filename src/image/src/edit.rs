@@ -14,8 +14,9 @@ use crate::{Error, excludes, squashfs};
 /// The directories on which a sandbox mounts something, or which it would create, with their modes.
 const MOUNT_POINTS: [(&str, u32); 7] =
     [("dev", 0o755), ("proc", 0o555), ("root", 0o700), ("run", 0o755), ("sys", 0o555), ("tmp", 0o1777), ("var", 0o755)];
-/// The files with which this machine resolves names.
-const RESOLVER_FILES: [&str; 2] = ["/etc/hosts", "/etc/resolv.conf"];
+/// The files with which this machine resolves names. The image's resolvers would replace some of the host's settings.
+const RESOLVER_FILES: [(&str, OwnLines); 2] =
+    [("/etc/hosts", OwnLines::Follow), ("/etc/resolv.conf", OwnLines::Hidden)];
 /// Debian's packages start their services unless this script forbids it. Those of other distributions ask systemd, which
 /// does not run.
 const SERVICE_POLICY: (&str, &str) = ("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n");
@@ -43,9 +44,18 @@ pub struct Edit<'a> {
 #[derive(Debug)]
 struct StandIn {
     path: PathBuf,
+    /// The lines at its beginning, which are not the image's.
     content: Vec<u8>,
+    own_lines: OwnLines,
     /// Where the image's own file is meanwhile, if it has one.
     original: PathBuf,
+}
+
+/// Whether a stand-in also has the lines of the image's own file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OwnLines {
+    Follow,
+    Hidden,
 }
 
 /// What a command has done to an image.
@@ -99,13 +109,13 @@ impl UnpackedImage {
             edit.binds.push(Bind { source: source.clone(), target });
         }
 
-        for path in RESOLVER_FILES {
+        for (path, own_lines) in RESOLVER_FILES {
             // A host without one of these files resolves names without it.
             if let Ok(content) = fs::read(path) {
-                edit.add_stand_in(path, &content, 0o644)?;
+                edit.add_stand_in(path, &content, own_lines, 0o644)?;
             }
         }
-        edit.add_stand_in(SERVICE_POLICY.0, SERVICE_POLICY.1.as_bytes(), 0o755)?;
+        edit.add_stand_in(SERVICE_POLICY.0, SERVICE_POLICY.1.as_bytes(), OwnLines::Hidden, 0o755)?;
         edit.before = snapshot(&self.root)?;
         Ok(edit)
     }
@@ -135,7 +145,7 @@ impl Edit<'_> {
             // The command has deleted it, or replaced a parent by a link.
             let Some(state) = after.get(path) else { continue };
 
-            if self.before.get(path) == Some(state) || stand_in.pass_on_added_lines().map_err(Error::at(path))? {
+            if self.before.get(path) == Some(state) || stand_in.pass_on_edits().map_err(Error::at(path))? {
                 stand_in.withdraw().map_err(Error::at(path))?;
             } else {
                 edited_stand_ins.push(Path::new("/").join(root.relative(path)));
@@ -162,31 +172,45 @@ impl Edit<'_> {
     }
 
     /// Puts a file in place of the image's own. A mount would keep packages from replacing that file.
-    fn add_stand_in(&mut self, path: &str, content: &[u8], mode: u32) -> Result<(), Error> {
+    fn add_stand_in(&mut self, path: &str, content: &[u8], own_lines: OwnLines, mode: u32) -> Result<(), Error> {
         let (parent, name) = path.rsplit_once('/').expect("the paths are absolute");
         let parent = self.add_mount_point(Path::new(parent), 0o755)?;
         let (path, original) = (self.image.resolve(&parent)?.join(name), self.image.dir.join(name));
-        if path.symlink_metadata().is_ok() {
+
+        let mut content = content.to_owned();
+        if !content.ends_with(b"\n") {
+            content.push(b'\n');
+        }
+        let mut shown = content.clone();
+        if let Ok(own) = path.symlink_metadata() {
+            if own_lines == OwnLines::Follow && own.is_file() {
+                shown.extend(fs::read(&path).map_err(Error::at(&path))?);
+            }
             fs::rename(&path, &original).map_err(Error::at(&path))?;
         }
-        fs::write(&path, content).and_then(|()| set_mode(&path, mode)).map_err(Error::at(&path))?;
-        self.stand_ins.push(StandIn { path, content: content.to_owned(), original });
+
+        fs::write(&path, shown).and_then(|()| set_mode(&path, mode)).map_err(Error::at(&path))?;
+        self.stand_ins.push(StandIn { path, content, own_lines, original });
         Ok(())
     }
 }
 
 impl StandIn {
-    /// Appends to the image's own file what a command has appended to the stand-in. Returns false after any other edit.
-    fn pass_on_added_lines(&self) -> io::Result<bool> {
+    /// Writes the lines behind those of the stand-in to the image's own file. Returns false if a command has changed the
+    /// stand-in's lines.
+    fn pass_on_edits(&self) -> io::Result<bool> {
         // A link would lead to a file of this machine.
         let own = self.original.symlink_metadata().ok();
         if !self.path.symlink_metadata()?.is_file() || own.as_ref().is_some_and(|own| !own.is_file()) {
             return Ok(false);
         }
         let edited = fs::read(&self.path)?;
-        let Some(added) = edited.strip_prefix(&self.content[..]) else { return Ok(false) };
+        let Some(rest) = edited.strip_prefix(&self.content[..]) else { return Ok(false) };
 
-        File::options().append(true).create(true).open(&self.original)?.write_all(added)?;
+        match self.own_lines {
+            OwnLines::Follow => fs::write(&self.original, rest)?,
+            OwnLines::Hidden => File::options().append(true).create(true).open(&self.original)?.write_all(rest)?,
+        }
         if own.is_none() {
             set_mode(&self.original, 0o644)?;
         }

@@ -99,13 +99,15 @@ fn an_edit_takes_nothing_from_the_host_and_a_further_public_path_is_a_change() {
     let member = &editor.rack.member;
     run(clean("setfacl").args(["-d", "-m", "o::---"]).arg(&editor.tmp)).good();
     run(&mut editor.exec(&[], "umask 022; echo first >>/etc/hosts; echo new >/etc/new")).good();
-    run(&mut editor.exec(&[], "echo second >>/etc/hosts; umask 077; echo own >/etc/own")).good();
+    run(&mut editor
+        .exec(&[], "sed -i s/^first$/edited/ /etc/hosts; echo second >>/etc/hosts; umask 077; echo own >/etc/own"))
+    .good();
 
     ok(member, &format!("os export compute {}", member.in_clear("root.tar").display()));
     let read = "mkdir out; tar -C out -xpf root.tar; cd out; cat etc/hosts; stat -c %a etc/hosts etc/new bin/busybox";
     assert_eq!(
         run(clean("sh").args(["-ec", read]).current_dir(member.in_clear(""))).good(),
-        "first\nsecond\n644\n644\n755\n"
+        "edited\nsecond\n644\n644\n755\n"
     );
 
     let output = run(&mut editor.exec(&["--public", "/etc/own"], "true"));
