@@ -93,6 +93,21 @@ fn the_former_address_of_a_moved_bmc_does_not_return_as_the_desired_one() {
 }
 
 #[test]
+fn a_removed_node_returns_with_its_pending_move_unless_it_gets_another_bmc() {
+    for (bmc, expected) in [("10.1.0.1", Some("unfinished")), ("10.1.0.61", None)] {
+        let mut bench = rack("10.1.0.{n1}");
+        bench.prepare(&[&format!("set n1 {PENDING}=unfinished"), "remove n1"]);
+        bench.notes(&format!("import name,bmc\nn1,{bmc}"));
+        assert_eq!(bench.value("n1", PENDING), expected);
+
+        // A move that has ended does not return.
+        bench.prepare(&[&format!("set n1 {PENDING}="), "remove n1"]);
+        bench.notes("import name,bmc\nn1,10.1.0.1");
+        assert_eq!(bench.value("n1", PENDING), None);
+    }
+}
+
+#[test]
 fn only_a_move_needs_secrets() {
     let mut bench = rack("10.1.0.{n1}");
     bench.prepare(&["grant user:ann edit,run:bmcnetwork", "grant user:bob look"]);

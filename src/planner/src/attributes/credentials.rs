@@ -85,7 +85,7 @@ impl Planner {
             {
                 remembered.push(put(node, LAST_ROTATION, serde_json::to_string(&rotation).ok().as_deref()));
             }
-            remembered.extend(self.remember_move(entity));
+            remembered.extend(self.remember_moves(entity));
             if let Some(authority) = self.values.get(entity, SSH_AUTHORITY).filter(|stored| !stored.is_empty()) {
                 let value = Some(authority.to_owned());
                 remembered.push(Put { entity: entity.clone(), attribute: LAST_AUTHORITY.into(), value });
@@ -140,6 +140,7 @@ impl Planner {
             plan.notes.push(Note::info(format!("{TPM_KEY} of {} is kept", some_of(&pinned))));
         }
         self.keep_moved_bmcs(plan);
+        self.revive_pending_moves(plan);
         self.keep_passwords(plan, replay);
         self.revive_passwords(plan, replay)?;
         self.revive_authorities(plan, replay);

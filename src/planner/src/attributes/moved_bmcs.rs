@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{Note, Right};
 use collective_db::{Entity, Put};
 use collective_nodes::addresses::Endpoint;
-use collective_nodes::attributes::Source;
+use collective_nodes::attributes::{PRESENT, Source};
 use collective_nodes::schema::CONTROLLER;
 use collective_nodes::schema::bmc_network::{ADDRESS, FORMER, PENDING};
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::rename::addresses::after;
-use crate::deployment::{put, value_of};
+use crate::deployment::{put, put_json, value_of};
 use crate::lookups::some_of;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
@@ -22,6 +22,17 @@ use crate::rights::needs::has_right;
 const LAST_MOVE: &str = "!bmc-move";
 /// The attributes whose puts may have to be dropped.
 const GUARDED: [&str; 4] = [CONTROLLER, ADDRESS, FORMER, PENDING];
+
+/// The internal attribute of a removed node with its [`UnfinishedMove`].
+const LAST_PENDING: &str = "!bmc-pending";
+
+/// A change that was pending when its node was removed. The BMC may have either of its addresses.
+#[derive(Serialize, Deserialize)]
+struct UnfinishedMove {
+    /// The node's BMC address at that time.
+    bmc: String,
+    pending: String,
+}
 
 /// The own values of a node whose BMC has been moved.
 #[derive(Serialize, Deserialize)]
@@ -48,9 +59,48 @@ impl Planner {
         Some(Move { former: own(FORMER)?, bmc: own(CONTROLLER)? })
     }
 
-    /// Returns the put that remembers the move of a node that is removed.
-    pub(super) fn remember_move(&self, entity: &Entity) -> Option<Put> {
-        Some(Put::new(entity.clone(), LAST_MOVE, serde_json::to_string(&self.move_of(entity)?).ok()))
+    /// Returns the puts that remember the moves of a node that is removed.
+    pub(super) fn remember_moves(&self, entity: &Entity) -> Vec<Put> {
+        let Entity::Node(node) = entity else { return Vec::new() };
+        let mut puts = Vec::from_iter(self.move_of(entity).map(|moved| put_json(node, LAST_MOVE, &moved)));
+
+        let pending = value_of(&self.values, node, PENDING);
+        if !pending.is_empty() {
+            let bmc = value_of(&self.values, node, CONTROLLER);
+            puts.push(put_json(node, LAST_PENDING, &UnfinishedMove { bmc, pending }));
+        }
+        puts
+    }
+
+    /// Gives removed nodes that return with their BMC addresses the changes that were pending, so that their managers
+    /// find the BMCs.
+    pub(super) fn revive_pending_moves(&self, plan: &mut PlannedWrite) {
+        let mut unfinished = Vec::new();
+        for put in plan.puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_some()) {
+            if let Entity::Node(node) = &put.entity
+                && !self.values.node_exists(node)
+                && let Some(text) = self.remembered(&put.entity, LAST_PENDING)
+                && let Ok(found) = serde_json::from_str::<UnfinishedMove>(&text)
+            {
+                unfinished.push((node.clone(), found));
+            }
+        }
+        if unfinished.is_empty() || !self.may_redirect_bmc(plan) {
+            return;
+        }
+
+        let after = after(&self.values, &plan.puts);
+        unfinished.retain(|(node, found)| value_of(&after, node, CONTROLLER) == found.bmc);
+        drop(after);
+        for (node, found) in unfinished {
+            plan.puts.retain(|put| &*put.attribute != PENDING || put.entity != Entity::Node(node.clone()));
+            plan.puts.push(put(&node, PENDING, Some(&found.pending)));
+        }
+    }
+
+    /// Returns whether a plan may decide where the password of a BMC is sent.
+    fn may_redirect_bmc(&self, plan: &PlannedWrite) -> bool {
+        plan.is_undo || self.person().is_none_or(|it| has_right(&self.values, it, &Right::Secrets))
     }
 
     /// Changes a plan so that moved BMCs keep their addresses, and says so in its notes.
@@ -99,8 +149,7 @@ impl Planner {
             }
         }
 
-        // The address decides where the password is sent.
-        let may_set = plan.is_undo || self.person().is_none_or(|it| has_right(&self.values, it, &Right::Secrets));
+        let may_set = self.may_redirect_bmc(plan);
         let mut revived = Vec::new();
         for (node, remembered) in returning {
             let Some(moved) = remembered.and_then(|text| serde_json::from_str::<Move>(&text).ok()) else { continue };
