@@ -21,7 +21,7 @@
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
-//! | [`PIN_EXCEPTION`] | node | JSON |
+//! | [`PIN_EXCEPTION`], [`ADDRESSES_SINCE`] | node | JSON |
 //! | [`BOOT_ENDED`] | node | the hash of a boot's ticket |
 //! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
 //! | `!revision-rejected`; `!before-removal` | node; a removed node | JSON |
@@ -102,6 +102,8 @@ pub const REJECTED_REVISIONS: &str = "!revision-rejected";
 pub const ERASE_CONSENT: &str = "!erase-consent";
 /// The images and overlays whose private files a node is denied, or may get again.
 pub const PRIVATE_FILES: &str = "!private-files";
+/// Since when a node has had the IP addresses that a write has left as they were, if it shares any.
+pub const ADDRESSES_SINCE: &str = "!addresses-since";
 /// Who requested a change.
 pub const REQUESTER: &str = "!requester";
 

@@ -8,7 +8,7 @@ use collective_api::internal::Internal;
 use collective_api::{
     ErrorCode, Note, Notes, Question, Refusal, Request, Response, StateChange, Target, Wait, call, internal, settle,
 };
-use collective_db::internal_keys::PRIVATE_FILES;
+use collective_db::internal_keys::{ADDRESSES_SINCE, PRIVATE_FILES};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, PRESENT, Source};
@@ -347,11 +347,12 @@ impl Planner {
         plan.notes.extend(review.warnings);
         plan.notes.extend(notes_on_dynamic_groups(&self.values, &plan.puts));
         if let Some(stored) = &mut plan.stored_as {
-            // A rename stores none of `puts`, but may change which private files its node gets.
+            // A rename stores none of `puts`, but may change which private files its node gets, and must keep its addresses.
             let renamed: BTreeSet<_> = stored.iter().map(|put| put.entity.clone()).collect();
-            let access =
-                review.puts.iter().filter(|put| &*put.attribute == PRIVATE_FILES && renamed.contains(&put.entity));
-            stored.extend(access.cloned());
+            let is_stored = |put: &&Put| {
+                matches!(&*put.attribute, PRIVATE_FILES | ADDRESSES_SINCE) && renamed.contains(&put.entity)
+            };
+            stored.extend(review.puts.iter().filter(is_stored).cloned());
         }
         plan.puts.extend(review.puts);
         plan.compared = review.compared;

@@ -6,6 +6,7 @@
 //! `grants` modifies the rights.
 
 pub mod address_changes;
+mod address_owners;
 pub mod effect;
 pub mod grants;
 mod hidden_overlays;

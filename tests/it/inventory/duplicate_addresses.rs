@@ -159,6 +159,30 @@ fn no_login_reaches_an_address_that_belongs_to_another_node() {
 }
 
 #[test]
+fn a_duplicate_address_keeps_its_owner_until_that_gives_it_up() {
+    let member = TestMember::on_loopback("mgt1");
+    std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+    script(&member.home().join("bin/ssh"), "true");
+    member.ok(&words("group define rack net.ipv4_address=192.0.2.{n1}/24"));
+    member.ok(&words("node define a1 groups=rack"));
+    member.ok(&words("node define late net.ipv4_address=192.0.2.1"));
+
+    for (change, owner, other) in [
+        ("attrib --group rack net.ipv4_address=192.0.2.{n1}/25", "a1", "late"),
+        ("node rename a1 b1 -y", "b1", "late"),
+        ("attrib b1 net.ipv4_address=192.0.2.1/26", "b1", "late"),
+        ("attrib late net.ipv4_address=192.0.2.1/26", "b1", "late"),
+        ("attrib b1 net.ipv4_address=192.0.2.9 && attrib b1 net.ipv4_address=192.0.2.1", "late", "b1"),
+    ] {
+        change.split(" && ").for_each(|line| drop(member.ok(&words(line))));
+        member.ok(&words("wait --managed"));
+        member.ok(&["shell", owner, "true"]);
+        let refused = member.run(&["shell", other, "true"]);
+        assert!(refused.stderr.contains(&format!("belongs to {owner}")), "{change}: {refused:?}");
+    }
+}
+
+#[test]
 fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_action() {
     test_support::require!("curl");
     let member = rack();

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use collective_api::{ErrorCode, Refusal};
-use collective_db::{Entity, LogicalTime, NodeCache, Recomputed, Values};
+use collective_db::internal_keys::ADDRESSES_SINCE;
+use collective_db::{Entity, LogicalTime, NodeCache, Put, Recomputed, Values};
 use collective_nodes::addresses::{Address, AddressReader, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{GROUPS, Origin, PRESENT, effective};
@@ -18,10 +19,14 @@ use collective_types::roster::Roster;
 
 use crate::attributes::address_cache::AddressCache;
 use crate::deployment::networks::BootNetworks;
+use crate::deployment::put_json;
 use crate::placement::eligibility::RosterPlacement;
 
 /// The maximum number of nodes that one call of [`LoginIndex::catch_up`] reads.
 const NODES_PER_CALL: usize = 500;
+
+/// The value of [`ADDRESSES_SINCE`]: the earliest and the latest logical time for each address.
+type AddressesSince = BTreeMap<String, (u64, u64)>;
 
 /// The nodes by their IP addresses.
 #[derive(Debug, Default)]
@@ -107,9 +112,35 @@ fn refuse(
     Some(Refusal::new(ErrorCode::BadData, message, hint))
 }
 
-/// Returns the earliest and the latest time at which a node may have got an address. They differ if its groups have
-/// changed since, which may or may not have been the cause.
+/// Returns the put that keeps a write from making a node the newcomer at the addresses that it has already.
+pub(crate) fn remember_addresses(values: &Values, node: &NodeName, kept: &[Usage<'_>]) -> Put {
+    let mut record = AddressesSince::new();
+    for usage in kept {
+        let since = held_since(values, usage);
+        record.insert(usage.address.to_string(), (since.start().0, since.end().0));
+    }
+    put_json(node, ADDRESSES_SINCE, &record)
+}
+
+/// Returns the earliest and the latest time at which a node may have got an address.
 fn held_since(values: &Values, usage: &Usage<'_>) -> RangeInclusive<LogicalTime> {
+    let written = written_since(values, usage);
+    let node = Entity::Node(usage.node.clone());
+    // After a later write, the node may have had another address in between.
+    let is_current = values.written_at(&node, ADDRESSES_SINCE) >= Some(*written.end());
+    if is_current
+        && let Some(text) = values.get(&node, ADDRESSES_SINCE)
+        && let Ok(record) = serde_json::from_str::<AddressesSince>(text)
+        && let Some(&(earliest, latest)) = record.get(&usage.address.to_string())
+    {
+        return LogicalTime(earliest)..=LogicalTime(latest);
+    }
+    written
+}
+
+/// Like [`held_since`], by the times of the values from which the address results. They differ if the node's groups have
+/// changed since, which may or may not have been the cause.
+fn written_since(values: &Values, usage: &Usage<'_>) -> RangeInclusive<LogicalTime> {
     let node = Entity::Node(usage.node.clone());
     let written = |entity: &Entity, attribute: &str| values.written_at(entity, attribute).unwrap_or_default();
     let mut earliest = written(&node, PRESENT);

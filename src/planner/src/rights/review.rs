@@ -30,7 +30,7 @@ use crate::lookups::{nodes_of, some_of};
 use crate::placement::eligibility::RosterPlacement;
 use crate::rights::effect::{AffectedNode, Effect};
 use crate::rights::{
-    Grant, Held, address_changes, all_grants, covered, hidden_overlays, identities, inherited_secrets,
+    Grant, Held, address_changes, address_owners, all_grants, covered, hidden_overlays, identities, inherited_secrets,
     kernel_arguments, lost_leases, names, private_files, secret_routes,
 };
 
@@ -136,6 +136,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
         review.warnings.extend(replaced_credentials(&effect, keyring));
     }
     records.extend(secret_routes::removal_records(before, &nodes));
+    records.extend(address_owners::records(&effect, &nodes, &placement, context.addresses));
     Ok(Review { puts: records, ..review })
 }
 
