@@ -1,9 +1,11 @@
 //! `collective run`: runs an action on nodes, each through its manager.
 
+mod action_call;
 mod confirm;
 mod failures;
 mod interrupt;
 mod job;
+mod options;
 mod preview;
 mod print;
 mod progress;
@@ -12,36 +14,34 @@ mod trailing;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
-use collective_api::operation::{DeployMode, Operation};
+use collective_api::operation::Operation;
 use collective_api::{
-    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Note, Ran, Refusal, Request,
-    Response, call, only_read,
+    ActionResult, ActionSummary, Actions, ErrorCode, JobSpec, LIST_ACTIONS, Note, Ran, Refusal, Request, Response, call,
 };
 use collective_nodes::noderange::exclusions::may_exclude_by_attribute;
 use collective_types::name::NodeName;
 
+pub(crate) use self::action_call::ActionCall;
 use self::failures::Causes;
 use self::interrupt::Interrupt;
 pub(crate) use self::job::only_job;
+pub(crate) use self::options::RunOptions;
 use self::preview::Preview;
 use self::progress::Progress;
-use self::rollout::AtOnce;
 pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
 use crate::aliases::formats::ConfluentFormat;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::erasures::warn_of_armed_nodes;
 use crate::noderanges::{expand_machines, is_node, range_of};
-use crate::options::{Format, Global, duration};
-use crate::permissions::check_permission;
+use crate::options::{Format, Global};
 use crate::render::{self, Form};
 use crate::suggestions;
-use crate::text::{Text, shown};
+use crate::text::shown;
 use crate::versions::suggest_releases;
 
 /// How long the command may take. Each action has a deadline of its own.
@@ -55,96 +55,6 @@ const BROKEN: &str = "!";
 const VERDICT_CRITICAL: u8 = 2;
 /// The exit status for unknown health, which is the highest health status.
 const VERDICT_UNKNOWN: u8 = 3;
-
-/// How an action is run on many nodes.
-#[derive(Debug, Default, Args)]
-pub(crate) struct RunOptions {
-    /// Ask for confirmation if more than N nodes would be affected
-    #[arg(short, long, value_name = "N")]
-    pub(crate) maxnodes: Option<usize>,
-    /// Skip all confirmations, even for more than 500 nodes
-    #[arg(short, long)]
-    pub(crate) yes: bool,
-    /// Show the affected nodes with their locations, power states and reservations, without running anything
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    /// Proceed even if nodes are reserved or another action is changing them
-    #[arg(long)]
-    pub(crate) anyway: bool,
-    /// Run on at most N nodes at a time, or on a share such as 10%
-    #[arg(long, value_name = "N", value_parser = AtOnce::parse)]
-    at_once: Option<AtOnce>,
-    /// Wait this long between batches of --at-once nodes, such as 2s
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    every: Option<Duration>,
-    /// Combine identical output from several nodes
-    #[arg(short, long)]
-    pub(crate) fold: bool,
-    /// The command's own limit on the nodes at a time, beside `--at-once`.
-    #[arg(skip)]
-    pub(crate) count: Option<NonZeroUsize>,
-    /// Whether the action's exit status is the health of the node: 0 OK, 1 warning, 2 critical, 3 unknown.
-    #[arg(skip)]
-    pub(crate) is_verdict: bool,
-    /// The action that precedes the one which the user confirms.
-    #[arg(skip)]
-    after: Option<ActionCall>,
-    /// The line that says what is at stake, such as a reboot. The command then asks even for one node.
-    #[arg(skip)]
-    pub(crate) warning: Option<String>,
-    /// The deployment whose disks the summary names. The command then asks even for one node.
-    #[arg(skip)]
-    pub(crate) erases: Option<DeployMode>,
-    #[arg(skip)]
-    rollout: RolloutOptions,
-    /// The operation of the command's job, if that is not just the action which the user confirms.
-    #[arg(skip)]
-    pub(crate) operation: Option<JobSpec>,
-}
-
-impl RunOptions {
-    /// Adds the options of a command that can be rolled out.
-    pub(crate) fn with_rollout(self, rollout: RolloutOptions) -> Self {
-        Self { rollout, ..self }
-    }
-
-    pub(crate) const fn is_paced(&self) -> bool {
-        self.at_once.is_some() || self.count.is_some() || self.every.is_some()
-    }
-
-    /// Returns how many nodes a user may change without confirming a summary.
-    pub(crate) fn nodes_unasked(&self) -> usize {
-        self.maxnodes.unwrap_or(usize::from(self.warning.is_none() && self.erases.is_none()))
-    }
-
-    /// Returns what the user sees before the prompt, or in a dry run.
-    fn describe(&self, order: &ActionCall, preview: &Preview) -> String {
-        let mut text = Text::default();
-        if let Some(pace) = job::pace_of(&self.job_of(order), preview.nodes.len()) {
-            text.line(format!("  pace      {pace}"));
-        }
-        for (option, action) in self.rollout.actions() {
-            text.line(format!("  {option:<9} {}", action.words()));
-        }
-        if let Some(warning) = &self.warning {
-            text.line(warning);
-        }
-        if let Some(disks) = &preview.erased_disks {
-            text.line(disks);
-        }
-        preview.text(&self.words_for(order)) + &text.finish()
-    }
-
-    /// Names the action that comes first, for the prompt.
-    pub(crate) fn preceded_by(self, after: Option<ActionCall>) -> Self {
-        Self { after, ..self }
-    }
-
-    /// Returns the description of a call for the confirmation prompt.
-    fn words_for(&self, order: &ActionCall) -> String {
-        self.after.iter().chain([order]).map(ActionCall::words).collect::<Vec<_>>().join(" and then ")
-    }
-}
 
 /// The arguments of `collective run`.
 #[derive(Debug, Args)]
@@ -202,44 +112,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
     run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
-}
-
-/// An action with its arguments, and the nodes for it.
-#[derive(Clone, Debug)]
-pub(crate) struct ActionCall {
-    pub(crate) nodes: String,
-    pub(crate) action: String,
-    pub(crate) arguments: Vec<String>,
-}
-
-impl ActionCall {
-    /// Creates a call for the nodes of a noderange.
-    pub(crate) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let arguments = arguments.into_iter().map(Into::into).collect();
-        Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
-    }
-
-    /// Returns it as the operation of a job.
-    pub(crate) fn to_job(&self) -> JobSpec {
-        let run = JobAction { action: self.action.clone(), arguments: self.arguments.clone() };
-        JobSpec { nodes: self.nodes.clone(), run: Some(run), ..JobSpec::default() }
-    }
-
-    /// Fails if the user lacks the right for it.
-    pub(crate) fn check_rights(&self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-        check_permission(cx, Request::run(&self.nodes, &self.action, self.arguments.clone()))
-    }
-
-    /// Returns the action with its arguments.
-    fn words(&self) -> String {
-        [std::slice::from_ref(&self.action), &self.arguments].concat().join(" ")
-    }
-
-    /// Returns whether the call changes nodes; `None` if its action is unknown.
-    fn changes(&self, known: &[ActionSummary]) -> Option<bool> {
-        let known = known.iter().find(|known| known.action == self.action);
-        known.map(|known| known.changes && !only_read(&known.reads, &self.arguments))
-    }
 }
 
 /// The state of one command that runs actions, from the confirmation prompt to the exit code.
