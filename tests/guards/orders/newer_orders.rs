@@ -47,7 +47,7 @@ fn an_action_that_powers_its_own_node_off_withdraws_only_other_nodes() {
     bench.send_in_background(r#"run {"nodes":"n[2-3]","action":"power","arguments":["off"],"part_of":"n3"}"#);
     bench.work();
     bench.replies.clear();
-    assert_eq!(bench.control(&job, "resume"), ["n3 power on"]);
+    assert_eq!(bench.control(&job, "resume"), ["n3 power on", "n3 boot-id"]);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_power_off_does_not_withdraw_a_node_that_has_taken_the_name_of_its_target() 
     bench.prepare(&["rename n2 n9", "rename n3 n2"]);
     bench.work();
     bench.replies.clear();
-    assert_eq!(bench.control(&job, "resume"), ["n9 power on", "n2 power on"]);
+    assert_eq!(bench.control(&job, "resume"), ["n9 power on", "n9 boot-id", "n2 power on", "n2 boot-id"]);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_shutdown_outlasts_an_older_job_like_a_power_off() {
         bench.work();
         assert_eq!(json!(bench.replies.remove(0)).to_string().contains(&job), stays_off, "{command}");
         bench.restart_in(roster_of_one());
-        assert_eq!(bench.control(&job, "resume") == ["n3 power on"], stays_off, "{command}");
+        assert_eq!(bench.control(&job, "resume") == ["n3 power on", "n3 boot-id"], stays_off, "{command}");
     }
 }
 
@@ -124,7 +124,7 @@ fn a_job_that_powers_off_or_shuts_down_outlasts_an_older_job() {
         let (mut bench, job) = paused_power_on();
         bench.submit(json!({"nodes": "n2", "run": call(operation)}));
         bench.work();
-        assert_eq!(bench.control(&job, "resume") == ["n3 power on"], stays_off, "{operation}");
+        assert_eq!(bench.control(&job, "resume") == ["n3 power on", "n3 boot-id"], stays_off, "{operation}");
     }
 }
 

@@ -78,9 +78,9 @@ fn a_plain_retry_overrules_the_power_off_of_a_node_that_the_job_has_worked_on() 
     let job = bench.submit(json!({"nodes": "n[1-2]", "run": call("power on"), "canary": 1}));
     bench.work_with(&[("n1", Ok(1))]);
     bench.power_off("n1");
-    assert_eq!(bench.control(&job, "resume"), ["n2 power on"]);
+    assert_eq!(bench.control(&job, "resume"), ["n2 power on", "n2 boot-id"]);
     assert!(bench.value("n1", CANCELLED_JOBS).is_some(), "only a retry gives the node back");
-    assert_eq!(bench.control(&job, "retry"), ["n1 power on"]);
+    assert_eq!(bench.control(&job, "retry"), ["n1 power on", "n1 boot-id"]);
 }
 
 #[test]
