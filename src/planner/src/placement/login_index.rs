@@ -16,6 +16,7 @@ use collective_nodes::expression::Expression;
 use collective_nodes::interfaces::login;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
+use serde::{Deserialize, Serialize};
 
 use crate::attributes::address_cache::AddressCache;
 use crate::deployment::networks::BootNetworks;
@@ -25,8 +26,14 @@ use crate::placement::eligibility::RosterPlacement;
 /// The maximum number of nodes that one call of [`LoginIndex::catch_up`] reads.
 const NODES_PER_CALL: usize = 500;
 
-/// The value of [`ADDRESSES_SINCE`]: the earliest and the latest logical time for each address.
-type AddressesSince = BTreeMap<String, (u64, u64)>;
+/// The value of [`ADDRESSES_SINCE`].
+#[derive(Serialize, Deserialize)]
+struct AddressesSince {
+    /// The logical time of the previous record. A record that equals it would not be written, and would seem outdated.
+    follows: u64,
+    /// The earliest and the latest logical time for each address.
+    addresses: BTreeMap<String, (u64, u64)>,
+}
 
 /// The nodes by their IP addresses.
 #[derive(Debug, Default)]
@@ -114,12 +121,13 @@ fn refuse(
 
 /// Returns the put that keeps a write from making a node the newcomer at the addresses that it has already.
 pub(crate) fn remember_addresses(values: &Values, node: &NodeName, kept: &[Usage<'_>]) -> Put {
-    let mut record = AddressesSince::new();
+    let mut addresses = BTreeMap::new();
     for usage in kept {
         let since = held_since(values, usage);
-        record.insert(usage.address.to_string(), (since.start().0, since.end().0));
+        addresses.insert(usage.address.to_string(), (since.start().0, since.end().0));
     }
-    put_json(node, ADDRESSES_SINCE, &record)
+    let follows = values.written_at(&Entity::Node(node.clone()), ADDRESSES_SINCE).unwrap_or_default().0;
+    put_json(node, ADDRESSES_SINCE, &AddressesSince { follows, addresses })
 }
 
 /// Returns the earliest and the latest time at which a node may have got an address.
@@ -131,7 +139,7 @@ fn held_since(values: &Values, usage: &Usage<'_>) -> RangeInclusive<LogicalTime>
     if is_current
         && let Some(text) = values.get(&node, ADDRESSES_SINCE)
         && let Ok(record) = serde_json::from_str::<AddressesSince>(text)
-        && let Some(&(earliest, latest)) = record.get(&usage.address.to_string())
+        && let Some(&(earliest, latest)) = record.addresses.get(&usage.address.to_string())
     {
         return LogicalTime(earliest)..=LogicalTime(latest);
     }
