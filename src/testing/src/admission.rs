@@ -16,8 +16,13 @@ const PER_CORE_MIN: usize = 2;
 const PER_CORE_MAX: usize = 8;
 /// The time for which the processor is observed before each admission.
 const SAMPLE: Duration = Duration::from_millis(100);
-/// The share of a sample that must be idle.
-const IDLE_PERCENT_MIN: u64 = 25;
+/// The share of the time that must be idle, both in the last sample and on average.
+const IDLE_PERCENT_MIN: f64 = 25.0;
+/// The weight of a sample in the average, which thus covers about two seconds. A single idle sample may only mean that
+/// all running tests happen to wait.
+const SAMPLE_WEIGHT: f64 = 0.05;
+/// The share of one core that a new test is assumed to need, until the average includes its load.
+const NEW_TEST_PERCENT: f64 = 10.0;
 
 static ADMITTED: AtomicUsize = AtomicUsize::new(0);
 
@@ -44,13 +49,16 @@ pub struct Admission;
 impl Admission {
     /// Waits until the processor has room for another test.
     pub fn wait() -> Self {
-        // One sample admits one test, whose load the next sample then includes.
-        static QUEUE: Mutex<()> = Mutex::new(());
-        let _first_in_queue = QUEUE.lock().unwrap_or_else(PoisonError::into_inner);
+        // The lock is also the queue, so that one sample admits only one test.
+        static AVERAGE_IDLE_PERCENT: Mutex<f64> = Mutex::new(0.0);
+        let mut average = AVERAGE_IDLE_PERCENT.lock().unwrap_or_else(PoisonError::into_inner);
 
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         while ADMITTED.load(Ordering::Relaxed) >= PER_CORE_MIN * cores {
-            if sample_idle_percent() >= IDLE_PERCENT_MIN && ADMITTED.load(Ordering::Relaxed) < PER_CORE_MAX * cores {
+            let sample = sample_idle_percent();
+            *average += SAMPLE_WEIGHT * (sample - *average);
+            if sample.min(*average) >= IDLE_PERCENT_MIN && ADMITTED.load(Ordering::Relaxed) < PER_CORE_MAX * cores {
+                *average -= NEW_TEST_PERCENT / cores as f64;
                 break;
             }
         }
@@ -67,14 +75,14 @@ impl Drop for Admission {
 }
 
 /// Observes the processor for one [`SAMPLE`]. If the kernel reports no times, the processor counts as busy.
-fn sample_idle_percent() -> u64 {
+fn sample_idle_percent() -> f64 {
     let before = Ticks::read();
     thread::sleep(SAMPLE);
-    let (Some(before), Some(after)) = (before, Ticks::read()) else { return 0 };
+    let (Some(before), Some(after)) = (before, Ticks::read()) else { return 0.0 };
 
     let idle = after.idle.saturating_sub(before.idle);
     let total = after.total.saturating_sub(before.total);
-    (100 * idle).checked_div(total).unwrap_or(0)
+    (100 * idle).checked_div(total).unwrap_or(0) as f64
 }
 
 /// The times of all cores since the boot.
