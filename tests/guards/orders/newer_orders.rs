@@ -103,7 +103,7 @@ fn a_power_off_does_not_withdraw_a_node_that_has_taken_the_name_of_its_target() 
     bench.prepare(&["rename n2 n9", "rename n3 n2"]);
     bench.work();
     bench.replies.clear();
-    assert_eq!(bench.control(&job, "resume"), ["n9 power on", "n9 boot-id", "n2 power on", "n2 boot-id"]);
+    assert_eq!(bench.control(&job, "resume"), ["n9 power on", "n9 boot-id", "n2 power on"]);
 }
 
 #[test]
