@@ -281,11 +281,19 @@ def check_audit_logs(peer: Member, member: Member, spare: Member, programs: tupl
 
 
 def check_client_of_other_release(member: Member, programs: tuple[Path, Path]) -> None:
-    """An answer that the client cannot read is an error, and never an empty result."""
+    """Each client reads the answers of the other release. A new one sends an old member no change that could ask."""
     member.start(programs[0])
+    member.expect("node define n[1-2]")
+    answers = {line: member.expect(line) for line in ("member retention", "deploy --revisions")}
+
     member.programs = programs[1]
-    for line in "member retention", "deploy --revisions", f"backup --complete {member.home}/backup":
-        member.expect(line, code=76)
+    assert {line: member.expect(line) for line in answers} == answers
+    member.expect(f"backup --complete --no-secrets {member.home}/backup")
+    member.expect(f"backup --verify {member.home}/backup")
+
+    member.expect("node remove n1", code=76 if programs == (OLD, NEW) else 0)
+    member.expect("node remove n2 --yes")
+    assert member.expect("node list") == ("n1\n" if programs == (OLD, NEW) else "")
 
 
 def check_refused_joining(founder: Member, joiner: Member, programs: tuple[Path, Path]) -> None:
