@@ -189,7 +189,7 @@ impl<'a> Auditor<'a> {
 
 /// Hashes the text of an id to an id of fixed length.
 fn key<const N: usize>(text: &str) -> [u8; N] {
-    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
     std::array::from_fn(|i| digest.as_ref()[i])
 }
 

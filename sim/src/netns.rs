@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, anyhow, bail, ensure};
+use aws_lc_rs::digest;
 use collective_config::DaemonArgs;
 use collective_daemon::Options;
 use collective_daemon::actions::now;
 use collective_types::planted::{Planted, PlantedBug};
-use ring::digest;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::audit::audit;

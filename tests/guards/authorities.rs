@@ -1,7 +1,7 @@
 //! No write deletes an SSH certificate authority unnoticed while members need it to log in to a node.
 
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use collective_api::{OLD_SSH_AUTHORITY, SSH_AUTHORITY};
-use ring::signature::{Ed25519KeyPair, KeyPair};
 
 use super::deployments::deployable;
 use super::revisions::{ADD, image};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_types::name::{MemberName, SiteName};
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -8,9 +8,9 @@ mod topics;
 
 use std::fmt::Display;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_types::confirmation::Answers;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

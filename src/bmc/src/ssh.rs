@@ -7,8 +7,8 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::{BASE64, BASE64_NOPAD};
-use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Access, CommandError, printable};

@@ -11,9 +11,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, PoisonError};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use collective_api::{ProfileFile, is_sha256};
 use data_encoding::HEXLOWER;
-use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::former::Needs;

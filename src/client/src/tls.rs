@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use nix::sys::socket::{setsockopt, sockopt};
-use ring::digest::{SHA256, digest};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -72,9 +72,8 @@ fn keep_alive(stream: &TcpStream) -> nix::Result<()> {
 impl Trust {
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<(TlsStream<TcpStream>, Endpoint)> {
         let verifier = Arc::new(self.verifier()?);
-        let config = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider));
-        let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-        let config = config.dangerous().with_custom_certificate_verifier(verifier.clone()).with_no_client_auth();
+        let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier.clone());
+        let config = config.with_no_client_auth();
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connect = async {
             let stream = TcpStream::connect((host, port)).await?;
@@ -99,8 +98,7 @@ impl Trust {
     }
 
     fn verifier(&self) -> io::Result<Verifier> {
-        #[expect(deprecated, reason = "ring is our one TLS provider")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = ClientConfig::builder().crypto_provider().clone();
         let authorities = match &self.ca_file {
             Some(path) => CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect)
@@ -110,8 +108,7 @@ impl Trust {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(authorities);
-        let by_authority =
-            WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build().ok();
+        let by_authority = WebPkiServerVerifier::builder(roots.into()).build().ok();
         let fingerprints = self.fingerprints.iter().map(|text| text.replace(':', "").to_ascii_lowercase()).collect();
         Ok(Verifier { provider, fingerprints, by_authority, rejection: OnceLock::new() })
     }

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_types::name::{MemberName, NAME_BYTES_MAX};
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 
 /// Host names that machines have by default. As member names they would soon occur twice.
 const DEFAULT_HOST_NAMES: [&str; 5] = ["", "localhost", "localhost4", "localhost6", "(none)"];

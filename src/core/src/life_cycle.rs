@@ -12,8 +12,8 @@
 //! A sole voter that learns that it was restored becomes `Superseded`. docs/reference/membership.md has the table for
 //! users, and `tests/it/membership/life_cycle.rs` checks it.
 
+use aws_lc_rs::hmac;
 use collective_protocols::key_mismatch::KeyMismatch;
-use ring::hmac;
 
 /// The stage of a member's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

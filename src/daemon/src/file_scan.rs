@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use collective_config::Config;
 use collective_store::{History, HistoryLimits, aside_in};
-use ring::digest::{Context, SHA256};
 
 /// The interval between scans.
 const EVERY: Duration = Duration::from_secs(5);

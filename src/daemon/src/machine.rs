@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use collective_api::{ActionResult, Actions, LoggedEvent};
 use collective_config::Config;
 use collective_core::core::Core;
@@ -29,7 +30,6 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::text::decode;
 use collective_types::time::{Instant, Now, WallTime};
 use futures_util::future::BoxFuture;
-use ring::rand::{SecureRandom, SystemRandom};
 
 pub use self::interfaces::Interface;
 use super::audit_events::AuditBuffer;

@@ -7,6 +7,7 @@ pub(crate) mod loss;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow};
+use aws_lc_rs::digest;
 use collective_config::Config;
 use collective_core::life_cycle::Milestone;
 use collective_db::{Documents, Entity, LogicalTime, Put, WriteOptions};
@@ -21,7 +22,6 @@ use collective_types::identity::{Actor, ClusterId, Fingerprint, MemberId};
 use collective_types::invite_token::Seed;
 use collective_types::name::{GroupName, MemberName};
 use collective_types::roster::{Member, Role, Roster};
-use ring::digest;
 use tokio::sync::oneshot;
 
 use super::machine::{Host, Key, Machine, Storage, random};

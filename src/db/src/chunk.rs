@@ -8,8 +8,8 @@ use std::iter::repeat_n;
 use std::mem::replace;
 
 use automerge::ChangeHash;
+use aws_lc_rs::digest;
 use collective_types::identity::Actor;
-use ring::digest;
 use smallvec::SmallVec;
 
 use super::columns::{Cell, Columns, put_bytes, put_signed, put_unsigned};

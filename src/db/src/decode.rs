@@ -13,8 +13,8 @@ use std::ops::Range;
 
 use automerge::legacy::{self, ObjectId, OpType};
 use automerge::{ActorId, Change, ChangeHash, ExpandedChange, ScalarValue};
+use aws_lc_rs::digest;
 use collective_types::identity::Actor;
-use ring::digest;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 

@@ -1,12 +1,12 @@
 //! Database addressing: shard and change IDs, and the mapping from a node or group name to its document and bucket.
 
 use automerge::ChangeHash;
+use aws_lc_rs::digest;
 use collective_types::identity::Actor;
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName, NodeName};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
-use ring::digest;
 
 /// Number of documents in the database: 64 for nodes, and [`ShardId::SETTINGS`].
 pub const SHARDS: usize = 65;

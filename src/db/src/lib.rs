@@ -63,10 +63,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use automerge::ChangeHash;
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
-use ring::digest::{SHA256, digest};
 use smol_str::SmolStr;
 
 pub use batch::{Batch, WriteOptions};

@@ -3,9 +3,9 @@
 //! An undo is planned from the history before it has the write lock, and a user may take long to confirm it. Its
 //! precondition is checked under the lock.
 
+use aws_lc_rs::digest::{Context, SHA256};
 use collective_nodes::attributes::PRESENT;
 use collective_nodes::schema;
-use ring::digest::{Context, SHA256};
 
 use super::internal_keys::MOVED;
 use super::key::{Entity, first_eight};

@@ -1,11 +1,11 @@
 //! The stored form of a reservation: JSON in an internal attribute of the node, so that it follows a rename.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 use collective_types::person::owner_of;
 use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::internal_keys::RESERVATION_PREFIX;

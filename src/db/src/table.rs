@@ -10,10 +10,10 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_nodes::attributes::PRESENT;
 use collective_types::name::NAME_BYTES_MAX;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 
 use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
 use super::key::JOB_PREFIX;

@@ -7,8 +7,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Command;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use tar::{Builder, EntryType, Header};
 use tempfile::{TempDir, tempdir};
 

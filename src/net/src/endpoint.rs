@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::{hkdf, hmac};
 use bytes::Bytes;
 use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 use collective_types::identity::Fingerprint;
 use quinn::{Connection, ConnectionId, EndpointConfig, Incoming, NoneTokenStore, ServerConfig, TransportConfig};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
-use ring::rand::{SecureRandom, SystemRandom};
-use ring::{hkdf, hmac};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -1,9 +1,9 @@
 //! Generates unguessable eight-byte QUIC connection IDs. Each contains a keyed hash by which this member recognizes it.
 
+use aws_lc_rs::hmac;
 use quinn::{ConnectionId, ConnectionIdGenerator};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
-use ring::hmac;
 
 /// Bytes in a connection ID.
 pub(crate) const ID_BYTES: usize = 8;

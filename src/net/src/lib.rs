@@ -306,7 +306,7 @@ pub struct NetConfig {
 }
 
 impl NetConfig {
-    /// Creates the configuration of a daemon: a real socket, tokio, ring, and seeds from the operating system.
+    /// Creates the configuration of a daemon: a real socket, tokio, the default TLS provider, and seeds from the operating system.
     ///
     /// # Errors
     /// When the socket cannot be used or the operating system gives no random bytes.
@@ -319,7 +319,7 @@ impl NetConfig {
         Ok(Self {
             socket: runtime.wrap_udp_socket(socket)?,
             runtime,
-            provider: Arc::new(tls::ring_provider()),
+            provider: tls::provider(),
             time_source: Arc::new(quinn::StdSystemTime),
             resolver: system_resolver(),
             seeds: EndpointSeeds::from_os(&identity)?,

@@ -80,8 +80,8 @@ pub const JOIN_ANSWER_BYTES_MAX: usize = 1 << 20;
 pub(crate) const STRANGER_HANDSHAKES_MAX: usize = 32;
 /// How many handshakes with one known address may run at once. Others count as unknown: addresses can be forged.
 pub(crate) const KNOWN_HANDSHAKES_MAX: usize = 4;
-/// How many unknown addresses are answered per second.
-pub(crate) const STRANGERS_PER_SECOND: u32 = 50;
+/// How many packets from unknown addresses are answered per second. A hello has two, so [`JOINS_MAX`] callers fit.
+pub(crate) const STRANGERS_PER_SECOND: u32 = 100;
 /// How many refusals are reported per second.
 pub(crate) const REFUSALS_PER_SECOND: u32 = 5;
 

@@ -9,11 +9,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use collective_protocols::key_mismatch::KeyMismatch;
 use collective_types::identity::Fingerprint;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
-use ring::digest::{Context, SHA256};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

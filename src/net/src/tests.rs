@@ -2,6 +2,7 @@
 
 mod addresses;
 mod backoff;
+mod handshakes;
 mod joins;
 mod keys;
 mod links;
@@ -41,10 +42,15 @@ impl TestMember {
     }
 
     fn start_as(identity: Identity) -> Self {
+        Self::start_with(identity, |_| {})
+    }
+
+    fn start_with(identity: Identity, adjust: impl FnOnce(&mut NetConfig)) -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
         let body = identity.fingerprint().0.to_vec();
         let mut config =
             NetConfig::production(identity.clone(), socket, Arc::new(move || body.clone())).expect("a configuration");
+        adjust(&mut config);
         let cut = Arc::new(AtomicBool::new(false));
         config.socket = Arc::new(Cable { socket: config.socket, cut: cut.clone() });
         let (sender, events) = mpsc::channel(1024);
@@ -281,7 +287,7 @@ impl rustls::client::danger::ServerCertVerifier for BelieveAll {
 
 impl Stranger {
     fn new(certificate: &Identity, key: &Identity, alpn: &[u8]) -> Self {
-        let provider = Arc::new(tls::ring_provider());
+        let provider = tls::provider();
         let signer = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.key().to_vec()));
         let signer = provider.key_provider.load_private_key(signer).expect("a key");
         let certificate = CertificateDer::from(certificate.certificate().to_vec());

@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
+use aws_lc_rs::digest;
 use bytes::Bytes;
 use collective_types::identity::Fingerprint;
 use quinn::TimeSource;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ED25519, SerialNumber};
-use ring::digest;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
@@ -39,9 +39,9 @@ pub(crate) const SERVER_NAME: &str = "collective";
 const PKCS8_ED25519_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-#[expect(deprecated, reason = "ring is our one TLS provider")]
-pub(crate) fn ring_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+/// Returns the TLS provider that the features of rustls select. It prefers a post-quantum key exchange.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    rustls::ClientConfig::builder().crypto_provider().clone()
 }
 
 /// A key or certificate that cannot be used. Nothing was changed.
@@ -99,7 +99,7 @@ impl Identity {
         let key = Zeroizing::new(key);
         let fingerprint = fingerprint_of(&certificate)?;
         let identity = Self { certificate: CertificateDer::from(certificate), key, fingerprint };
-        let certified = identity.certified(&ring_provider())?;
+        let certified = identity.certified(&provider())?;
         if certified.key.algorithm() != rustls::SignatureAlgorithm::ED25519 {
             return Err(IdentityError::Key("it is not an Ed25519 key".into()));
         }
@@ -484,12 +484,11 @@ mod tests {
         let [member, other_member, removed, stranger] = servers.each_ref().map(Identity::fingerprint);
         let pins = Pins::default();
         pins.set([member, other_member].into(), [(removed, Bytes::new())].into());
-        let provider = Arc::new(ring_provider());
         let verifier = ServerPin {
             expected: Some(vec![member, removed, stranger]),
             pins: Some(pins),
             presented: Arc::default(),
-            provider,
+            provider: provider(),
         };
         let name = ServerName::try_from(SERVER_NAME).expect("a name");
         let accepted =

@@ -28,6 +28,7 @@ pub(crate) mod version_rules;
 
 use std::collections::BTreeSet;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_api::operation::DeployMode;
 use collective_api::{DeploymentState, Note, OsProfile, Phase, ProfileKind};
 use collective_db::internal_keys::{
@@ -40,7 +41,6 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::{END_WINS, RECOVERY_DISARMS};
 use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::deployment::consent::Consent;

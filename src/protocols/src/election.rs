@@ -34,12 +34,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::digest;
 use collective_nodes::noderange;
 use collective_types::identity::{ClusterId, MemberId, RosterHash};
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::{Role, Roster, Site};
 use collective_types::safeguards::SKIP_UNKNOWN_CANDIDATES;
-use ring::digest;
 
 use crate::election::eligibility::narrow;
 use crate::election::impairments::Impairments;

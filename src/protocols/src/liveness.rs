@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use aws_lc_rs::digest;
 use collective_types::identity::MemberId;
 use collective_types::time::Instant;
 use minicbor::{Decode, Encode};
-use ring::digest;
 use serde::{Deserialize, Serialize};
 
 /// The state that a member is believed to be in.

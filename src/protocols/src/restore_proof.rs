@@ -9,13 +9,13 @@
 
 use std::net::SocketAddr;
 
+use aws_lc_rs::hmac;
 use collective_db::internal_keys::RESTORE_PROOF_PREFIX;
 use collective_db::{Entity, Put, Values};
 use collective_types::identity::{ClusterId, MemberId};
 use collective_types::roster::{REMOVED_MAX, Roster, Version};
 use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
-use ring::hmac;
 
 /// What a member states about a roster that it has stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

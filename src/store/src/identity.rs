@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use ring::signature::{Ed25519KeyPair, KeyPair};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use zeroize::Zeroizing;
 
 use super::dir::{self, DirError, Make};
@@ -116,7 +116,7 @@ mod tests {
     use crate::power_loss;
 
     fn identity() -> Identity {
-        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).expect("ring makes Ed25519 keys");
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).expect("a key");
         let certificate = rcgen::CertificateParams::new(vec!["mgt1".to_owned()]).expect("a name").self_signed(&key);
         Identity {
             certificate: certificate.expect("a certificate").der().to_vec(),

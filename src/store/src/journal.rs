@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use redb::StorageBackend;
-use ring::rand::{SecureRandom, SystemRandom};
 use rustix::fs::{Advice, fadvise};
 
 use super::backend::{DiskFile, Fault, Watched};

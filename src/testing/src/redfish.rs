@@ -7,8 +7,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned, SupportedProtocolVersion};
 use serde_json::Value;
@@ -88,9 +88,7 @@ pub trait Behavior: Send + Sync + 'static {
 pub fn self_signed(versions: &[&'static SupportedProtocolVersion]) -> (ServerConfig, String) {
     let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    #[expect(deprecated, reason = "ring is our one TLS provider")]
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let config = config.with_protocol_versions(versions).expect("known versions").with_no_client_auth();
+    let config = ServerConfig::builder_with_protocol_versions(versions).with_no_client_auth();
     let config = config.with_single_cert(vec![identity.cert.der().clone()], key).expect("its own key");
     (config, HEXLOWER.encode(digest(&SHA256, identity.cert.der()).as_ref()))
 }

@@ -16,10 +16,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use data_encoding::{BASE64URL_NOPAD, DecodeKind};
-use ring::digest::{SHA256, digest};
-use ring::hmac;
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
 use crate::identity::{ClusterId, Fingerprint, InviteId};

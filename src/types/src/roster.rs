@@ -15,8 +15,8 @@ use std::str::FromStr;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use aws_lc_rs::digest;
 use minicbor::{Decode, Encode};
-use ring::digest;
 use serde::{Deserialize, Serialize};
 
 pub use change::{Change, RosterError};

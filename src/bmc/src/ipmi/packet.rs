@@ -2,7 +2,7 @@
 
 use aes::Aes128;
 use aes::cipher::{Array, BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 /// RMCP version, reserved, no acknowledgement, class IPMI.
 const RMCP: [u8; 4] = [6, 0, 0xff, 7];

@@ -8,12 +8,14 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use data_encoding::{BASE64_NOPAD, HEXLOWER};
-use ring::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError, PeerIncompatible, StreamOwned};
+use rustls::{
+    AlertDescription, ClientConfig, ClientConnection, Error as TlsError, NamedGroup, PeerIncompatible, StreamOwned,
+};
 
 use super::http::Answer;
 use super::key::{FOR_SHORT_KEYS, OwnerOnly};
@@ -178,13 +180,17 @@ fn try_handshake(access: &Access, offer: Offer, timeout: Duration) -> Result<Res
     Err(failed)
 }
 
-#[expect(deprecated, reason = "ring is our one TLS provider")]
-pub(super) fn ring_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+/// Returns the TLS provider without its post-quantum groups. They make the hello longer than a packet, which old
+/// firmware does not expect.
+pub(super) fn provider() -> CryptoProvider {
+    let mut provider = CryptoProvider::clone(ClientConfig::builder().crypto_provider());
+    let offered = [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1];
+    provider.kx_groups.retain(|group| offered.contains(&group.name()));
+    provider
 }
 
 fn config(offer: Offer) -> Result<ClientConfig, TlsError> {
-    let provider = Arc::new(ring_provider());
+    let provider = Arc::new(provider());
     let algorithms = provider.signature_verification_algorithms;
     let (versions, schemes) = match offer {
         Offer::Usual => (rustls::DEFAULT_VERSIONS, algorithms.supported_schemes()),

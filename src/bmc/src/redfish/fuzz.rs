@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::connection::ring_provider;
+use super::connection::provider;
 use super::family::{self, System};
 use super::http::Answer;
 use super::key::OwnerOnly;
@@ -36,7 +36,7 @@ pub fn redfish_http(mut bytes: &[u8]) {
 
 /// Treats the bytes as a certificate, and their end for a signature.
 pub fn redfish_certificate(bytes: &[u8]) {
-    let algorithms = ring_provider().signature_verification_algorithms;
+    let algorithms = provider().signature_verification_algorithms;
     let verifier = OwnerOnly { algorithms, schemes: algorithms.supported_schemes() };
     for scheme in algorithms.supported_schemes() {
         let _ = verifier.verify(b"handshake", bytes, scheme, &bytes[bytes.len().saturating_sub(128)..]);

@@ -3,7 +3,7 @@
 //! The pinned fingerprint decides whether the certificate is trusted, so its version, validity, names and extensions
 //! are ignored. Only the public key is parsed, because standard X.509 libraries reject many factory certificates.
 
-use ring::signature::{
+use aws_lc_rs::signature::{
     RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY, RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY, UnparsedPublicKey,
 };
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -154,7 +154,7 @@ mod tests {
     fn signatures_of_a_short_key_in_an_old_certificate_are_verified() {
         let [certificate, signature] =
             [CERTIFICATE, SIGNATURE].map(|text| BASE64.decode(text.as_bytes()).expect("Base64"));
-        let algorithms = crate::redfish::connection::ring_provider().signature_verification_algorithms;
+        let algorithms = crate::redfish::connection::provider().signature_verification_algorithms;
         let verifier = OwnerOnly { algorithms, schemes: FOR_SHORT_KEYS.to_vec() };
         let proves = |message: &[u8], certificate: &[u8]| {
             verifier.verify(message, certificate, SignatureScheme::RSA_PKCS1_SHA256, &signature).is_ok()

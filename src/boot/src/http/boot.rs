@@ -8,12 +8,12 @@ use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use aws_lc_rs::rand::{SystemRandom, generate};
 use collective_api::{
     BOOT_SCRIPT, BootClient, BootNode, BootSettings, ErrorCode, GRUB_SCRIPT, OsProfile, ProfileKind, Refusal,
     TokenText, call,
 };
 use data_encoding::HEXLOWER;
-use ring::rand::{SystemRandom, generate};
 use serde::Deserialize;
 
 use super::nodes::NodeRequest;

@@ -17,12 +17,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aws_lc_rs::rand::{self, SystemRandom};
 use clap::{Args, ValueEnum};
 use collective_api::{ErrorCode, Notes, call};
 use collective_inventory::DumpKey;
 pub(crate) use collective_provision::templates::node as node_template;
 use collective_types::count::count;
-use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
 use self::fleet::read_fleet;

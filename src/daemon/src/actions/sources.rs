@@ -4,9 +4,9 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use collective_api::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
 use data_encoding::HEXLOWER;
-use ring::digest::{Context, SHA256};
 
 use super::{permissions, shipped};
 

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 

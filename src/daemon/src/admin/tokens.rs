@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use axum::extract::{Request as HttpRequest, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
@@ -18,7 +19,6 @@ use axum::response::Response as HttpResponse;
 use collective_api::call::{self, Call};
 use collective_api::{ApiToken, Done, ErrorCode, Refusal, Request, TokenText, internal, token_name};
 use collective_types::time::Instant;
-use ring::digest::{SHA256, digest};
 
 use super::api::Api;
 use super::caller::Process;

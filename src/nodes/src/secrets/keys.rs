@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use hpke::aead::ChaCha20Poly1305;
 use hpke::kdf::HkdfSha256;
 use hpke::kem::X25519HkdfSha256;
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
 use rand_chacha::ChaCha20Rng;
-use ring::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use ring::hmac::{self, HMAC_SHA256};
 use zeroize::Zeroizing;
 
 /// The prefix of a sealed value. The id of its data key follows.

@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU32;
 
+use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA512};
 use data_encoding::{HEXUPPER, HEXUPPER_PERMISSIVE};
-use ring::pbkdf2::{self, PBKDF2_HMAC_SHA512};
 use sha_crypt::{PasswordHasher, PasswordVerifier, ShaCrypt};
 
 use crate::schema;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_api::{JobSpec, is_same_system};
 use collective_db::internal_keys::ACTION_PREFIX;
 use collective_db::{Entity, Values};
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 
 use crate::jobs::record::Versions;
 

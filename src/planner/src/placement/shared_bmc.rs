@@ -1,6 +1,7 @@
 //! Recognizes nodes that share a BMC, such as blades. They get one manager, because a manager limits the sessions and
 //! the failed logins on a BMC only among its own nodes.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_db::{Entity, Values};
 use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM, Endpoint, bmc_key};
 use collective_nodes::attributes::{self, GROUPS, Lineage, Origin, values_within};
@@ -10,7 +11,6 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::name::NodeName;
 use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 
 /// How much text the expressions in the address of a BMC may process in an election, which runs in the event loop. A
 /// node that needs more is placed by itself.

@@ -14,6 +14,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lc_rs::digest;
 use collective_api::{Refusal, Right};
 use collective_db::{Entity, Put, Values};
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, BMC_PORT, BMC_SYSTEM, Endpoint};
@@ -25,7 +26,6 @@ use collective_nodes::interfaces::login::{self, UNNAMED_ADDRESSES};
 use collective_nodes::schema::{self, CONTROLLER, bmc_network, bmc_password};
 use collective_types::name::{GroupName, MemberName, NodeName};
 use data_encoding::HEXLOWER;
-use ring::digest;
 
 use crate::lookups::some_of;
 use crate::rights::Held;

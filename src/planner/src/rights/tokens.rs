@@ -10,6 +10,7 @@ mod owners;
 
 use std::str::Lines;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_api::{
     ApiToken, CreatedToken, ErrorCode, Grantee, Note, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR,
     TOKEN_PREFIX, TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, call, internal, token_name,
@@ -20,7 +21,6 @@ use collective_types::name::GroupName;
 use collective_types::person::owner_of;
 use collective_types::time::{WallTime, time_text};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use self::owners::OwnerChanges;

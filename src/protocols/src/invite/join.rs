@@ -5,14 +5,14 @@
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
+use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
 use collective_types::invite_token::Seed;
 use collective_types::name::MemberName;
 use collective_types::roster::{MEMBERS_MAX, Role, Roster, RosterError};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
-use ring::digest::{Context, SHA256};
-use ring::signature::{ED25519, UnparsedPublicKey};
 
 /// Maximum number of addresses per member in a message.
 pub const ADDRESSES_MAX: usize = 8;

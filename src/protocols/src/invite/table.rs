@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
 use collective_types::invite_token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX, voucher};
 use collective_types::name::MemberName;
 use collective_types::roster::{Change, Member, Role, Roster};
 use collective_types::time::WallTime;
 use minicbor::{Decode, Encode};
-use ring::digest::{Context, SHA256};
 use zeroize::Zeroizing;
 
 use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify};

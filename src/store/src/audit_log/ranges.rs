@@ -58,7 +58,7 @@ pub(super) struct Digest {
 impl Digest {
     /// Returns the digest of one line, which has no newline.
     pub(super) fn of(line: &str) -> Self {
-        let hash = ring::digest::digest(&ring::digest::SHA256, line.as_bytes());
+        let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, line.as_bytes());
         let checksum = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a hash has 32 bytes"));
         Self { bytes: line.len() as u64 + 1, checksum }
     }

@@ -3,24 +3,23 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 
 use super::fake::Fake;
 use super::{ask, success, trouble};
-use crate::redfish::connection::{fingerprint, ring_provider};
+use crate::redfish::connection::{fingerprint, provider};
 
 #[test]
 fn a_server_without_the_private_key_of_the_pinned_certificate_gets_no_request() {
     let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate"));
     for version in [&TLS12, &TLS13] {
         let signed_by = |key: &rcgen::KeyPair| {
-            let key = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into())).expect("a usual key");
+            let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+            let key = provider().key_provider.load_private_key(key).expect("a usual key");
             let identity = SingleCertAndKey::from(CertifiedKey::new(vec![own.cert.der().clone()], key));
-            let config = ServerConfig::builder_with_provider(Arc::new(ring_provider()));
-            let config = config.with_protocol_versions(&[version]).expect("a known version").with_no_client_auth();
+            let config = ServerConfig::builder_with_protocol_versions(&[version]).with_no_client_auth();
             Fake::listen(
                 config.with_cert_resolver(Arc::new(identity)),
                 fingerprint(own.cert.der()),

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_types::bmc::{Activation, Conformance};
-use ring::digest::{SHA256, digest};
 
 use super::baseline::Scope;
 use crate::model::{Firmware, Role};

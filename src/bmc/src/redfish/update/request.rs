@@ -5,8 +5,8 @@ use std::io::{Cursor, Read};
 use std::path::Path;
 use std::time::Duration;
 
+use aws_lc_rs::rand::{SystemRandom, generate};
 use data_encoding::HEXLOWER;
-use ring::rand::{SystemRandom, generate};
 use serde_json::{Value, json};
 
 use super::baseline::Scope;

@@ -5,7 +5,7 @@
 use std::io;
 use std::time::SystemTime;
 
-use ring::rand::{SystemRandom, generate};
+use aws_lc_rs::rand::{SystemRandom, generate};
 use ssh_key::certificate::{Builder, CertType};
 use ssh_key::private::Ed25519Keypair;
 use ssh_key::{LineEnding, PrivateKey, PublicKey};

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::rand::{SystemRandom, generate};
 use clap::Args;
 use collective_api::{
     BOOT_SCRIPT, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, PRIVATE_MARK, ProfileKind, Refusal, call,
@@ -17,8 +19,6 @@ pub(super) use collective_provision::layers::{Layers, load, unseal};
 use collective_provision::layers::{no_key, read_common_secret};
 use collective_provision::templates::groups::groups_of;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
-use ring::rand::{SystemRandom, generate};
 use tempfile::{NamedTempFile, TempPath};
 
 use super::authority::create_common_secret;

@@ -5,9 +5,9 @@
 
 use std::io;
 
+use aws_lc_rs::rand::{SystemRandom, generate};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use data_encoding::{BASE64, HEXLOWER};
-use ring::rand::{SystemRandom, generate};
-use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 
 const FUNCTIONS: &str = include_str!("proof.sh");
 /// How the node's answer begins, and the statement that it signs.
@@ -67,7 +67,7 @@ impl Challenge {
 
 #[cfg(test)]
 mod tests {
-    use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 
     use super::*;
 

@@ -1,12 +1,12 @@
 //! ETags, and the headers `If-Match` and `If-None-Match` (RFC 9110, section 13).
 
+use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::header::{ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{ErrorCode, Refusal};
 use collective_client::transport::PRECONDITION_HEADER;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use serde::Serialize;
 
 use super::{json_response, with_header};

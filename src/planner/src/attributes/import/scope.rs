@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use collective_api::Right;
 use collective_db::internal_keys::IMPORT_PREFIX;
 use collective_db::{Entity, Put};
@@ -11,7 +12,6 @@ use collective_nodes::attributes::{GROUPS, Source};
 use collective_nodes::schema::VALUE_BYTES_MAX;
 use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 
 use crate::planner::Planner;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use aws_lc_rs::digest::{SHA512, digest};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange;
 use collective_nodes::schema::{CANDIDATES, CONTROLLER, INDEX};
 use collective_types::name::MemberName;
 use collective_types::url::UrlParts;
 use data_encoding::{BASE64, BASE64_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
-use ring::digest::{SHA512, digest};
 
 /// The ports of IPMI and Redfish. Confluent can use no others.
 const USUAL_PORTS: [&str; 2] = ["623", "443"];
