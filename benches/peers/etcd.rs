@@ -34,7 +34,8 @@ fn pem(label: &str, der: &[u8]) -> String {
 fn tls_connector() -> anyhow::Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
     roots.add(CERTIFICATE.cert.der().clone())?;
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let builder = ClientConfig::builder_with_provider(collective_types::tls::provider());
+    let mut config = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config).into())
 }

@@ -9,7 +9,7 @@ use rustls::crypto::{
     ActiveKeyExchange, CompletedKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret,
     SupportedKxGroup,
 };
-use rustls::{ClientConfig, Error, NamedGroup, PeerMisbehaved};
+use rustls::{Error, NamedGroup, PeerMisbehaved};
 use x25519_dalek::{PublicKey, StaticSecret};
 
 use super::entropy;
@@ -24,7 +24,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 fn real_provider() -> CryptoProvider {
-    CryptoProvider::clone(ClientConfig::builder().crypto_provider())
+    Arc::unwrap_or_clone(collective_types::tls::provider())
 }
 
 #[derive(Debug)]

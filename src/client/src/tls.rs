@@ -72,8 +72,9 @@ fn keep_alive(stream: &TcpStream) -> nix::Result<()> {
 impl Trust {
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<(TlsStream<TcpStream>, Endpoint)> {
         let verifier = Arc::new(self.verifier()?);
-        let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier.clone());
-        let config = config.with_no_client_auth();
+        let config = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider));
+        let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
+        let config = config.dangerous().with_custom_certificate_verifier(verifier.clone()).with_no_client_auth();
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connect = async {
             let stream = TcpStream::connect((host, port)).await?;
@@ -98,7 +99,7 @@ impl Trust {
     }
 
     fn verifier(&self) -> io::Result<Verifier> {
-        let provider = ClientConfig::builder().crypto_provider().clone();
+        let provider = collective_types::tls::provider();
         let authorities = match &self.ca_file {
             Some(path) => CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect)
@@ -108,7 +109,8 @@ impl Trust {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(authorities);
-        let by_authority = WebPkiServerVerifier::builder(roots.into()).build().ok();
+        let by_authority =
+            WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build().ok();
         let fingerprints = self.fingerprints.iter().map(|text| text.replace(':', "").to_ascii_lowercase()).collect();
         Ok(Verifier { provider, fingerprints, by_authority, rejection: OnceLock::new() })
     }

@@ -319,7 +319,7 @@ impl NetConfig {
         Ok(Self {
             socket: runtime.wrap_udp_socket(socket)?,
             runtime,
-            provider: tls::provider(),
+            provider: collective_types::tls::provider(),
             time_source: Arc::new(quinn::StdSystemTime),
             resolver: system_resolver(),
             seeds: EndpointSeeds::from_os(&identity)?,

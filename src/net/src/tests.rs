@@ -287,7 +287,7 @@ impl rustls::client::danger::ServerCertVerifier for BelieveAll {
 
 impl Stranger {
     fn new(certificate: &Identity, key: &Identity, alpn: &[u8]) -> Self {
-        let provider = tls::provider();
+        let provider = collective_types::tls::provider();
         let signer = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.key().to_vec()));
         let signer = provider.key_provider.load_private_key(signer).expect("a key");
         let certificate = CertificateDer::from(certificate.certificate().to_vec());

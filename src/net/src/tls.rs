@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use aws_lc_rs::digest;
 use bytes::Bytes;
 use collective_types::identity::Fingerprint;
+use collective_types::tls::provider;
 use quinn::TimeSource;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ED25519, SerialNumber};
@@ -38,11 +39,6 @@ pub(crate) const SERVER_NAME: &str = "collective";
 /// The bytes before the 32 bytes of an Ed25519 seed in PKCS #8 version 1 (RFC 8410, section 7).
 const PKCS8_ED25519_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
-
-/// Returns the TLS provider that the features of rustls select. It prefers a post-quantum key exchange.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    rustls::ClientConfig::builder().crypto_provider().clone()
-}
 
 /// A key or certificate that cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]

@@ -88,7 +88,8 @@ pub trait Behavior: Send + Sync + 'static {
 pub fn self_signed(versions: &[&'static SupportedProtocolVersion]) -> (ServerConfig, String) {
     let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_protocol_versions(versions).with_no_client_auth();
+    let config = ServerConfig::builder_with_provider(collective_types::tls::provider());
+    let config = config.with_protocol_versions(versions).expect("known versions").with_no_client_auth();
     let config = config.with_single_cert(vec![identity.cert.der().clone()], key).expect("its own key");
     (config, HEXLOWER.encode(digest(&SHA256, identity.cert.der()).as_ref()))
 }

@@ -25,4 +25,5 @@ pub mod safeguards;
 pub mod subnet;
 pub mod text;
 pub mod time;
+pub mod tls;
 pub mod url;

@@ -183,7 +183,7 @@ fn try_handshake(access: &Access, offer: Offer, timeout: Duration) -> Result<Res
 /// Returns the TLS provider without its post-quantum groups. They make the hello longer than a packet, which old
 /// firmware does not expect.
 pub(super) fn provider() -> CryptoProvider {
-    let mut provider = CryptoProvider::clone(ClientConfig::builder().crypto_provider());
+    let mut provider = Arc::unwrap_or_clone(collective_types::tls::provider());
     let offered = [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1];
     provider.kx_groups.retain(|group| offered.contains(&group.name()));
     provider

@@ -19,7 +19,8 @@ const HANDSHAKE: u8 = 0x16;
 static CONFIG: LazyLock<Option<Arc<ServerConfig>>> = LazyLock::new(|| {
     let generated = rcgen::generate_simple_self_signed(["collective-boot".to_owned()]).ok()?;
     let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
-    let builder = ServerConfig::builder().with_no_client_auth();
+    let builder = ServerConfig::builder_with_provider(collective_types::tls::provider());
+    let builder = builder.with_safe_default_protocol_versions().ok()?.with_no_client_auth();
     builder.with_single_cert(vec![generated.cert.der().clone()], key).ok().map(Arc::new)
 });
 

@@ -52,7 +52,8 @@ impl Member {
     async fn start(reaction: Reaction) -> Self {
         let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
         let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).expect("a key");
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(collective_types::tls::provider());
+        let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
         let config = config.with_single_cert(vec![certified.cert.der().clone()], key).expect("a valid pair");
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

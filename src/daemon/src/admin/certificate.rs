@@ -225,7 +225,8 @@ fn load(files: &[PathBuf; 2]) -> anyhow::Result<Loaded> {
     let chain: Vec<_> = chain.map_err(|error| unreadable("certificate", certificate, &error))?;
     let own = chain.first().cloned().ok_or_else(|| unreadable("certificate", certificate, &PemError::NoItemsFound))?;
     let private = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable("unencrypted key", key, &error))?;
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, private);
+    let builder = ServerConfig::builder_with_provider(collective_types::tls::provider());
+    let config = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, private);
     let mut config = config.with_context(|| format!("cannot use the certificate {}", certificate.display()))?;
     // A client treats an idle connection with unread bytes as closed.
     config.send_tls13_tickets = 0;

@@ -1,6 +1,7 @@
 //! The two kinds of encryption keys for secrets: each member's own key pair, and the data keys that all members share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aws_lc_rs::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
@@ -109,7 +110,7 @@ pub struct DataKey {
     /// The ID that encrypted values refer to.
     pub id: KeyId,
     secret: Zeroizing<[u8; 32]>,
-    cipher: LessSafeKey,
+    cipher: Arc<LessSafeKey>,
     nonces: hmac::Key,
 }
 
@@ -121,7 +122,7 @@ impl DataKey {
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, derive("cipher").as_ref()).expect("32 bytes");
         Self {
             id: KeyId(HEXLOWER.encode(&derive("id").as_ref()[..8])),
-            cipher: LessSafeKey::new(cipher),
+            cipher: Arc::new(LessSafeKey::new(cipher)),
             nonces: hmac::Key::new(HMAC_SHA256, derive("nonces").as_ref()),
             secret,
         }
@@ -137,7 +138,8 @@ impl DataKey {
             context.update(&(part.len() as u64).to_be_bytes());
             context.update(part.as_bytes());
         }
-        let nonce: [u8; aead::NONCE_LEN] = std::array::from_fn(|index| context.clone().sign().as_ref()[index]);
+        let signature = context.sign();
+        let nonce: [u8; aead::NONCE_LEN] = std::array::from_fn(|index| signature.as_ref()[index]);
         let mut text = value.as_bytes().to_vec();
         let aad = Aad::from(attribute.as_bytes());
         let sealed = self.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut text);

@@ -19,7 +19,8 @@ fn a_server_without_the_private_key_of_the_pinned_certificate_gets_no_request() 
             let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
             let key = provider().key_provider.load_private_key(key).expect("a usual key");
             let identity = SingleCertAndKey::from(CertifiedKey::new(vec![own.cert.der().clone()], key));
-            let config = ServerConfig::builder_with_protocol_versions(&[version]).with_no_client_auth();
+            let config = ServerConfig::builder_with_provider(Arc::new(provider()));
+            let config = config.with_protocol_versions(&[version]).expect("a known version").with_no_client_auth();
             Fake::listen(
                 config.with_cert_resolver(Arc::new(identity)),
                 fingerprint(own.cert.der()),

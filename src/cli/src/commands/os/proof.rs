@@ -77,7 +77,7 @@ mod tests {
     fn sign(nonce: &str, host_key: &str) -> [String; 2] {
         let (algorithm, random) = (&ECDSA_P256_SHA256_ASN1_SIGNING, SystemRandom::new());
         let private = EcdsaKeyPair::generate_pkcs8(algorithm, &random).expect("a key");
-        let pair = EcdsaKeyPair::from_pkcs8(algorithm, private.as_ref(), &random).expect("a key");
+        let pair = EcdsaKeyPair::from_pkcs8(algorithm, private.as_ref()).expect("a key");
         let signature = pair.sign(&random, format!("{PREFIX}{nonce}\n{host_key}\n").as_bytes()).expect("it signs");
         [BASE64.encode(&[P256_HEADER, pair.public_key().as_ref()].concat()), BASE64.encode(signature.as_ref())]
     }
