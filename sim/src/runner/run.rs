@@ -58,6 +58,8 @@ pub(crate) struct Run {
     pub(crate) planted: Planted,
     /// Whether a core handles events in batches, as on a busy member. This is enabled for every fourth seed.
     pub(crate) shares_turns: bool,
+    /// Whether a core asserts that the updates which it skips have no effect. This is enabled for every third seed.
+    pub(crate) checks_skipped_updates: bool,
     /// The collective that the first member founded. At some levels, other members start in collectives of their own.
     pub(crate) cluster: Option<ClusterId>,
     /// The state of each member after its last event, at levels that observe the cores.
@@ -199,6 +201,7 @@ impl Run {
             steps: scenario.steps.iter().map(StepResult::pending).collect(),
             follows_hints: scenario.mesh.follows_hints,
             shares_turns: seed % 4 == 3,
+            checks_skipped_updates: seed % 3 == 2,
             has_story,
             ..Self::default()
         }

@@ -239,6 +239,9 @@ impl World {
         host.is_batch_open = false;
         let now = host.now(self.time);
         let Some(core) = &mut host.core else { return };
+        if self.run.checks_skipped_updates {
+            core.check_skipped_updates();
+        }
         core.apply(Input::Backlog(!host.inbox.is_empty()), now);
         let before = core.view().elections();
         let (decided, derived) = measure(|| catch_unwind(AssertUnwindSafe(|| core.end_batch(now))));

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use libmimalloc_sys::{
     mi_any_heap_contains, mi_free, mi_malloc_aligned, mi_option_allow_thp, mi_option_arena_reserve,
-    mi_option_purge_delay, mi_option_set_default, mi_option_t, mi_realloc_aligned,
+    mi_option_purge_delay, mi_option_set_default, mi_option_t, mi_realloc_aligned, mi_zalloc_aligned,
 };
 use rustix::process::{Resource, getrlimit};
 
@@ -46,6 +46,12 @@ struct BySize {
     is_enabled: AtomicBool,
 }
 
+impl BySize {
+    fn is_for_mimalloc(&self, layout: Layout) -> bool {
+        layout.size() <= SMALL_BYTES_MAX && self.is_enabled.load(Ordering::Relaxed)
+    }
+}
+
 /// Returns whether a block is from mimalloc. A small one may be older than [`enable_mimalloc`], or may have shrunk.
 fn is_from_mimalloc(block: *mut u8, layout: Layout) -> bool {
     // SAFETY: the function accepts any address.
@@ -56,7 +62,7 @@ fn is_from_mimalloc(block: *mut u8, layout: Layout) -> bool {
 // grows beyond `SMALL_BYTES_MAX`.
 unsafe impl GlobalAlloc for BySize {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        if layout.size() <= SMALL_BYTES_MAX && self.is_enabled.load(Ordering::Relaxed) {
+        if self.is_for_mimalloc(layout) {
             unsafe { mi_malloc_aligned(layout.size(), layout.align()).cast() }
         } else {
             unsafe { System.alloc(layout) }
@@ -64,8 +70,11 @@ unsafe impl GlobalAlloc for BySize {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // Such blocks are rarely small, and the C library need not touch the fresh pages of a large one.
-        unsafe { System.alloc_zeroed(layout) }
+        if self.is_for_mimalloc(layout) {
+            unsafe { mi_zalloc_aligned(layout.size(), layout.align()).cast() }
+        } else {
+            unsafe { System.alloc_zeroed(layout) }
+        }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {

@@ -1,11 +1,12 @@
 //! The command tree, from which the help, the man pages and the completions are generated. `commands.rs` lists its
 //! commands.
 
+use std::ffi::OsString;
 use std::iter::successors;
 
-use clap::{ArgMatches, Parser};
+use clap::{ArgMatches, Args, Parser, Subcommand};
 
-use super::commands::Command;
+use super::commands::{Command, add_only};
 use super::examples::WithExamples;
 use super::options::Global;
 
@@ -24,6 +25,13 @@ pub(super) struct Cli {
     pub(super) global: Global,
     #[command(subcommand)]
     pub(super) command: Command,
+}
+
+/// Returns a parser that knows only the first command on a command line. Building the whole tree would be most of a
+/// short command's work.
+pub(super) fn parser_for(args: &[OsString]) -> Option<clap::Command> {
+    let name = args.iter().skip(1).filter_map(|word| word.to_str()).find(|word| Command::has_subcommand(word))?;
+    add_only(Global::augment_args(clap::Command::new("collective")).disable_help_subcommand(true), name)
 }
 
 /// Returns the words of the given command, such as `member` and `delete`.

@@ -69,7 +69,7 @@ use crate::context::{Context, Failure};
 use crate::offline::DemoArgs;
 use crate::overview::{Group, Listing};
 
-/// Defines `Command`, `dispatch` and `GROUPS`.
+/// Defines `Command`, `add_only`, `dispatch` and `GROUPS`.
 ///
 /// A row has the doc comment that is the summary in the help, the name, the variant with its arguments in parentheses
 /// or its subcommands in braces, and the expression that runs it.
@@ -89,6 +89,23 @@ macro_rules! commands {
             $(#[command(name = $name)])?
             $variant $(($args_type))? $({ #[command(subcommand)] $action: $action_type })?,
         )*)*}
+
+        /// Adds the command with this name to a parser, and no other; none if there is no such row.
+        pub(crate) fn add_only(parser: clap::Command, name: &str) -> Option<clap::Command> {
+            $($(
+                if [$($name)?].contains(&name) {
+                    #[derive(Subcommand)]
+                    #[allow(dead_code, reason = "only its definition is used")]
+                    enum Only {
+                        $(#[$($attribute)*])*
+                        $(#[command(name = $name)])?
+                        $variant $(($args_type))? $({ #[command(subcommand)] $action: $action_type })?,
+                    }
+                    return Some(Only::augment_subcommands(parser));
+                }
+            )*)*
+            None
+        }
 
         /// Runs a command, and returns its exit code.
         pub(crate) fn dispatch($cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {

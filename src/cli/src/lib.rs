@@ -51,11 +51,11 @@ use std::ffi::OsString;
 use std::io;
 
 use clap::error::ErrorKind;
-use clap::{Arg, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 use collective_api::{ErrorCode, Refusal, Refused, call};
 use collective_config::Environment;
 
-use self::args::{Cli, name_of};
+use self::args::{Cli, name_of, parser_for};
 use self::closed_pipe::{DiscardingWriter, flush_if_open};
 use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
@@ -102,18 +102,16 @@ pub fn run(
     }
     let confluents = aliases::confluent_name(&args);
     let typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    // Building the command tree is most of a short command's work, so the steps below share one where they can.
-    let commands = Cli::command();
     // In Confluent's commands, `@` is part of a noderange.
-    let (args, other) = if confluents.is_some() { (args, None) } else { without_member(&commands, args) };
+    let (args, other) = if confluents.is_some() { (args, None) } else { without_member(args) };
     let args = match aliases::options::translate(confluents.as_deref().unwrap_or_default(), &args) {
-        Ok(args) => with_action_arguments_apart(with_options_first(&commands, aliases::translate(args))),
+        Ok(args) => aliases::translate(args),
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
-    let commands = confluent::with_own_options(commands, confluents.as_deref().unwrap_or_default());
-    // Confluent's commands also accept abbreviated long options.
-    let parser = commands.infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
-    let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
+    // Help and errors come from the whole tree.
+    let parse_with = |commands| parse(commands, args.clone(), confluents.as_deref());
+    let quick = parser_for(&args).map(parse_with).filter(|(_, parsed)| parsed.is_ok());
+    let (args, parsed) = quick.unwrap_or_else(|| parse_with(Cli::command()));
     let (cli, words) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return report_usage(&error, &args, confluents.as_deref(), wants_json(&args, environment), io),
@@ -158,6 +156,21 @@ pub fn run(
         })
     });
     exit_code(done, json, quiet, io)
+}
+
+/// Parses a command line. `alias` is the command of Confluent that it was typed as. Also returns the words in the order
+/// in which they were parsed.
+fn parse(
+    commands: clap::Command,
+    args: Vec<OsString>,
+    alias: Option<&str>,
+) -> (Vec<OsString>, Result<(Cli, ArgMatches), clap::Error>) {
+    let args = with_action_arguments_apart(with_options_first(&commands, args));
+    let commands = confluent::with_own_options(commands, alias.unwrap_or_default());
+    // Confluent's commands also accept abbreviated long options.
+    let parser = commands.infer_long_args(alias.is_some()).override_help(overview::FIRST_SCREEN);
+    let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
+    (args, parsed)
 }
 
 /// Reports the failure of a command, if it has failed, and returns its exit code.
@@ -237,9 +250,8 @@ fn print_group_usage(is_asked_for: bool, io: &mut Io<'_>) -> u8 {
 }
 
 /// Extracts the `@MEMBER` before the command, as in `collective @mgt2 events`. Requests are relayed to that member.
-fn without_member(commands: &clap::Command, mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
-    let is_command = |word: &str| commands.get_subcommands().any(|command| command.get_name() == word);
-    let before = args.iter().skip(1).map_while(|word| word.to_str().filter(|word| !is_command(word)));
+fn without_member(mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
+    let before = args.iter().skip(1).map_while(|word| word.to_str().filter(|word| !Command::has_subcommand(word)));
     let place = before.enumerate().find(|(_, word)| word.len() > 1 && word.starts_with('@')).map(|(at, _)| at + 1);
     let other = place.map(|place| args.remove(place).to_string_lossy()[1..].to_owned());
     (args, other)

@@ -8,6 +8,7 @@ pub(crate) mod fitness;
 mod scope;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::repeat_n;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -99,6 +100,16 @@ pub(crate) struct Link {
     pub(crate) address: SocketAddr,
 }
 
+/// How much of the derived state an event may have changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Dirty {
+    #[default]
+    Nothing,
+    /// Writes and their locks, comparisons, and the root that this member publishes.
+    Values,
+    All,
+}
+
 /// Changes since the last update that may affect which member manages which node.
 #[derive(Debug, Default)]
 pub(crate) struct Changed {
@@ -162,6 +173,11 @@ impl Outbox {
     /// Adds an effect.
     pub(crate) fn push(&mut self, effect: Effect) {
         self.effects.push(effect);
+    }
+
+    /// Returns the effects so far.
+    pub(crate) fn effects(&self) -> &[Effect] {
+        &self.effects
     }
 
     /// Removes and returns the effects, in order.
@@ -287,6 +303,14 @@ impl Context {
         if to == self.me {
             self.out.to_self.push_back(message);
         } else if let Some(link) = self.links.get(&to) {
+            self.out.push(Effect::Send { to: link.fingerprint, message, delivery });
+        }
+    }
+
+    /// Sends a message to all linked members.
+    pub(crate) fn broadcast(&mut self, message: Message) {
+        let delivery = message.delivery();
+        for (link, message) in self.links.values().zip(repeat_n(message, self.links.len())) {
             self.out.push(Effect::Send { to: link.fingerprint, message, delivery });
         }
     }

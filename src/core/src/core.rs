@@ -63,9 +63,9 @@ use rand_core::{Rng, SeedableRng};
 
 use crate::calls::member_queries::MemberQueries;
 use crate::calls::sync_evidence::SyncEvidence;
-use crate::context::{Changed, Context, Outbox};
+use crate::context::{Changed, Context, Dirty, Outbox};
 use crate::core::audit::ChangeLog;
-use crate::core::batch::{Dirty, EventBatch};
+use crate::core::batch::EventBatch;
 use crate::core::commands::Deferred;
 use crate::core::commands::pipeline::Pipeline;
 use crate::core::commands::sites::SiteChange;
@@ -118,6 +118,8 @@ pub struct Core {
     pub(super) machine: MachineTrouble,
     /// Whether this member has stopped.
     halted: bool,
+    /// Whether each skipped update is run anyway, to assert that it has no effect. Only tests enable this.
+    checks_skipped_updates: bool,
     batch: EventBatch,
     derived: Derived,
     wake: Option<Instant>,
@@ -163,6 +165,7 @@ impl Core {
             log: ChangeLog::default(),
             machine: MachineTrouble::default(),
             halted: false,
+            checks_skipped_updates: false,
             batch: EventBatch::default(),
             derived: Derived::default(),
             wake: None,
@@ -222,13 +225,13 @@ impl Core {
         CoreView { cx, peers, leases, data, membership, ownership, machine }
     }
 
-    /// Handles an event and returns whether the derived state may have changed.
+    /// Handles an event and returns how much of the derived state may have changed.
     ///
     /// Wake-ups, plain lease renewals and questions, which are most events, do not change it: the last result stays
     /// valid until the next due time.
-    fn receive(&mut self, event: Event) -> bool {
+    fn receive(&mut self, event: Event) -> Dirty {
         match event {
-            Event::Wake => return false,
+            Event::Wake => return Dirty::Nothing,
             Event::LinkUp { peer, address, hello } => self.on_link_up(peer, address, hello),
             Event::LinkDown { peer, reason } => self.on_link_down(peer, reason),
             Event::Removed { notice } => self.on_removed(notice),
@@ -250,11 +253,11 @@ impl Core {
             Event::Addresses { addresses, names } => self.on_own_addresses(addresses, &names),
             Event::Networks(own) => {
                 self.peers.networks.own = own;
-                return false;
+                return Dirty::Nothing;
             }
             Event::Routes(routes) => {
                 self.peers.on_routes(&mut self.cx, routes);
-                return false;
+                return Dirty::Nothing;
             }
             Event::Saved { tickets } => tickets.into_iter().for_each(|ticket| self.on_saved(ticket)),
             Event::NotSaved { ticket, reason } => {
@@ -269,9 +272,11 @@ impl Core {
                 }
                 let within = Duration::from_millis(within_ms);
                 if self.found_on_request(id, &request, within) {
-                    return true;
+                    return Dirty::All;
                 }
-                return self.on_request(id, request, within, entropy);
+                if !self.on_request(id, request, within, entropy) {
+                    return Dirty::Nothing;
+                }
             }
             Event::Planned { id, plan } => self.on_planned(id, *plan.0),
             Event::SnapshotEncoded(encoded) => self.data.on_snapshot_encoded(&mut self.cx, *encoded),
@@ -280,17 +285,17 @@ impl Core {
                 self.cx.files = trouble.files;
                 self.cx.setup.clone_from(&trouble.setup);
                 self.machine = trouble;
-                return false;
+                return Dirty::Nothing;
             }
             Event::Past { shard, changes, mends } => {
                 let snapshot = self.data.documents.backfill_history(shard, changes, mends);
                 let repaired = mends.filter(|loss| *loss > 0).map(|loss| Record::PastMended { shard, loss });
                 self.cx.save([Record::Snapshot(snapshot)].into_iter().chain(repaired).collect(), Vec::new());
-                return false;
+                return Dirty::Nothing;
             }
             Event::PastLost { losses } => {
                 losses.into_iter().for_each(|(shard, loss)| self.data.documents.record_history_loss(shard, loss));
-                return false;
+                return Dirty::Nothing;
             }
             Event::JoinHello { id, hello } => {
                 self.membership.read_invites(&self.cx, &self.data);
@@ -313,6 +318,6 @@ impl Core {
             Event::Rotate { id, fingerprint } => self.on_rotate(id, fingerprint),
             Event::Stop => self.on_stop(),
         }
-        true
+        Dirty::All
     }
 }

@@ -142,12 +142,7 @@ impl Data {
         let messages = sync::push(&changes);
         let records = changes.iter().map(writes::record_of_change).collect();
         self.save_changes(cx, records, AfterSave::Written(changes));
-        let peers: Vec<_> = cx.links.keys().copied().collect();
-        for message in messages {
-            for peer in &peers {
-                cx.send(*peer, Message::Sync(message.clone()));
-            }
-        }
+        messages.into_iter().for_each(|message| cx.broadcast(Message::Sync(message)));
     }
 
     /// Sends a newly linked member the changes that are being saved here. It missed them when they were sent, and

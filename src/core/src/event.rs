@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use collective_api::operation::ActionClass;
 use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
-use collective_db::{Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
+use collective_db::{Documents, EncodedSnapshot, LogicalTime, PastBlock, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
 use collective_planner::action_results::ActionResults;
 use collective_planner::jobs::rollout::reboots::Rebooted;
@@ -199,8 +199,8 @@ pub enum Event {
     Past {
         /// The document.
         shard: ShardId,
-        /// The changes.
-        changes: Vec<PastChange>,
+        /// The changes, if there are any.
+        changes: Option<PastBlock>,
         /// If nothing is missing any more: the number of the last loss that this repairs, or 0 if there was none.
         mends: Option<u64>,
     },

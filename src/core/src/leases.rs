@@ -19,7 +19,7 @@ use collective_api::{EventKind, Standing};
 use collective_protocols::epoch::Tenure;
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::lease::{
-    ClaimEvent, Holder, LeaseAck, LeaseRelease, LeaseRequest, OldDisk, Recorded, Stamp, Verdict, Voter,
+    ClaimEvent, ClaimSet, Holder, LeaseAck, LeaseRelease, LeaseRequest, OldDisk, Recorded, Stamp, Verdict, Voter,
 };
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
@@ -29,10 +29,10 @@ use collective_types::roster::Roster;
 use collective_types::safeguards::LOOK_AGAIN;
 use collective_types::time::Instant;
 
-use crate::context::{About, Context};
+use crate::context::{About, Context, Dirty};
 use crate::leases::clocks::{Clocks, follow_clock};
 use crate::leases::site::SiteLeases;
-use crate::leases::write_lock::{LockName, WriteLock};
+use crate::leases::write_lock::{LockName, WriteLock, is_write_lock};
 use crate::peers::Peers;
 
 /// The leases that this member holds and grants, and its resulting standing.
@@ -70,8 +70,7 @@ pub(crate) struct Leases {
 pub(crate) struct Acked {
     /// The claims that were confirmed or refused.
     pub(crate) claims: Vec<ClaimEvent>,
-    /// Whether the derived state may have changed.
-    pub(crate) needs_update: bool,
+    pub(crate) dirty: Dirty,
 }
 
 impl Leases {
@@ -119,7 +118,7 @@ impl Leases {
         self.holder.remember(id, stamp);
     }
 
-    /// Answers a member's lease request and returns whether the derived state may have changed.
+    /// Answers a member's lease request and returns how much of the derived state may have changed.
     ///
     /// `recorded` returns what the documents record of a node's managers.
     pub(crate) fn on_request(
@@ -129,7 +128,7 @@ impl Leases {
         from: MemberId,
         request: &LeaseRequest,
         recorded: &dyn Fn(&Roster, &NodeName) -> Recorded,
-    ) -> bool {
+    ) -> Dirty {
         if !cx.roster.grants_to(cx.me, from) && from != cx.me {
             // The two members disagree about who grants leases to the sender, so one of them needs the newer roster.
             if request.version < cx.roster.version {
@@ -137,7 +136,7 @@ impl Leases {
             } else if request.site_seated.is_some() {
                 cx.ask_roster(from);
             }
-            return true;
+            return Dirty::All;
         }
 
         // Lease messages also keep the clocks of the members in step.
@@ -151,13 +150,20 @@ impl Leases {
         let roster = &cx.roster;
         self.holder.send_along(from, roster, cx.now.boot);
         let recorded = |node: &_| recorded(roster, node);
+        let lacked_claims = self.voter.lacks_claims_of(from, cx.now.boot);
         let ack = self.voter.on_request(roster, cx.stamp, from, request, &recorded, cx.now.boot);
         // A holder keeps its node, so other candidates may have been passed over for it. They are considered again.
-        let released = self.voter.take_released();
+        let mut released = self.voter.take_released();
+        released.retain(|node| !is_write_lock(node));
         cx.changed.released.extend(LOOK_AGAIN.prefers(released, Default::default));
 
-        // A candidate may be waiting for a claim that was made or released.
-        let mut needs_update = !(request.claims.is_empty() && ack.verdict.is_plain());
+        // A candidate may be waiting for a claim that was made or released, or for the last part of a full set.
+        let mut dirty = match &request.claims {
+            _ if !ack.verdict.is_plain() => Dirty::All,
+            ClaimSet::Delta { ops, .. } if ops.is_empty() => Dirty::Nothing,
+            ClaimSet::Delta { ops, .. } if !lacked_claims && ops.iter().all(|op| is_write_lock(op.node())) => Dirty::Values,
+            _ => Dirty::All,
+        };
         match &ack.verdict {
             Verdict::Granted { .. } => {
                 // R18: this grant may complete a quorum, whose writes must be later than all that earlier grants
@@ -167,7 +173,9 @@ impl Leases {
                 }
                 peers.remember_stamp(cx, from, request.stamp);
                 self.remember(from, request.stamp);
-                needs_update |= self.record_standing(cx, from, request);
+                if self.record_standing(cx, from, request) {
+                    dirty = Dirty::All;
+                }
             }
             // Leases are granted only under the same roster, so the member that is behind gets the newer one.
             Verdict::StaleEpoch => cx.send_roster(from),
@@ -181,7 +189,7 @@ impl Leases {
         let clock = Some(cx.clock.read(cx.now.boot));
         let seated = Some(self.standing == Standing::Seated && self.is_quorate(cx, cx.now.boot));
         cx.send(from, Message::LeaseAck(LeaseAck { clock, seated, wall: Some(cx.now.wall), ..ack }));
-        needs_update
+        dirty
     }
 
     /// Records whether the sender of a granted request is seated, in the collective and in its site. Returns whether
@@ -221,10 +229,16 @@ impl Leases {
 
         // A member that is not seated may become so by any grant.
         let is_seated = self.standing == Standing::Seated && self.changing_over.is_none();
-        let needs_update = !(is_seated && claims.is_empty() && ack.verdict.is_plain());
+        let dirty = if !is_seated || !ack.verdict.is_plain() || !claims.iter().all(|claim| is_write_lock(claim.node())) {
+            Dirty::All
+        } else if claims.is_empty() {
+            Dirty::Nothing
+        } else {
+            Dirty::Values
+        };
         // Locks and jobs are claims too. Only those on nodes concern the caller.
         claims.retain(|claim| !self.on_lock_claim(cx, claim));
-        Acked { claims, needs_update }
+        Acked { claims, dirty }
     }
 
     /// R18: resumes the logical clock at the latest when a voter's answer gives this member a quorum.

@@ -216,7 +216,7 @@ impl<'a> CoreView<'a> {
     }
 
     /// Returns whether an event may share a batch with other such events. It must only write, receive or acknowledge
-    /// values, so that the next event depends on no state that is derived from it.
+    /// values, or queue for a write lock, so that the next event depends on no state that is derived from it.
     pub fn may_share_batch(&self, event: &Event) -> bool {
         let is_of_values = match event {
             Event::Request { request, .. } => {
@@ -231,7 +231,8 @@ impl<'a> CoreView<'a> {
                         | SyncMessage::Tips(_)
                 )
             }
-            Event::SnapshotEncoded(_) => true,
+            Event::Received { message: Message::LockQueue(_), .. } | Event::SnapshotEncoded(_) => true,
+            Event::Planned { plan, .. } => plan.0.only_writes(),
             Event::Saved { tickets } => tickets.iter().all(|ticket| self.cx.out.is_of_changes(*ticket)),
             _ => false,
         };

@@ -6,6 +6,7 @@ mod address_check;
 mod addresses;
 mod batching;
 mod boot_watch;
+mod deadlines;
 mod delegate;
 mod departures;
 mod discovery;
@@ -28,7 +29,7 @@ mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -396,7 +397,15 @@ impl EventLoop {
         // The deadline for stopping the core, while the shutdown waits for running job steps.
         let mut stop_at = None;
         let (mut was_asked, mut has_invocation_ended) = (false, false);
+        // One timer serves all deadlines, because registering a timer costs as much as a small event.
+        let mut timer = pin!(tokio::time::sleep_until(self.wake));
         loop {
+            let deadline = self.deadlines(stopping).map(|(_, at)| at).fold(self.wake, Ord::min);
+            if timer.deadline() != deadline {
+                timer.as_mut().reset(deadline);
+            }
+            let queued_frames = self.bulk.len();
+
             // Requests and network events take turns: an overloaded member still answers, and requests delay no peer.
             let may_ask = !std::mem::take(&mut was_asked) || self.net_events.is_empty();
             // Completed invocations also alternate with network events: each may start the next one, and thousands may
@@ -424,20 +433,12 @@ impl EventLoop {
                 }
                 Some(event) = self.net_events.recv() => self.on_net(event),
                 Some(event) = self.gossip_events.recv() => self.on_gossip(event),
-                () = tokio::time::sleep_until(self.wake) => {
-                    self.wake = tokio::time::Instant::now() + Duration::from_hours(1);
-                    self.handle(Event::Wake);
-                }
-                () = sleep_until_some(self.auto_join.due), if !stopping => self.join_through_seeds(),
-                () = sleep_until_some(self.save_again) => self.try_saves_again(),
-                () = tokio::time::sleep_until(self.history_watch.due) => self.backfill_history(),
-                () = tokio::time::sleep_until(self.route_watch.due) => self.note_routes(),
-                () = tokio::time::sleep_until(self.fault_watch.due) => self.check_faults(),
-                () = sleep_until_some(self.batching.writes_due) => {}
+                () = &mut timer => self.on_deadline(stopping),
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),
             }
-            self.complete_batch(requests, was_asked);
+            // The network has just run if it delivered a document frame, so no lease waits behind that one.
+            self.complete_batch(requests, was_asked || self.bulk.len() > queued_frames);
             if self.worked >= YIELD_AFTER {
                 // Yield to the network tasks on this thread, or lease responses would wait until the queue is empty.
                 self.worked = Duration::ZERO;
@@ -497,11 +498,18 @@ impl EventLoop {
         self.share_definitions();
         self.invoker.note_roster(self.core.view().roster());
         let mut replies = Vec::new();
+        let mut last_sent = None;
         for effect in effects {
             match effect {
                 Effect::Save { ticket, records } => self.save(ticket, records),
                 Effect::Send { to, message, delivery } => {
-                    self.net.send(to, message.channel(), delivery, message.encode().into());
+                    // A message for all members is encoded once.
+                    let (message, frame) = last_sent.take().filter(|(last, _)| *last == message).unwrap_or_else(|| {
+                        let frame = Bytes::from(message.encode());
+                        (message, frame)
+                    });
+                    self.net.send(to, message.channel(), delivery, frame.clone());
+                    last_sent = Some((message, frame));
                 }
                 Effect::Peers { peers, removed } => self.keep_links(peers, removed),
                 Effect::WakeAt(at) => self.wake = self.machine.moment(at),

@@ -9,7 +9,7 @@ use std::thread;
 use anyhow::{Context, anyhow};
 use collective_core::life_cycle::Milestone;
 use collective_db::{
-    ChangeId, Damage, DecodedSnapshot, Documents, Generation, LogicalTime, NewSnapshot, PastChange, ShardId,
+    ChangeId, Damage, DecodedSnapshot, Documents, Generation, LogicalTime, NewSnapshot, PastBlock, PastChange, ShardId,
     StoredSnapshot,
 };
 use collective_protocols::epoch::AcceptorState;
@@ -232,14 +232,14 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
         }],
         Record::Snapshot(NewSnapshot { snapshot, covers, past }) => {
             let shard = snapshot.shard.number();
-            let past = (!past.is_empty()).then(|| StoredRecord::Past { shard, bytes: bytes(&past) });
+            let past = past.into_iter().map(|PastBlock(bytes)| StoredRecord::Past { shard, bytes });
             let snapshot = StoredRecord::Snapshot {
                 shard,
                 generation: snapshot.generation.0,
                 bytes: snapshot.bytes,
                 covers: covers.into_iter().map(|(actor, seq)| (actor.0, seq)).collect(),
             };
-            past.into_iter().chain([snapshot]).collect()
+            past.chain([snapshot]).collect()
         }
         Record::PastMended { shard, loss } => {
             vec![StoredRecord::PastMended { shard: shard.number(), loss }]
@@ -258,7 +258,7 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
 
 /// Decodes the blocks of the history. A block of a later release is left out.
 pub(super) fn decode_history(blocks: &[Vec<u8>]) -> Vec<PastChange> {
-    blocks.iter().filter_map(|block| minicbor::decode::<Vec<PastChange>>(block).ok()).flatten().collect()
+    blocks.iter().filter_map(|block| PastBlock::unpack(block)).flatten().collect()
 }
 
 /// Encodes whether documents were lost that other members must supply again.

@@ -148,9 +148,9 @@ mod tests {
         write(&mut documents, 1, true);
         let after = documents.vector(SHARD).clone();
         write(&mut documents, 2, true);
-        let mut on_disk = documents.take_snapshot(SHARD).past;
+        let mut on_disk = documents.take_snapshot(SHARD).past_changes();
         write(&mut documents, 3, false);
-        on_disk.extend(documents.take_snapshot(SHARD).past);
+        on_disk.extend(documents.take_snapshot(SHARD).past_changes());
         write(&mut documents, 4, true);
         let until = documents.vector(SHARD).clone();
         write(&mut documents, 5, true);

@@ -18,6 +18,8 @@ use super::key::Entity;
 
 /// The first bytes of every chunk.
 pub(super) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
+/// The checksum of a chunk covers all that follows the magic number and the checksum itself.
+const CHECKED_FROM: usize = 8;
 /// The kinds of chunks.
 pub(super) const DOCUMENT: u8 = 0;
 pub(super) const CHANGE: u8 = 1;
@@ -44,6 +46,21 @@ impl Parsed {
 
     /// Returns the hash and the bytes of the change.
     pub(super) fn hash_and_bytes(&self) -> (ChangeHash, Vec<u8>) {
+        let (hash, bytes) = hashed_chunk(CHANGE, &self.body());
+        (ChangeHash(hash), bytes)
+    }
+
+    /// Returns whether these bytes are the encoding of the change. Their checksum must have been verified.
+    pub(super) fn is_encoded_as(&self, bytes: &[u8]) -> bool {
+        let body = self.body();
+        let mut header = Vec::with_capacity(4);
+        header.push(CHANGE);
+        put_unsigned(&mut header, body.len() as u64);
+        bytes.get(CHECKED_FROM..).and_then(|checked| checked.strip_prefix(&header[..])) == Some(&body)
+    }
+
+    /// Returns what follows the header of its chunk.
+    fn body(&self) -> Vec<u8> {
         let mut preds = SmallVec::<OpId, 4>::new();
         for op in &self.ops {
             let start = preds.len();
@@ -73,8 +90,7 @@ impl Parsed {
         columns.put_metadata(&mut body);
         body.extend_from_slice(&columns.data);
         body.extend(self.extra_bytes().into_iter().flatten());
-        let (hash, bytes) = hashed_chunk(CHANGE, &body);
-        (ChangeHash(hash), bytes)
+        body
     }
 
     /// Returns the columns of the operations, which replace `preds`. `index` returns the place of an author in the
@@ -118,7 +134,7 @@ fn hashed_chunk(kind: u8, body: &[u8]) -> ([u8; 32], Vec<u8>) {
     bytes.extend_from_slice(&[0, 0, 0, 0, kind]);
     put_bytes(&mut bytes, body);
     let mut hash = [0; 32];
-    hash.copy_from_slice(digest::digest(&digest::SHA256, &bytes[8..]).as_ref());
+    hash.copy_from_slice(digest::digest(&digest::SHA256, &bytes[CHECKED_FROM..]).as_ref());
     bytes[4..8].copy_from_slice(&hash[..4]);
     (hash, bytes)
 }

@@ -110,10 +110,10 @@ impl Parsed {
         (self.time.logical != LogicalTime::NONE).then(|| self.time.logical.0.to_be_bytes())
     }
 
-    /// Returns whether these bytes are the canonical encoding of the change. If this crate's encoder disagrees, the
-    /// Automerge library decides.
+    /// Returns whether the bytes from which the change was read are its canonical encoding. If this crate's encoder
+    /// disagrees, the Automerge library decides.
     pub(super) fn has_canonical_encoding(&self, bytes: &[u8]) -> bool {
-        self.bytes() == bytes || self.change().is_some_and(|change| change.raw_bytes() == bytes)
+        self.is_encoded_as(bytes) || self.change().is_some_and(|change| change.raw_bytes() == bytes)
     }
 
     /// Returns the change as Automerge writes it; none when the first operation has the counter zero.

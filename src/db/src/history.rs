@@ -410,7 +410,7 @@ mod tests {
             }
             take(&mut other, &ours);
             if step % 4 == 3 {
-                kept.push(forgets.take_snapshot(node.shard()).past);
+                kept.push(forgets.take_snapshot(node.shard()).past_changes());
             }
         }
         let history = |from: usize| {

@@ -1,19 +1,12 @@
 //! Backfills missing history. A member that received documents as snapshots, because it joined late or was offline,
 //! fetches their old changes from another member in chunks.
 
-use std::io::{Read, Write};
 use std::sync::Arc;
 
 use data_encoding::BASE64;
-use flate2::Compression;
-use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
 
 use super::key::ShardId;
-use super::{Documents, NewSnapshot, PastChange, new_snapshot};
-
-/// Maximum size of an unpacked part in bytes.
-const PART_BYTES_MAX: u64 = 1 << 30;
+use super::{Documents, NewSnapshot, PastBlock, PastChange, new_snapshot};
 
 impl Documents {
     /// Returns the documents whose history has a gap that should be backfilled.
@@ -33,30 +26,27 @@ impl Documents {
     pub fn backfill_history(
         &mut self,
         shard: ShardId,
-        changes: Vec<PastChange>,
+        changes: Option<PastBlock>,
         repaired_loss: Option<u64>,
     ) -> NewSnapshot {
         let document = Arc::make_mut(&mut self.shards[shard.index()]);
-        document.backfill_history(changes, repaired_loss);
-        new_snapshot(shard, document.take_snapshot(&self.read))
+        if let Some(loss) = repaired_loss {
+            document.record_history_repair(loss);
+        }
+        let mut snapshot = new_snapshot(shard, document.take_snapshot(&self.read));
+        snapshot.past.splice(..0, changes);
+        snapshot
     }
 }
 
 /// Encodes changes as text.
 pub fn pack(changes: &[PastChange]) -> String {
-    // Encoding and deflating into a Vec cannot fail.
-    let bytes = minicbor::to_vec(changes).unwrap_or_default();
-    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
-    let deflated = encoder.write_all(&bytes).and_then(|()| encoder.finish());
-    BASE64.encode(&deflated.unwrap_or_default())
+    BASE64.encode(&PastBlock::of(changes).0)
 }
 
 /// Decodes what [`pack`] has encoded; none if it is something else.
 pub fn unpack(text: &str) -> Option<Vec<PastChange>> {
-    let mut bytes = Vec::new();
-    let packed = BASE64.decode(text.as_bytes()).ok()?;
-    DeflateDecoder::new(packed.as_slice()).take(PART_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    minicbor::decode(&bytes).ok()
+    PastBlock::unpack(&BASE64.decode(text.as_bytes()).ok()?)
 }
 
 #[cfg(test)]
@@ -88,7 +78,7 @@ mod tests {
         }
 
         fn keep(&self, stored: NewSnapshot) {
-            self.kept.lock().expect("no panic").extend(stored.past);
+            self.kept.lock().expect("no panic").extend(stored.past_changes());
         }
 
         fn merge(&mut self, other: &Self) {
@@ -133,12 +123,12 @@ mod tests {
         assert_eq!((away.documents.shards_with_history_gaps(), away.history().is_whole()), (vec![SHARD], false));
 
         // Only the one that was there from the beginning has everything but what the other wrote.
-        here.documents.backfill_history(SHARD, Vec::new(), Some(0));
+        here.documents.backfill_history(SHARD, None, Some(0));
         let (mut last, mut parts) = (0, 0);
         loop {
             let (changes, next) = here.history().part(last).expect("it has all");
             let changes = unpack(&pack(&changes)).expect("packed above");
-            let stored = away.documents.backfill_history(SHARD, changes, next.is_none().then_some(0));
+            let stored = away.documents.backfill_history(SHARD, Some(PastBlock::of(&changes)), next.is_none().then_some(0));
             away.keep(stored);
             parts += 1;
             let Some(next) = next else { break };
@@ -162,11 +152,11 @@ mod tests {
         documents.record_history_loss(SHARD, 1);
         assert_eq!((documents.shards_with_history_gaps(), documents.history([SHARD]).is_whole()), (vec![SHARD], false));
         documents.record_history_loss(SHARD, 2);
-        drop(documents.backfill_history(SHARD, Vec::new(), Some(1)));
+        drop(documents.backfill_history(SHARD, None, Some(1)));
         assert_eq!(documents.shards_with_history_gaps(), [SHARD], "more was lost while it was told");
-        drop(documents.backfill_history(SHARD, Vec::new(), None));
+        drop(documents.backfill_history(SHARD, None, None));
         assert_eq!(documents.shards_with_history_gaps(), [SHARD]);
-        drop(documents.backfill_history(SHARD, Vec::new(), Some(2)));
+        drop(documents.backfill_history(SHARD, None, Some(2)));
         assert_eq!(documents.shards_with_history_gaps(), []);
     }
 }

@@ -7,6 +7,7 @@ use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName,
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
+use smallvec::SmallVec;
 
 /// Number of documents in the database: 64 for nodes, and [`ShardId::SETTINGS`].
 pub const SHARDS: usize = 65;
@@ -211,12 +212,9 @@ pub(super) fn is_attribute(text: &str) -> bool {
 
 /// Returns an eight-byte hash that is equal when two members have the same changes of a document.
 pub(super) fn digest_of(generation: Generation, heads: impl IntoIterator<Item = ChangeHash>) -> [u8; 8] {
-    let mut context = digest::Context::new(&digest::SHA256);
-    context.update(&generation.0.to_be_bytes());
-    for head in heads {
-        context.update(&head.0);
-    }
-    first_eight(context.finish().as_ref())
+    let mut bytes = SmallVec::<u8, 72>::from(generation.0.to_be_bytes());
+    heads.into_iter().for_each(|head| bytes.extend_from_slice(&head.0));
+    first_eight(digest::digest(&digest::SHA256, &bytes).as_ref())
 }
 
 pub(super) fn first_eight(bytes: &[u8]) -> [u8; 8] {

@@ -23,6 +23,7 @@ pub mod audited;
 mod batch;
 mod chunk;
 mod columns;
+mod compression;
 mod decode;
 mod excerpt;
 mod genesis;
@@ -70,6 +71,7 @@ use collective_types::time::WallTime;
 use smol_str::SmolStr;
 
 pub use batch::{Batch, WriteOptions};
+pub use compression::PastBlock;
 pub use decode::CHANGE_BYTES_MAX;
 pub use history::{ChangeHistory, HistoryPart, ReadHistory, Saved, Writing};
 pub use history_transfer::{pack, unpack};
@@ -121,8 +123,8 @@ pub struct Put {
 pub struct NewChange {
     /// Its id, which is also its key in the store.
     pub id: ChangeId,
-    /// The uncompressed change, as it is stored and sent.
-    pub bytes: Vec<u8>,
+    /// The uncompressed change, as it is stored and sent. The log and the store share it.
+    pub bytes: Arc<[u8]>,
 }
 
 impl Put {
@@ -245,7 +247,15 @@ pub struct NewSnapshot {
     /// The changes that need not be stored any more, up to the last one of each author.
     pub covers: Vector,
     /// Those changes, for the history.
-    pub past: Vec<PastChange>,
+    pub past: Vec<PastBlock>,
+}
+
+#[cfg(any(test, feature = "testing"))]
+impl NewSnapshot {
+    /// Returns the changes that move to the history.
+    pub fn past_changes(&self) -> Vec<PastChange> {
+        self.past.iter().flat_map(|block| PastBlock::unpack(&block.0).expect("a valid block")).collect()
+    }
 }
 
 /// A document that could not be restored from the store. It was left empty and is filled again by other members.
@@ -509,7 +519,7 @@ impl Documents {
     }
 
     /// Returns the latest durable changes of a document. A member that has them has everything that is durable here.
-    pub fn durable_tips(&self, shard: ShardId) -> Vec<ChangeId> {
+    pub fn durable_tips(&self, shard: ShardId) -> impl Iterator<Item = ChangeId> + use<'_> {
         self.shards[shard.index()].durable_tips()
     }
 
@@ -674,5 +684,5 @@ impl Documents {
 
 fn new_snapshot(shard: ShardId, taken: FinishedSnapshot) -> NewSnapshot {
     let FinishedSnapshot { bytes, covers, history } = taken;
-    NewSnapshot { snapshot: StoredSnapshot { shard, generation: Generation::default(), bytes }, covers, past: history }
+    NewSnapshot { snapshot: StoredSnapshot { shard, generation: Generation::default(), bytes }, covers, past: history.into_iter().collect() }
 }

@@ -2,10 +2,13 @@
 //! replaced values that the history needs.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use automerge::ChangeHash;
 use collective_types::identity::Actor;
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
+use smallvec::SmallVec;
+use smol_str::SmolStr;
 
 use super::Vector;
 use super::decode::Parsed;
@@ -22,8 +25,8 @@ pub(super) struct Replaced {
     #[n(1)]
     pub(super) actor: Actor,
     /// The value.
-    #[n(2)]
-    pub(super) value: String,
+    #[cbor(n(2), encode_with = "encode_text", decode_with = "decode_text")]
+    pub(super) value: SmolStr,
     /// When it was written, by the author's wall clock, in seconds.
     #[n(3)]
     pub(super) time: u32,
@@ -31,6 +34,9 @@ pub(super) struct Replaced {
     #[n(4)]
     pub(super) logical_time: Option<LogicalTime>,
 }
+
+/// The values that one operation replaced: mostly one.
+pub(super) type ReplacedValues = SmallVec<Replaced, 1>;
 
 impl Replaced {
     pub(super) fn timestamp(&self) -> Timestamp {
@@ -43,17 +49,33 @@ impl Replaced {
 #[cbor(map)]
 pub struct PastChange {
     /// The change as Automerge encodes it.
-    #[cbor(n(0), with = "minicbor::bytes")]
-    pub(super) bytes: Vec<u8>,
+    #[cbor(n(0), encode_with = "encode_bytes", decode_with = "decode_bytes")]
+    pub(super) bytes: Arc<[u8]>,
     /// The values that it replaced. Their own changes may be too old to be kept.
     #[n(1)]
     pub(super) replaced: Vec<Replaced>,
 }
 
 impl PastChange {
-    pub(super) const fn new(bytes: Vec<u8>) -> Self {
-        Self { bytes, replaced: Vec::new() }
+    pub(super) fn new(bytes: impl Into<Arc<[u8]>>) -> Self {
+        Self { bytes: bytes.into(), replaced: Vec::new() }
     }
+}
+
+fn encode_text<C, W: encode::Write>(text: &str, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+    to.str(text)?.ok()
+}
+
+fn decode_text<C>(from: &mut Decoder<'_>, _: &mut C) -> Result<SmolStr, decode::Error> {
+    from.str().map(SmolStr::new)
+}
+
+fn encode_bytes<C, W: encode::Write>(bytes: &[u8], to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+    to.bytes(bytes)?.ok()
+}
+
+fn decode_bytes<C>(from: &mut Decoder<'_>, _: &mut C) -> Result<Arc<[u8]>, decode::Error> {
+    from.bytes().map(Arc::from)
 }
 
 /// A change in the log.
@@ -71,7 +93,7 @@ pub(super) struct Logged {
 pub(super) struct Log(VecDeque<Logged>);
 
 impl Log {
-    pub(super) fn push(&mut self, change: &Parsed, bytes: Vec<u8>) {
+    pub(super) fn push(&mut self, change: &Parsed, bytes: Arc<[u8]>) {
         let Parsed { actor, seq, hash, .. } = *change;
         let entry = PastChange::new(bytes);
         self.0.push_back(Logged { actor, seq, hash, max_op: change.max_op(), entry });

@@ -20,7 +20,7 @@ use super::decode::{Op, OpId};
 use super::inputs::{Inputs, References};
 use super::internal_keys::NAME;
 use super::key::{Entity, SHARDS, ShardId};
-use super::log::Replaced;
+use super::log::{Replaced, ReplacedValues};
 use super::logical_time::{LogicalTime, Timestamp};
 use super::record::{Cell, Record, Versions};
 use super::selections::{Selections, can_change_selections};
@@ -171,7 +171,7 @@ struct WriteOutcome {
 
 impl Values {
     /// Applies one durable operation, and returns the values that it replaced.
-    pub(super) fn apply(&mut self, op: &Op, id: OpId, time: Timestamp) -> Vec<Replaced> {
+    pub(super) fn apply(&mut self, op: &Op, id: OpId, time: Timestamp) -> ReplacedValues {
         self.apply_and_report(op, id, time, |_| {})
     }
 
@@ -182,7 +182,7 @@ impl Values {
         id: OpId,
         time: Timestamp,
         mut report: impl FnMut(Touched),
-    ) -> Vec<Replaced> {
+    ) -> ReplacedValues {
         let mut new = op.value.clone().map(|value| Cell {
             attribute: self.intern_attribute(&op.attribute),
             value,
@@ -263,7 +263,7 @@ impl Values {
         let replaced = replaced.into_iter().map(|cell| Replaced {
             counter: cell.counter,
             actor: self.actors[cell.actor as usize],
-            value: cell.value.into(),
+            value: cell.value,
             time: cell.seconds,
             logical_time: Some(cell.time).filter(|time| *time != LogicalTime::NONE),
         });

@@ -17,7 +17,7 @@
 mod recovery;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use automerge::ChangeHash;
 use collective_types::identity::Actor;
@@ -27,13 +27,13 @@ use smallvec::SmallVec;
 use super::decode::{self, GENESIS, Malformed, Op, OpId, Parsed, Preds};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{BUCKETS, ChangeId, Entity, ShardId};
-use super::log::{Log, Logged, PastChange, Replaced};
+use super::log::{Log, Logged, PastChange, Replaced, ReplacedValues};
 use super::logical_time::{LogicalTime, Timestamp};
 use super::read_map::{Stored, Values};
 use super::requester::Requester;
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of, deletion_of};
 use super::snapshot_draft::{Basis, EncodedSnapshot, SnapshotDraft};
-use super::{Batch, DocumentError, Lacking, Missing, NewChange, Received, Rejected, Vector};
+use super::{Batch, DocumentError, Lacking, Missing, NewChange, PastBlock, Received, Rejected, Vector};
 use crate::internal_keys::{MOVED, REQUESTER};
 
 /// One document of the database.
@@ -122,7 +122,7 @@ pub(super) struct FinishedSnapshot {
     /// The last change of each author that need not be stored any more.
     pub(super) covers: Vector,
     /// The covered changes, which move to the history.
-    pub(super) history: Vec<PastChange>,
+    pub(super) history: Option<PastBlock>,
 }
 
 impl Shard {
@@ -225,7 +225,7 @@ impl Shard {
         } else {
             decode::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
         }
-        Ok(self.add(change, bytes))
+        Ok(self.add(change, bytes.into()))
     }
 
     /// Applies the changes that are not durable yet to the durable versions of a value of the entity with this ID.
@@ -291,7 +291,7 @@ impl Shard {
             return Err(Rejected::Malformed("is not in canonical Automerge encoding"));
         }
 
-        Ok(Received::New(self.add(parsed, bytes.to_vec())))
+        Ok(Received::New(self.add(parsed, bytes.into())))
     }
 
     /// Checks that the operations of a received change can be applied to this document.
@@ -308,10 +308,10 @@ impl Shard {
             }
         }
 
-        let mut keys: Vec<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
+        let mut keys: SmallVec<_, 4> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
         // The keys are nearly in order, which only the stable sort exploits.
         keys.sort();
-        if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+        if keys.array_windows().any(|[one, next]| one == next) {
             return Err("writes a value twice");
         }
         Ok(())
@@ -319,11 +319,13 @@ impl Shard {
 
     /// Marks a change or a merged snapshot as durable, with everything that was applied before it. Each write is passed
     /// to `apply`, which returns the values that it replaces.
-    pub(super) fn durable(&mut self, id: &ChangeId, mut apply: impl FnMut(&WrittenValue) -> Vec<Replaced>) {
+    pub(super) fn durable(&mut self, id: &ChangeId, mut apply: impl FnMut(&WrittenValue) -> ReplacedValues) {
         let Some(position) = self.pending.iter().position(|pending| pending.has(id)) else { return };
 
         for Pending { written, origin, .. } in self.pending.drain(..=position) {
-            let replaced: Vec<_> = written.iter().flat_map(&mut apply).collect();
+            // The log keeps this list, so it gets no spare capacity.
+            let mut replaced = Vec::with_capacity(written.iter().map(|value| value.op.preds.len()).sum());
+            written.iter().for_each(|value| replaced.extend(apply(value)));
 
             // The heads and the version vector follow the values, so that they always describe what is visible.
             match origin {
@@ -393,9 +395,9 @@ impl Shard {
     }
 
     /// Returns the durable changes that no other durable change depends on.
-    pub(super) fn durable_tips(&self) -> Vec<ChangeId> {
+    pub(super) fn durable_tips(&self) -> impl Iterator<Item = ChangeId> {
         let tips = self.heads.values().filter(|tip| tip.actor != GENESIS);
-        tips.map(|tip| self.change_id(tip.actor, tip.seq)).collect()
+        tips.map(|tip| self.change_id(tip.actor, tip.seq))
     }
 
     /// Returns the changes that `theirs` lacks in causal order, durable or not. If some of them have been compacted,
@@ -415,7 +417,7 @@ impl Shard {
                 missing.more = true;
                 break;
             }
-            missing.changes.push(change.entry.bytes.clone());
+            missing.changes.push(change.entry.bytes.to_vec());
         }
         Lacking::Changes(missing)
     }
@@ -443,9 +445,15 @@ impl Shard {
     /// Returns the draft of a snapshot. It includes what is being saved, which is safe because the store works in
     /// order. Otherwise this snapshot could overwrite a just-merged one with older data.
     pub(super) fn begin_snapshot(&self, read: &Values) -> SnapshotDraft {
-        let durable = self.durable.clone();
+        // The durable changes since the last snapshot leave the store, so they move to the history.
+        let covers =
+            |vector: &Vector, change: &Logged| vector.get(&change.actor).is_some_and(|last| change.seq <= *last);
+        let new = self.log.iter().filter(|change| covers(&self.durable, change) && !covers(&self.in_snapshot, change));
+        let history = self.unsaved_history.iter().chain(new.map(|change| &change.entry)).cloned().collect();
+
         SnapshotDraft {
-            basis: Basis { shard: self.id, snapshots: self.snapshots, durable, new_bytes: self.new_bytes },
+            basis: Basis { shard: self.id, snapshots: self.snapshots, durable: self.durable.clone(), new_bytes: self.new_bytes, unsaved_history: self.unsaved_history.len() },
+            history,
             values: self.ahead(read),
             reached: self.applied.clone(),
             heads: self.tips.clone(),
@@ -459,15 +467,10 @@ impl Shard {
     }
 
     /// Completes the snapshot of the latest draft. Later changes stay in the log and in the store.
-    pub(super) fn finish_snapshot(&mut self, EncodedSnapshot { basis, bytes }: EncodedSnapshot) -> FinishedSnapshot {
+    pub(super) fn finish_snapshot(&mut self, encoded: EncodedSnapshot) -> FinishedSnapshot {
+        let EncodedSnapshot { basis, bytes, history } = encoded;
         debug_assert!(self.is_latest(&basis), "an outdated draft would overwrite a newer snapshot");
-
-        // The durable changes since the last snapshot leave the store, so they move to the history.
-        let covers =
-            |vector: &Vector, change: &Logged| vector.get(&change.actor).is_some_and(|last| change.seq <= *last);
-        let new = self.log.iter().filter(|change| covers(&basis.durable, change) && !covers(&self.in_snapshot, change));
-        let mut history = std::mem::take(&mut self.unsaved_history);
-        history.extend(new.map(|change| change.entry.clone()));
+        self.unsaved_history = self.unsaved_history.split_off(basis.unsaved_history);
 
         // The log keeps the changes of this snapshot until the next one, for peers that are only slightly behind.
         self.forget_stored();
@@ -552,12 +555,11 @@ impl Shard {
         self.last_loss = loss;
     }
 
-    /// Adds changes from another member's history. If they complete it, `repaired_loss` is the last loss that was known
-    /// when the transfer began.
-    pub(super) fn backfill_history(&mut self, changes: Vec<PastChange>, repaired_loss: Option<u64>) {
-        self.unsaved_history.extend(changes);
+    /// Records that another member has completed the history. `loss` is the last one that was known when the transfer
+    /// began.
+    pub(super) fn record_history_repair(&mut self, loss: u64) {
         // A loss during the transfer leaves a new gap.
-        if repaired_loss.is_some_and(|loss| loss >= self.last_loss) {
+        if loss >= self.last_loss {
             self.has_history_gap = false;
         }
     }
@@ -574,9 +576,9 @@ impl Shard {
     }
 
     /// Records a new change.
-    fn add(&mut self, mut parsed: Parsed, bytes: Vec<u8>) -> NewChange {
+    fn add(&mut self, mut parsed: Parsed, bytes: Arc<[u8]>) -> NewChange {
         let id = self.change_id(parsed.actor, parsed.seq);
-        self.append(&parsed, bytes.clone());
+        self.append(&parsed, Arc::clone(&bytes));
         let tip = Tip { actor: parsed.actor, seq: parsed.seq, max_op: parsed.max_op() };
         let ops = std::mem::take(&mut parsed.ops).into_iter().enumerate();
         let written = ops.map(|(index, op)| WrittenValue { op, id: parsed.op_id(index), time: parsed.time }).collect();
@@ -590,7 +592,7 @@ impl Shard {
     }
 
     /// Appends a validated change to the log, and advances the version vector and the tips.
-    fn append(&mut self, parsed: &Parsed, bytes: Vec<u8>) {
+    fn append(&mut self, parsed: &Parsed, bytes: Arc<[u8]>) {
         let Parsed { actor, seq, .. } = *parsed;
         let max_op = parsed.max_op();
         debug_assert_eq!(seq, self.last_seq(actor) + 1, "an actor's changes must be applied in sequence");

@@ -305,7 +305,7 @@ impl ShardHistory {
                 if let Some(value) = &op.value
                     && unrecorded.contains(&(actor, counter))
                 {
-                    replaced.push(Replaced { counter, actor, value: value.to_string(), time, logical_time });
+                    replaced.push(Replaced { counter, actor, value: value.into(), time, logical_time });
                 }
             }
         }
@@ -513,7 +513,7 @@ pub(super) mod tests {
                 }
                 if rng.below(6) == 0 {
                     let stored = self.members[0].take_snapshot(SHARD);
-                    self.kept.lock().expect("no panic").extend(stored.past);
+                    self.kept.lock().expect("no panic").extend(stored.past_changes());
                 }
             }
         }

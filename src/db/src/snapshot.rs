@@ -6,18 +6,17 @@
 //! Automerge changes that write nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
+use std::io::Read;
 
 use automerge::ChangeHash;
 use collective_types::identity::Actor;
 use collective_types::safeguards::SNAPSHOT_HAS_TOMBSTONES;
-use flate2::Compression;
 use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::PUT_BYTES_MAX;
+use super::compression::deflate_snapshot;
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Entity, SYNTHETIC_SEQ_BASE, ShardId};
@@ -113,12 +112,9 @@ impl Snapshot {
     pub(super) fn encode(self) -> Vec<u8> {
         let heads = self.heads.into_iter().map(|(hash, tip)| (hash.0.to_vec().into(), tip)).collect();
         let changes = changes_of(self.values).into_iter().map(|change| change.bytes().into()).collect();
-        // Encoding and deflating into a Vec cannot fail.
         let encoded = Encoded { reached: self.reached, heads, changes, has_history_gap: self.has_history_gap };
-        let encoded = minicbor::to_vec(encoded).unwrap_or_default();
-        let mut encoder = DeflateEncoder::new(MAGIC.to_vec(), Compression::fast());
-        let deflated = encoder.write_all(&encoded).and_then(|()| encoder.finish());
-        deflated.unwrap_or_default()
+        // Encoding into a Vec cannot fail.
+        deflate_snapshot(MAGIC, &minicbor::to_vec(encoded).unwrap_or_default())
     }
 
     /// Decodes a snapshot of a document, and checks everything that does not depend on the documents here.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::key::ShardId;
 use super::read_map::Values;
 use super::snapshot::{Reached, Snapshot, Tips};
-use super::{Documents, NewSnapshot, Vector, new_snapshot};
+use super::{Documents, NewSnapshot, PastBlock, PastChange, Vector, new_snapshot};
 
 /// A document at one moment. It is cheap to take, and later writes do not affect it.
 #[derive(Clone, derive_more::Debug)]
@@ -20,6 +20,8 @@ pub struct SnapshotDraft {
     pub(super) reached: Reached,
     pub(super) heads: Tips,
     pub(super) has_history_gap: bool,
+    /// The changes that move to the history.
+    pub(super) history: Vec<PastChange>,
 }
 
 /// An encoded [`SnapshotDraft`].
@@ -28,6 +30,7 @@ pub struct SnapshotDraft {
 pub struct EncodedSnapshot {
     pub(super) basis: Basis,
     pub(super) bytes: Vec<u8>,
+    pub(super) history: Option<PastBlock>,
 }
 
 /// The state of a document when a draft was taken.
@@ -39,16 +42,19 @@ pub(super) struct Basis {
     pub(super) durable: Vector,
     /// The size of its changes since the last snapshot.
     pub(super) new_bytes: usize,
+    /// The number of changes outside its log that the history lacked.
+    pub(super) unsaved_history: usize,
 }
 
 impl SnapshotDraft {
-    /// Encodes the document, which takes time that grows with the database.
+    /// Encodes the document and its part of the history, which takes time that grows with the database.
     pub fn encode(self) -> EncodedSnapshot {
-        let Self { basis, values, reached, heads, has_history_gap } = self;
+        let Self { basis, values, reached, heads, has_history_gap, history } = self;
         let snapshot = Snapshot::new(&values, basis.shard, reached, heads, has_history_gap);
         // Writes copy whatever they share with these values.
         drop(values);
-        EncodedSnapshot { bytes: snapshot.encode(), basis }
+        let history = (!history.is_empty()).then(|| PastBlock::of(&history));
+        EncodedSnapshot { bytes: snapshot.encode(), history, basis }
     }
 }
 

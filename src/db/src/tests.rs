@@ -552,7 +552,7 @@ fn changes_of_an_earlier_release_move_to_the_history_at_the_next_snapshot() {
     loaded.snapshot_after(100);
     assert!(loaded.is_snapshot_due(s.shard()));
     let stored = loaded.take_snapshot(s.shard());
-    assert_eq!((stored.past.len(), &stored.covers), (30, documents.vector(s.shard())));
+    assert_eq!((stored.past_changes().len(), &stored.covers), (30, documents.vector(s.shard())));
     assert!(!loaded.is_snapshot_due(s.shard()));
     let (again, damages) = Documents::load(vec![stored.snapshot], Vec::new());
     assert_eq!((again.digests(), damages), (documents.digests(), vec![]));

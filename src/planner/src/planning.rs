@@ -85,6 +85,14 @@ pub enum PlanResult {
     Turn(TurnId, Vec<(RequestId, Plan)>),
 }
 
+impl PlanResult {
+    /// Returns whether it is the result of a turn whose commands only write values, respond or queue again.
+    pub fn only_writes(&self) -> bool {
+        let Self::Turn(_, plans) = self else { return false };
+        plans.iter().all(|(_, plan)| matches!(plan, Plan::Write(_) | Plan::Reply(_) | Plan::Queue(..)))
+    }
+}
+
 /// The number of a turn of the write locks, within this run of the member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TurnId(pub u64);

@@ -144,6 +144,14 @@ pub enum ClaimSet {
     },
 }
 
+impl ClaimOp {
+    /// Returns the node that is claimed or released.
+    pub const fn node(&self) -> &NodeName {
+        let (Self::Hold { node, .. } | Self::Release { node, .. }) = self;
+        node
+    }
+}
+
 impl ClaimSet {
     /// Returns whether it contains no changes and only renews the session.
     pub fn is_empty(&self) -> bool {

@@ -1,6 +1,8 @@
 //! The records that a member persists to survive a crash. The core produces them, and the daemon writes them to the
 //! store.
 
+use std::sync::Arc;
+
 use collective_db::{ChangeId, LogicalTime, NewSnapshot, ShardId};
 use collective_types::identity::{InviteId, MemberId};
 use collective_types::roster::Roster;
@@ -29,7 +31,7 @@ pub enum Record {
         /// The change.
         id: ChangeId,
         /// Its bytes, in Automerge's format.
-        bytes: Vec<u8>,
+        bytes: Arc<[u8]>,
     },
     /// A whole document, which replaces the changes it covers. They go into the history.
     Snapshot(NewSnapshot),

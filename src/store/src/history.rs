@@ -5,14 +5,10 @@
 //! format.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
-
-use flate2::Compression;
-use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
 
 use super::dir::{self, Make};
 use super::record_files::{Content, Lock, RecordFiles, RecordFormat};
@@ -29,10 +25,6 @@ const EVICTED_SUFFIX: &str = ".gave-way";
 const FILE_BYTES: u64 = 1 << 20;
 /// Length and checksum of a block.
 const HEAD_BYTES: usize = 4 + 4;
-/// How well blocks are deflated. Higher levels take much longer, and a third of a change is hashes anyway.
-const LEVEL: Compression = Compression::new(2);
-/// Maximum size of an unpacked block in bytes.
-const BLOCK_BYTES_MAX: u64 = 1 << 30;
 const FORMAT: RecordFormat = RecordFormat { length: frame_length, is_valid: has_valid_checksum };
 /// The report of damage that has not been repaired, in the state directory.
 pub(super) const DAMAGE_REPORT: &str = "history.damaged";
@@ -64,8 +56,6 @@ pub struct History {
     limits: HistoryLimits,
     /// The number of each document's last file, and its size after the last block of this run.
     written: BTreeMap<u8, (u64, u64)>,
-    /// Reused, because allocating it takes longer than compressing a block.
-    encoder: Option<DeflateEncoder<Vec<u8>>>,
 }
 
 /// One file of the history.
@@ -84,7 +74,6 @@ impl History {
             damage: DamageReport { path: state_dir.join(DAMAGE_REPORT) },
             limits,
             written: BTreeMap::new(),
-            encoder: None,
         }
     }
 
@@ -93,7 +82,7 @@ impl History {
     /// # Errors
     /// When the disk is full or fails. The block may have been written in part, and is ignored then.
     pub fn append(&mut self, shard: u8, block: &[u8]) -> io::Result<()> {
-        let frame = pack(self.encoder.get_or_insert_with(new_encoder), block)?;
+        let frame = frame_of(block)?;
         let lock = self.store.lock()?;
         let (number, is_new) = self.next_file(shard)?;
         let mut appender = self.store.appender(&lock, &file_name(shard, number))?;
@@ -260,20 +249,19 @@ impl History {
 
     /// Returns the intact blocks of a file.
     pub fn blocks(&self, file: &HistoryFile) -> io::Result<Vec<Vec<u8>>> {
-        Ok(self.read_and_repair(file)?.records().into_iter().filter_map(unpack).collect())
+        Ok(self.read_and_repair(file)?.records().into_iter().map(|frame| frame[HEAD_BYTES..].to_vec()).collect())
     }
 
     /// Replaces the blocks of a file for which `shorten` returns another one. An empty block is deleted.
     pub fn prune(&self, file: &HistoryFile, shorten: impl Fn(&[u8]) -> Option<Vec<u8>>) -> io::Result<()> {
         let content = self.read_and_repair(file)?;
         let before = content.records();
-        let mut encoder = new_encoder();
         let mut frames = Vec::new();
         for frame in &before {
-            match unpack(frame).and_then(|block| shorten(&block)) {
+            match shorten(&frame[HEAD_BYTES..]) {
                 None => frames.push(frame.to_vec()),
                 Some(block) if block.is_empty() => {}
-                Some(block) => frames.push(pack(&mut encoder, &block)?),
+                Some(block) => frames.push(frame_of(&block)?),
             }
         }
         if frames == before {
@@ -330,7 +318,7 @@ fn by_age(dir: &Path, files: Vec<HistoryFile>) -> Vec<AgedFile> {
     aged
 }
 
-/// Returns the length of the first packed block with its header. A crash may have left a part of one, or zeros.
+/// Returns the length of the first block with its header. A crash may have left a part of one, or zeros.
 fn frame_length(bytes: &[u8]) -> Option<usize> {
     let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
     (length > 0 && HEAD_BYTES + length <= bytes.len()).then_some(HEAD_BYTES + length)
@@ -340,24 +328,10 @@ fn has_valid_checksum(frame: &[u8]) -> bool {
     crc32c::crc32c(&frame[HEAD_BYTES..]).to_be_bytes() == frame[4..HEAD_BYTES]
 }
 
-fn new_encoder() -> DeflateEncoder<Vec<u8>> {
-    DeflateEncoder::new(vec![0; HEAD_BYTES], LEVEL)
-}
-
-fn pack(encoder: &mut DeflateEncoder<Vec<u8>>, block: &[u8]) -> io::Result<Vec<u8>> {
-    encoder.write_all(block)?;
-    let mut frame = encoder.reset(vec![0; HEAD_BYTES])?;
-    let length = u32::try_from(frame.len() - HEAD_BYTES).map_err(io::Error::other)?;
-    let sum = crc32c::crc32c(&frame[HEAD_BYTES..]);
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    frame[4..HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
-    Ok(frame)
-}
-
-fn unpack(frame: &[u8]) -> Option<Vec<u8>> {
-    let mut block = Vec::new();
-    DeflateDecoder::new(frame.get(HEAD_BYTES..)?).take(BLOCK_BYTES_MAX).read_to_end(&mut block).ok()?;
-    Some(block)
+/// Returns a block after its length and checksum.
+fn frame_of(block: &[u8]) -> io::Result<Vec<u8>> {
+    let length = u32::try_from(block.len()).map_err(io::Error::other)?;
+    Ok([&length.to_be_bytes()[..], &crc32c::crc32c(block).to_be_bytes(), block].concat())
 }
 
 #[cfg(test)]

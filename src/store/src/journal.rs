@@ -199,15 +199,17 @@ impl Journal {
 
     /// Encodes the frame that follows the last one, in whole pages.
     fn next_frame(&self, operations: &[Operation]) -> Vec<u8> {
-        let mut frame = vec![0; HEAD_BYTES];
+        let bytes: usize = operations.iter().map(encoded_bytes).sum();
+        let padded_bytes = (HEAD_BYTES + bytes).next_multiple_of(PAGE_BYTES);
+        let mut frame = Vec::with_capacity(padded_bytes);
+        frame.resize(HEAD_BYTES, 0);
         operations.iter().for_each(|operation| encode(operation, &mut frame));
-        let bytes = frame.len() - HEAD_BYTES;
         frame[..16].copy_from_slice(&self.mark.to_bytes());
         frame[16..20].copy_from_slice(&(self.frames + 1).to_be_bytes());
         frame[20..24].copy_from_slice(&u32::try_from(bytes).unwrap_or(u32::MAX).to_be_bytes());
         let sum = checksum(&frame);
         frame[24..28].copy_from_slice(&sum.to_be_bytes());
-        frame.resize(frame.len().next_multiple_of(PAGE_BYTES), 0);
+        frame.resize(padded_bytes, 0);
         frame
     }
 }

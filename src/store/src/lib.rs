@@ -33,6 +33,7 @@ mod save_queue;
 mod set_aside;
 mod thread;
 
+use std::sync::Arc;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
@@ -103,7 +104,7 @@ pub enum StoredRecord {
         /// Its number among the changes of that actor in that document, from 1.
         seq: u64,
         /// The change as Automerge encodes it.
-        bytes: Vec<u8>,
+        bytes: Arc<[u8]>,
     },
     /// A complete document. It replaces the changes that it covers, which are deleted in the same transaction.
     Snapshot {
@@ -120,7 +121,7 @@ pub enum StoredRecord {
     Past {
         /// The document.
         shard: u8,
-        /// The changes, encoded.
+        /// The changes, encoded and compressed.
         bytes: Vec<u8>,
     },
     /// Records that a gap in a document's [`History`] has been filled.

@@ -80,12 +80,12 @@ pub(crate) fn run_program(
 
 /// Adds the options that exist only under this name to the command that it is translated to.
 pub(crate) fn with_own_options(commands: Command, name: &str) -> Command {
-    match name {
-        "nodedeploy" => commands.mut_subcommand("deploy", nodedeploy::with_options),
-        "nodeping" => commands.mut_subcommand("alive", nodeping::with_options),
-        "nodesensors" => commands.mut_subcommand("sensors", nodesensors::with_options),
-        _ => commands,
-    }
+    commands.mut_subcommands(|command| match (name, command.get_name()) {
+        ("nodedeploy", "deploy") => nodedeploy::with_options(command),
+        ("nodeping", "alive") => nodeping::with_options(command),
+        ("nodesensors", "sensors") => nodesensors::with_options(command),
+        _ => command,
+    })
 }
 
 /// Runs a command that [`with_own_options`] has extended. Returns `None` for all others.

@@ -2,6 +2,7 @@
 
 use collective_types::time::Now;
 
+use crate::context::Dirty;
 use crate::core::audit::send_lines;
 use crate::core::planted_bugs::inject_event_bugs;
 use crate::core::{Core, Input};
@@ -12,16 +13,6 @@ use crate::event::{Effect, Event};
 pub(super) struct EventBatch {
     dirty: Dirty,
     is_woken: bool,
-}
-
-/// How much of the derived state an event may have changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Dirty {
-    #[default]
-    Nothing,
-    /// Writes, comparisons, and the root that this member publishes.
-    Values,
-    All,
 }
 
 impl EventBatch {
@@ -46,9 +37,8 @@ impl Core {
         // A wake-up may come slightly early; due work is checked anyway.
         self.batch.is_woken |= matches!(event, Event::Wake);
         let reach = if self.view().may_share_batch(&event) { Dirty::Values } else { Dirty::All };
-        if self.halted || self.receive(event) {
-            self.batch.dirty = self.batch.dirty.max(reach);
-        }
+        let dirty = if self.halted { Dirty::All } else { self.receive(event) };
+        self.batch.dirty = self.batch.dirty.max(dirty.min(reach));
     }
 
     /// Derives what follows from the events of this batch, and returns the effects to perform, in order.
@@ -67,15 +57,13 @@ impl Core {
         loop {
             // This member is also its own voter and acceptor, and reaches them without the network.
             while let Some(message) = self.cx.out.to_self.pop_front() {
-                if self.on_message(self.cx.me, message) {
-                    dirty = Dirty::All;
-                }
+                dirty = dirty.max(self.on_message(self.cx.me, message));
             }
             if self.halted {
                 break;
             }
 
-            // Most batches only renew leases or write values, and need just a part of the update.
+            // Most batches only renew leases, pass on write locks or write values, and need just a part of the update.
             match std::mem::take(&mut dirty) {
                 Dirty::All => self.update(),
                 _ if !self.derived.is_settled(self.view()) => self.update(),

@@ -14,7 +14,7 @@ use collective_types::release;
 use crate::calls::encoding::RemoteCall;
 use crate::calls::relay::{self, Relayed};
 use crate::calls::sync_evidence;
-use crate::context::{About, AfterSave, Context, Link};
+use crate::context::{About, AfterSave, Context, Dirty, Link};
 use crate::core::Core;
 use crate::data::Data;
 use crate::event::Ticket;
@@ -51,8 +51,8 @@ impl Core {
         }
     }
 
-    /// Handles a message and returns whether the derived state may have changed.
-    pub(crate) fn on_message(&mut self, from: MemberId, message: Message) -> bool {
+    /// Handles a message and returns how much of the derived state may have changed.
+    pub(crate) fn on_message(&mut self, from: MemberId, message: Message) -> Dirty {
         match message {
             Message::Swim(frame) => {
                 let outs = self.peers.swim.on_frame(from, frame, self.cx.now.boot);
@@ -65,7 +65,10 @@ impl Core {
             }
             Message::LeaseAck(ack) => return self.on_lease_ack(from, &ack),
             Message::LeaseRelease(release) => self.leases.on_release(&mut self.cx, from, &release),
-            Message::LockQueue(queue) => self.leases.on_lock_queue(&self.cx, from, &queue),
+            Message::LockQueue(queue) => {
+                self.leases.on_lock_queue(&self.cx, from, &queue);
+                return Dirty::Values;
+            }
             Message::SharedLock(message) => self.leases.on_shared_lock(&mut self.cx, from, message),
             Message::Relay(message) => match relay::on_message(&mut self.cx, from, message) {
                 Some(Relayed::Frame(origin, frame)) => return self.on_message(origin, frame.into()),
@@ -83,13 +86,13 @@ impl Core {
                 self.sync_evidence.on_response(&mut self.cx, from, &response);
             }
         }
-        true
+        Dirty::All
     }
 
-    /// Handles a voter's answer to a lease request, and returns whether the derived state may have changed.
-    fn on_lease_ack(&mut self, from: MemberId, ack: &LeaseAck) -> bool {
+    /// Handles a voter's answer to a lease request, and returns how much of the derived state may have changed.
+    fn on_lease_ack(&mut self, from: MemberId, ack: &LeaseAck) -> Dirty {
         let Self { cx, peers, leases, ownership, services, actions, .. } = self;
-        let Acked { claims, needs_update } = leases.on_ack(cx, peers, from, ack);
+        let Acked { claims, dirty } = leases.on_ack(cx, peers, from, ack);
 
         // R19: the voters know each node by its ID.
         for claim in claims {
@@ -105,7 +108,7 @@ impl Core {
         // R5: the daemon ends whatever runs for a node at its deadline, so each renewal must move that deadline.
         actions.extend(cx, leases, ownership);
         services.extend(cx, leases, ownership);
-        needs_update
+        dirty
     }
 
     /// Passes a remote call to the component that serves it.

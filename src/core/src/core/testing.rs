@@ -61,6 +61,11 @@ impl Core {
         self.data.write_in_background(&mut self.cx, puts);
     }
 
+    /// Makes the core run each full update that it would skip, and panic if that has an effect.
+    pub const fn check_skipped_updates(&mut self) {
+        self.checks_skipped_updates = true;
+    }
+
     /// Returns the documents, so that a test can merge the changes of another member.
     pub fn documents_mut(&mut self) -> &mut Documents {
         &mut self.data.documents

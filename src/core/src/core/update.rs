@@ -19,6 +19,13 @@ const STOP_WITHIN: Duration = Duration::from_millis(400);
 impl Core {
     /// Derives everything that follows from the state. Each phase may rely on the ones before it.
     pub(crate) fn update(&mut self) {
+        self.update_before_data();
+        self.update_data();
+        self.update_after_data();
+        self.schedule_wake();
+    }
+
+    fn update_before_data(&mut self) {
         // A name may stand for another node now (R19), which must be known before anything acts on that name.
         self.note_name_changes();
 
@@ -39,15 +46,15 @@ impl Core {
 
         // Jobs issue commands and claim leases, which the data phase sends together with those of the mesh.
         self.update_jobs();
-        self.update_data();
+    }
 
+    fn update_after_data(&mut self) {
         // Operations run only on nodes whose manager records the data phase has confirmed.
         self.update_operations();
 
         // These depend on what all other phases have left unfinished.
         self.expire_requests();
         self.update_stop();
-        self.schedule_wake();
     }
 
     /// Derives who is alive, whether this member has quorum, who is on the roster, and who manages which node.
@@ -76,8 +83,23 @@ impl Core {
     /// settled](super::wake::Derived::is_settled).
     pub(crate) fn update_values(&mut self) {
         self.publish_facts();
+        self.skip(Self::update_before_data);
         self.update_data();
+        self.skip(Self::update_after_data);
         self.schedule_wake();
+    }
+
+    /// Omits phases that have nothing to do. A simulation runs them to assert that.
+    fn skip(&mut self, phases: fn(&mut Self)) {
+        if !self.checks_skipped_updates {
+            return;
+        }
+        let pending = |core: &Self| (core.cx.out.to_self.len(), core.leases.holder.next_due(&core.cx.roster));
+        let (effects, messages) = (self.cx.out.effects().len(), pending(self));
+        phases(self);
+        let added = &self.cx.out.effects()[effects..];
+        assert!(added.is_empty(), "a skipped update would have had effects: {added:?}");
+        assert_eq!(pending(self), messages, "a skipped update would have sent messages or changed claims");
     }
 
     /// Passes on which node names were given up or newly taken since the last update.

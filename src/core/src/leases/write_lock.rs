@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::Lock;
-use collective_db::{LOCK_PREFIX, LogicalTime};
+use collective_db::{JOB_PREFIX, LOCK_PREFIX, LogicalTime};
 use collective_protocols::lease::{ClaimEvent, Holder, LockQueue, RefusalReason, Voter, site_lock};
 use collective_protocols::message::Message;
 use collective_types::identity::MemberId;
@@ -71,6 +71,11 @@ impl LockName {
             _ => self.queue(),
         }
     }
+}
+
+/// Returns whether a claim is on a write lock, and not on a node or a job.
+pub(super) fn is_write_lock(claim: &NodeName) -> bool {
+    claim.as_str().starts_with(LOCK_PREFIX) && !claim.as_str().starts_with(JOB_PREFIX)
 }
 
 fn reserved_name(lock: &str) -> NodeName {
@@ -262,11 +267,7 @@ impl WriteLock {
             return;
         }
         self.announced = self.own.map(|since| (since, cx.now.boot));
-        let announcement = LockQueue { lock: self.name.queue(), since: self.own };
-        let peers: Vec<_> = cx.links.keys().copied().collect();
-        for peer in peers {
-            cx.send(peer, Message::LockQueue(announcement.clone()));
-        }
+        cx.broadcast(Message::LockQueue(LockQueue { lock: self.name.queue(), since: self.own }));
     }
 
     fn back_off(&mut self, cx: &Context, holder: &mut Holder) {
@@ -384,7 +385,7 @@ impl Leases {
 
     /// Handles the result of a claim, and returns whether it was the claim of a lock or a job.
     pub(super) fn on_lock_claim(&mut self, cx: &mut Context, event: &ClaimEvent) -> bool {
-        let (ClaimEvent::Confirmed { node, .. } | ClaimEvent::Refused { node, .. }) = event;
+        let node = event.node();
         if !node.as_str().starts_with(LOCK_PREFIX) {
             return false;
         }

@@ -78,9 +78,18 @@ impl CoreView<'_> {
         self.plain_assignments(person, nodes, assignments, clear)
     }
 
-    /// Returns whether a command reads one node, and would be a plain write without its conditions. The time to plan it
-    /// does not depend on the size of the database.
-    pub(crate) fn is_plain_compare_and_set(&self, command: &TurnCommand) -> bool {
+    /// Returns whether each command reads one node and would be a plain write without its conditions, and all of them
+    /// fit into a chunk. The time to plan them does not depend on the size of the database.
+    pub(crate) fn are_plain_compare_and_sets(&self, commands: &[TurnCommand]) -> bool {
+        let mut values = 0;
+        commands.iter().all(|command| {
+            let Some(write) = self.plain_compare_and_set(command) else { return false };
+            values += write.attributes.len();
+            values <= CHUNK_PUTS
+        })
+    }
+
+    fn plain_compare_and_set(&self, command: &TurnCommand) -> Option<PlainWrite> {
         let Subject::Request(Request::SetAttributesIf(call::SetAttributesIf {
             target: Target::Nodes(nodes),
             assignments,
@@ -88,10 +97,13 @@ impl CoreView<'_> {
             ..
         })) = &command.subject
         else {
-            return false;
+            return None;
         };
         // Checking the rights of a user may scan all nodes.
-        self.cx.limited(command.id).is_none() && self.plain_assignments(None, nodes, assignments, clear).is_some()
+        if self.cx.limited(command.id).is_some() {
+            return None;
+        }
+        self.plain_assignments(None, nodes, assignments, clear)
     }
 
     fn plain_assignments(

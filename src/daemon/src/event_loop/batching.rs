@@ -81,10 +81,11 @@ impl EventLoop {
 
     /// Adds the queued events to the open batch, and completes it. No batch stays open while other tasks run.
     ///
-    /// Queued document frames are handled after each request. Otherwise a busy client would starve them.
-    pub(super) fn complete_batch(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
+    /// With `takes_frames`, queued document frames begin a batch. That is set after each request, because a busy client
+    /// would starve them.
+    pub(super) fn complete_batch(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, takes_frames: bool) {
         let may_write = self.may_write();
-        if self.batching.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {
+        if self.batching.open.is_none() && !may_write && (!takes_frames || self.bulk.is_empty()) {
             return;
         }
         let began = self.batching.open.map_or_else(|| self.machine.now(), |(_, began)| began).boot;

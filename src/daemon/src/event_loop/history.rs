@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use collective_api::{PastChanges, Request, Response, call};
 use collective_core::event::Event;
-use collective_db::{PastChange, ReadHistory, ShardId, unpack};
+use collective_db::{PastBlock, PastChange, ReadHistory, ShardId, unpack};
 use collective_types::name::MemberName;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -165,6 +165,8 @@ impl Copying {
             let is_all = next.is_none() && !lacks_some;
             if is_all || !changes.is_empty() {
                 let mends = is_all.then(|| self.lost.get(&shard).copied().unwrap_or_default());
+                let pack = move || (!changes.is_empty()).then(|| PastBlock::of(&changes));
+                let changes = tokio::task::spawn_blocking(pack).await.ok()?;
                 self.to_loop.send(LoopEvent::Happened(Event::Past { shard, changes, mends })).ok()?;
             }
             // The member may have found damage while it was reading.

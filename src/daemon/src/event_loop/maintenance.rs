@@ -115,13 +115,13 @@ impl LoopHandle {
 
     /// Stores a snapshot of a document, as every backfill of its history does.
     pub(crate) fn take_snapshot(&self, shard: ShardId) {
-        let _ = self.0.send(LoopEvent::Happened(Event::Past { shard, changes: Vec::new(), mends: None }));
+        let _ = self.0.send(LoopEvent::Happened(Event::Past { shard, changes: None, mends: None }));
     }
 
     /// Ends the backfill of a document's history, as if it had repaired a loss.
     pub(crate) fn accept_history_loss(&self, shard: u8, loss: u64) {
         if let Some(shard) = ShardId::new(shard) {
-            let _ = self.0.send(LoopEvent::Happened(Event::Past { shard, changes: Vec::new(), mends: Some(loss) }));
+            let _ = self.0.send(LoopEvent::Happened(Event::Past { shard, changes: None, mends: Some(loss) }));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use collective_db::PastChange;
+use collective_db::PastBlock;
 use collective_db::retention::{DAY_MS, HistoryExpiry, Retention, retained_period};
 use collective_store::{drop_aside, keep_damaged};
 use tokio::time::sleep;
@@ -148,12 +148,12 @@ impl Survey {
 
 /// Returns a block without its expired changes; none if it has none.
 fn without_expired(block: &[u8], expiry: &HistoryExpiry) -> Option<Vec<u8>> {
-    let mut changes: Vec<PastChange> = minicbor::decode(block).ok()?;
+    let mut changes = PastBlock::unpack(block)?;
     let before = changes.len();
     changes.retain(|change| !expiry.is_expired(change));
     match changes.len() {
         0 => Some(Vec::new()),
         left if left == before => None,
-        _ => minicbor::to_vec(changes).ok(),
+        _ => Some(PastBlock::of(&changes).0),
     }
 }

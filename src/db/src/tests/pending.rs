@@ -14,7 +14,7 @@ fn begin_write(documents: &mut Documents, puts: &[Put], actor: Actor, time: u64)
 #[test]
 fn a_save_makes_its_change_and_earlier_ones_durable_but_no_later_one() {
     let mut documents = Documents::new();
-    assert_eq!((documents.tips(SHARD), documents.durable_tips(SHARD)), (vec![], vec![]));
+    assert_eq!((documents.tips(SHARD), Vec::from_iter(documents.durable_tips(SHARD))), (vec![], vec![]));
     let ids = [(1, "a"), (2, "b"), (2, "c")].map(|(author, value)| {
         begin_write(&mut documents, &[put(&Entity::Settings, "custom.a", value)], actor(author), 10).id
     });
@@ -24,7 +24,7 @@ fn a_save_makes_its_change_and_earlier_ones_durable_but_no_later_one() {
 
     assert_eq!(ids.map(|id| documents.is_durable(&id)), [true, true, false]);
     assert_eq!(ids.map(|id| documents.is_applied(&id)), [true; 3]);
-    assert_eq!((documents.tips(SHARD), documents.durable_tips(SHARD)), (vec![ids[2]], vec![ids[1]]));
+    assert_eq!((documents.tips(SHARD), Vec::from_iter(documents.durable_tips(SHARD))), (vec![ids[2]], vec![ids[1]]));
     assert_eq!(documents.history([SHARD]).in_memory().count(), 2);
     for unknown in [ChangeId { seq: 2, ..ids[0] }, ChangeId { generation: Generation(1), ..ids[0] }] {
         assert!(!documents.is_applied(&unknown) && !documents.is_durable(&unknown), "{unknown:?}");

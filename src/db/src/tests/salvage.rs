@@ -48,7 +48,7 @@ fn the_history_shows_whether_the_snapshot_of_a_peer_has_what_a_damaged_one_had()
     let shared = set(&mut original, 1, "custom.a");
     let mut peer = original.clone();
     let own = set(&mut original, 2, "custom.b");
-    let history = original.take_snapshot(SHARD).past;
+    let history = original.take_snapshot(SHARD).past_changes();
     let last = set(&mut original, 3, "custom.c");
 
     // The peer continues alone, so that its operation counters leave room for the last change.

@@ -23,11 +23,11 @@ fn restart(stored: &NewSnapshot, changes: &[&NewChange]) -> Documents {
 }
 
 fn moved_to_history(stored: &NewSnapshot) -> Vec<&[u8]> {
-    stored.past.iter().map(|change| change.bytes.as_slice()).collect()
+    stored.past_changes().iter().map(|change| change.bytes.as_slice()).collect()
 }
 
 fn replaced_values(stored: &NewSnapshot) -> Vec<&str> {
-    stored.past.iter().flat_map(|change| &change.replaced).map(|replaced| replaced.value.as_str()).collect()
+    stored.past_changes().iter().flat_map(|change| &change.replaced).map(|replaced| replaced.value.as_str()).collect()
 }
 
 #[test]
@@ -73,13 +73,13 @@ fn changes_that_a_snapshot_left_in_the_store_reach_the_history_after_a_restart()
     let written = documents.write(&[put(&Entity::Settings, "custom.a", "1")], actor(1), NOON).expect("valid");
     let unsaved = &written.changes[0];
     let stored = documents.take_snapshot(SHARD);
-    assert!(stored.past.is_empty() && stored.covers.is_empty());
+    assert!(stored.past_changes().is_empty() && stored.covers.is_empty());
     let later = set(&mut documents, 1, "custom.a", "2");
 
     let next = restart(&stored, &[unsaved, &later]).take_snapshot(SHARD);
     assert_eq!(moved_to_history(&next), [&unsaved.bytes, &later.bytes]);
     assert_eq!(replaced_values(&next), ["1"]);
-    assert_eq!(documents.take_snapshot(SHARD).past, next.past, "as without a restart");
+    assert_eq!(documents.take_snapshot(SHARD).past_changes(), next.past_changes(), "as without a restart");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn the_history_keeps_the_values_that_a_merge_replaced_or_deleted() {
     write(&mut peer, &[delete(&Entity::Settings, "custom.b")], actor(2));
     merge(&mut here, &peer);
     let stored = here.take_snapshot(SHARD);
-    assert_eq!((stored.past.len(), replaced_values(&stored)), (2, vec!["replaced", "deleted"]));
+    assert_eq!((stored.past_changes().len(), replaced_values(&stored)), (2, vec!["replaced", "deleted"]));
 }
 
 #[test]

@@ -120,7 +120,7 @@ pub(crate) fn names_of(change: &Summary) -> [String; 2] {
 
 /// Returns the label of what a member wrote for one request.
 pub(crate) fn command_label(actor: Actor, request: u64) -> String {
-    format!("{}-r{request}", &actor.to_string()[16..24])
+    format!("{}-r{request}", HEXLOWER.encode_display(&actor.0[8..12]))
 }
 
 /// Returns the label of a change that is the same for every node and group.

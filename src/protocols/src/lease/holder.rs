@@ -73,6 +73,14 @@ pub enum ClaimEvent {
     },
 }
 
+impl ClaimEvent {
+    /// Returns the node of the claim.
+    pub const fn node(&self) -> &NodeName {
+        let (Self::Confirmed { node, .. } | Self::Refused { node, .. }) = self;
+        node
+    }
+}
+
 /// The requesting side of the leases: one session of one member.
 #[derive(Clone, Debug)]
 pub struct Holder {
@@ -438,9 +446,7 @@ impl Holder {
 
         // R20: a refusal matters only if it comes from the quorum that decides the claim.
         let grants = self.under(roster);
-        events.retain(|(ClaimEvent::Refused { node, .. } | ClaimEvent::Confirmed { node, .. })| {
-            grants.is_in_quorum_for(from, node, roster)
-        });
+        events.retain(|event| grants.is_in_quorum_for(from, event.node(), roster));
         events.extend(self.newly_confirmed(roster, now));
         events
     }

@@ -262,7 +262,7 @@ pub fn push(changes: &[NewChange]) -> Vec<SyncMessage> {
     let mut messages = Vec::new();
     for changes in changes.chunk_by(|a, b| (a.id.shard, a.id.generation) == (b.id.shard, b.id.generation)) {
         let ChangeId { shard, generation, .. } = changes[0].id;
-        let changes: Vec<_> = changes.iter().map(|change| change.bytes.as_slice()).collect();
+        let changes: Vec<_> = changes.iter().map(|change| &*change.bytes).collect();
         let mut rest = &changes[..];
         while !rest.is_empty() {
             let (encoding, body, packed) = pack(rest);

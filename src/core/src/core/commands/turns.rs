@@ -15,7 +15,7 @@ mod writing;
 
 use std::collections::BTreeMap;
 
-use collective_api::{Lock, Refusal};
+use collective_api::{Lock, Needs, Refusal};
 use collective_db::{ChangeId, LogicalTime, ShardId};
 use collective_planner::planner::independence::{TurnCommand, may_share_turn};
 use collective_planner::planning::{Owners, PlanResult, Subject, TurnId};
@@ -34,6 +34,8 @@ use crate::view::CoreView;
 
 /// The maximum number of commands in one turn.
 const COMMANDS_MAX: usize = 256;
+/// The maximum number of compare-and-sets in a turn that is planned in the event loop.
+const QUICK_COMMANDS_MAX: usize = 64;
 
 /// The turns that are waiting for their locks or holding them.
 #[derive(Debug, Default)]
@@ -121,6 +123,13 @@ impl Turn {
         waits_for_answers.then(|| self.stage_since + STALL_TIMEOUT)
     }
 
+    /// Returns whether it waits for a lock of the collective, holds none, and has time left.
+    fn is_only_queued(&self, now: Instant) -> bool {
+        matches!(self.next_lock(), Some(LockName::Nodes | LockName::Settings))
+            && self.taken == 0
+            && self.entries.iter().all(|entry| now < entry.command.until)
+    }
+
     fn may_be_shared(&self) -> bool {
         self.entries.iter().all(|entry| entry.subject.as_ref().is_some_and(may_share_turn))
     }
@@ -201,7 +210,11 @@ impl Core {
     pub(super) fn update_turns(&mut self) {
         self.update_locks();
         if !self.pipeline.turns.is_empty() {
-            for id in self.pipeline.turns.all.keys().copied().collect::<Vec<_>>() {
+            // While this member can serve writes, only its lock changes anything for a queued turn.
+            let is_serving = !self.cx.is_autonomous && self.view().check_needs(Needs::Seat, false).is_ok();
+            let may_advance = |turn: &Turn| !is_serving || !turn.is_only_queued(self.cx.now.boot);
+            let turns = self.pipeline.turns.all.iter().filter(|(_, turn)| may_advance(turn));
+            for id in turns.map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.advance_turn(id);
             }
             // Turns have ended, or want their next lock now.
@@ -340,7 +353,7 @@ impl Core {
         let time = barrier_began.minus(self.cx.backdating());
         let first = &commands[0];
         let (request, is_bulk) = (first.id, first.subject.is_bulk());
-        let is_quick = commands.len() == 1 && self.view().is_plain_compare_and_set(first);
+        let is_quick = commands.len() <= QUICK_COMMANDS_MAX && self.view().are_plain_compare_and_sets(&commands);
         let planner = self.view().planner(request, time, first.entropy, locked);
         let job = plan_job(planner, true, is_bulk, move |planner| PlanResult::Turn(id, planner.run_turn(commands)));
         self.cx.out.push(Effect::Plan { id: request, job: job.quick_if(is_quick) });

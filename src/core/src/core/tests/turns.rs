@@ -174,11 +174,13 @@ fn a_command_that_waits_for_all_members_shares_no_turn() {
 }
 
 #[test]
-fn only_a_single_compare_and_set_of_one_node_is_planned_as_quick_work() {
+fn only_a_few_compare_and_sets_of_one_node_each_are_planned_as_quick_work() {
     for (requests, is_quick) in [
         (vec![swap("n1", "", "x")], true),
         (vec![swap("everything", "", "x")], false),
-        (vec![swap("n1", "", "x"), swap("n2", "", "x")], false),
+        (vec![swap("n1", "", "x"), swap("n2", "", "x")], true),
+        (vec![swap("n1", "", "x"), swap("everything", "", "x")], false),
+        (vec![swap("n1", "", "x"); 65], false),
     ] {
         let mut lone = Lone::start_migrated();
         lone.define("n[1-2]");

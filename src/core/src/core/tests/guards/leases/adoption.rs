@@ -126,7 +126,7 @@ fn only_a_removed_member_is_forgotten() {
     core.write_unchecked(vec![Put::new(Entity::Node(node("n1")), "custom.a", Some("1".to_owned()))]);
     core.complete_saves();
     core.stored_by(&[4, 5]);
-    let change = core.data.documents.durable_tips(Entity::Node(node("n1")).shard())[0];
+    let change = core.data.documents.durable_tips(Entity::Node(node("n1")).shard()).next().expect("a change");
     for member in [4, 5] {
         let request = LeaseRequest { site_seated: Some(true), ..request_of(member, &core) };
         answer_to(&mut core, member, request);
