@@ -161,7 +161,9 @@ impl Leases {
         let mut dirty = match &request.claims {
             _ if !ack.verdict.is_plain() => Dirty::All,
             ClaimSet::Delta { ops, .. } if ops.is_empty() => Dirty::Nothing,
-            ClaimSet::Delta { ops, .. } if !lacked_claims && ops.iter().all(|op| is_write_lock(op.node())) => Dirty::Values,
+            ClaimSet::Delta { ops, .. } if !lacked_claims && ops.iter().all(|op| is_write_lock(op.node())) => {
+                Dirty::Values
+            }
             _ => Dirty::All,
         };
         match &ack.verdict {
@@ -229,7 +231,8 @@ impl Leases {
 
         // A member that is not seated may become so by any grant.
         let is_seated = self.standing == Standing::Seated && self.changing_over.is_none();
-        let dirty = if !is_seated || !ack.verdict.is_plain() || !claims.iter().all(|claim| is_write_lock(claim.node())) {
+        let dirty = if !is_seated || !ack.verdict.is_plain() || !claims.iter().all(|claim| is_write_lock(claim.node()))
+        {
             Dirty::All
         } else if claims.is_empty() {
             Dirty::Nothing

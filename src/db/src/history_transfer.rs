@@ -128,7 +128,8 @@ mod tests {
         loop {
             let (changes, next) = here.history().part(last).expect("it has all");
             let changes = unpack(&pack(&changes)).expect("packed above");
-            let stored = away.documents.backfill_history(SHARD, Some(PastBlock::of(&changes)), next.is_none().then_some(0));
+            let stored =
+                away.documents.backfill_history(SHARD, Some(PastBlock::of(&changes)), next.is_none().then_some(0));
             away.keep(stored);
             parts += 1;
             let Some(next) = next else { break };

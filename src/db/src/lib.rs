@@ -684,5 +684,9 @@ impl Documents {
 
 fn new_snapshot(shard: ShardId, taken: FinishedSnapshot) -> NewSnapshot {
     let FinishedSnapshot { bytes, covers, history } = taken;
-    NewSnapshot { snapshot: StoredSnapshot { shard, generation: Generation::default(), bytes }, covers, past: history.into_iter().collect() }
+    NewSnapshot {
+        snapshot: StoredSnapshot { shard, generation: Generation::default(), bytes },
+        covers,
+        past: history.into_iter().collect(),
+    }
 }

@@ -70,7 +70,11 @@ fn decode_text<C>(from: &mut Decoder<'_>, _: &mut C) -> Result<SmolStr, decode::
     from.str().map(SmolStr::new)
 }
 
-fn encode_bytes<C, W: encode::Write>(bytes: &[u8], to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+fn encode_bytes<C, W: encode::Write>(
+    bytes: &[u8],
+    to: &mut Encoder<W>,
+    _: &mut C,
+) -> Result<(), encode::Error<W::Error>> {
     to.bytes(bytes)?.ok()
 }
 

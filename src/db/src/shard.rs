@@ -452,7 +452,13 @@ impl Shard {
         let history = self.unsaved_history.iter().chain(new.map(|change| &change.entry)).cloned().collect();
 
         SnapshotDraft {
-            basis: Basis { shard: self.id, snapshots: self.snapshots, durable: self.durable.clone(), new_bytes: self.new_bytes, unsaved_history: self.unsaved_history.len() },
+            basis: Basis {
+                shard: self.id,
+                snapshots: self.snapshots,
+                durable: self.durable.clone(),
+                new_bytes: self.new_bytes,
+                unsaved_history: self.unsaved_history.len(),
+            },
             history,
             values: self.ahead(read),
             reached: self.applied.clone(),

@@ -33,10 +33,10 @@ mod save_queue;
 mod set_aside;
 mod thread;
 
-use std::sync::Arc;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use collective_types::identity::{InviteId, MemberId};
 

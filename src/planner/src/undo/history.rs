@@ -12,6 +12,7 @@ use collective_nodes::attributes::{GROUPS, NODES, PRESENT, listed};
 use collective_types::identity::Actor;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
+use data_encoding::HEXLOWER;
 
 use crate::lookups::fold;
 use crate::undo::past_values::has_item;
