@@ -213,7 +213,7 @@ pub(super) fn is_attribute(text: &str) -> bool {
 /// Returns an eight-byte hash that is equal when two members have the same changes of a document.
 pub(super) fn digest_of(generation: Generation, heads: impl IntoIterator<Item = ChangeHash>) -> [u8; 8] {
     let mut bytes = SmallVec::<u8, 72>::from(generation.0.to_be_bytes());
-    heads.into_iter().for_each(|head| bytes.extend_from_slice(&head.0));
+    heads.into_iter().for_each(|head| bytes.extend(&head.0));
     first_eight(digest::digest(&digest::SHA256, &bytes).as_ref())
 }
 

@@ -688,7 +688,7 @@ fn history_of_merge(written: Vec<WrittenValue>, replaced: &[Replaced]) -> Vec<Pa
     for change in changes_of(new).into_iter().chain(deleted).filter(replaces) {
         let preds = change.ops.iter().flat_map(|op| &op.preds);
         let replaced = preds.filter_map(|id| replaced.get(&(id.actor, id.counter)).copied()).cloned().collect();
-        history.push(PastChange { bytes: change.bytes(), replaced });
+        history.push(PastChange { bytes: change.bytes().into(), replaced });
     }
     history
 }

@@ -305,7 +305,7 @@ impl ShardHistory {
                 if let Some(value) = &op.value
                     && unrecorded.contains(&(actor, counter))
                 {
-                    replaced.push(Replaced { counter, actor, value: value.into(), time, logical_time });
+                    replaced.push(Replaced { counter, actor, value: value.clone(), time, logical_time });
                 }
             }
         }

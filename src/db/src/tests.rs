@@ -111,7 +111,7 @@ fn a_change_is_seen_and_counted_only_once_durable() {
     assert!(documents.vector(shard).is_empty());
     assert_eq!((documents.digest(shard), documents.root()), (digest, root));
     let missing = documents.missing(shard, &Vector::new(), 1 << 20).changes();
-    assert_eq!(missing.changes, [written.changes[0].bytes.clone()], "others may have one that follows it");
+    assert_eq!(missing.changes, [written.changes[0].bytes.to_vec()], "others may have one that follows it");
 
     let touched = documents.durable(&written.changes[0].id);
 
@@ -246,7 +246,7 @@ fn a_database_reads_back_from_snapshots_and_changes_in_any_order() {
     stored.extend(write(&mut documents, &[put(&node("n3"), "custom.x", "last")], actor(1)));
     stored.reverse();
 
-    let changes = stored.into_iter().map(|change| (change.id, change.bytes)).collect();
+    let changes = stored.into_iter().map(|change| (change.id, change.bytes.to_vec())).collect();
     let (mut loaded, damages) = Documents::load(vec![snapshot], changes);
 
     assert_eq!(damages, []);
@@ -339,7 +339,7 @@ fn hostile() -> (Documents, Automerge) {
     let mut documents = Documents::new();
     let changes = write(&mut documents, &[put(&Entity::Settings, "custom.x", "1")], actor(1));
     let mut doc = genesis::GENESIS_DOCUMENT.doc.clone().with_actor(ActorId::from([6; 16]));
-    doc.apply_changes([Change::from_bytes(changes[0].bytes.clone()).expect("a change")]).expect("it applies");
+    doc.apply_changes([Change::from_bytes(changes[0].bytes.to_vec()).expect("a change")]).expect("it applies");
     (documents, doc)
 }
 
@@ -565,7 +565,7 @@ fn by_automerge(changes: &[NewChange]) -> Documents {
     let save = |shard| {
         let mut doc = genesis::GENESIS_DOCUMENT.doc.clone();
         let changes = changes.iter().filter(|change| change.id.shard == shard);
-        doc.apply_changes(changes.map(|change| Change::from_bytes(change.bytes.clone()).expect("a change")))
+        doc.apply_changes(changes.map(|change| Change::from_bytes(change.bytes.to_vec()).expect("a change")))
             .expect("they apply");
         StoredSnapshot { shard, generation: Generation(0), bytes: doc.save() }
     };

@@ -416,7 +416,7 @@ mod tests {
             ("peer", StoredRecord::Peer { id: MemberId([2; 16]), bytes: bytes() }),
             ("setting", StoredRecord::Setting { key: "name".into(), value: bytes() }),
             ("snapshot", StoredRecord::Snapshot { shard, generation, bytes: bytes(), covers: Vec::new() }),
-            ("change", StoredRecord::Change { shard, generation, actor, seq: 258, bytes: bytes() }),
+            ("change", StoredRecord::Change { shard, generation, actor, seq: 258, bytes: bytes().into() }),
         ];
         let samples = records.iter().map(|(name, record)| (*name, <[_; 2]>::from(framed(record)).concat()));
         test_support::assert_pinned(include_str!("pinned.txt"), samples.chain([("file-version", file_version())]));
@@ -462,7 +462,7 @@ mod tests {
     #[test]
     fn a_damaged_change_names_its_shard() {
         let (key, mut value) =
-            framed(&StoredRecord::Change { shard: 41, generation: 0, actor: [1; 16], seq: 1, bytes: b"x".to_vec() });
+            framed(&StoredRecord::Change { shard: 41, generation: 0, actor: [1; 16], seq: 1, bytes: (*b"x").into() });
         value.truncate(5);
         let mut loaded = Loaded::default();
         assert_eq!(absorb(&mut loaded, &key, &value), Ok(()));

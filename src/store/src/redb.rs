@@ -588,7 +588,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let store = new_store(&dir);
         let change =
-            operations(&StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: vec![1] });
+            operations(&StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: [1].into() });
         let needed = SPARE_BYTES + change[0].bytes() as u64;
         assert!(matches!(store.leave_spare_room(&change, Some(needed - 1)), Err(StoreError::Full { .. })));
         assert_eq!(store.leave_spare_room(&change, Some(needed)), Ok(()));

@@ -91,7 +91,7 @@ fn what_is_dropped_is_gone(open: &mut dyn FnMut() -> Box<dyn Store>) {
 
 fn a_snapshot_deletes_exactly_the_changes_it_covers(open: &mut dyn FnMut() -> Box<dyn Store>) {
     let other_generation =
-        StoredRecord::Change { shard: 5, generation: 1, actor: [1; 16], seq: 1, bytes: b"next".to_vec() };
+        StoredRecord::Change { shard: 5, generation: 1, actor: [1; 16], seq: 1, bytes: (*b"next").into() };
     let mut records: Vec<_> = (1..=10).flat_map(|seq| [change(5, 1, seq, b"a"), change(5, 2, seq, b"b")]).collect();
     records.extend([change(5, 3, 1, b"c"), change(6, 1, 1, b"d"), other_generation]);
     assert_eq!(open().commit(&records), Ok(()));
@@ -135,7 +135,7 @@ fn the_store_on_disk_conforms() {
 #[test]
 fn the_store_on_disk_conforms_when_it_stays_open() {
     /// Several handles to one open store.
-    struct Shared(std::sync::Arc<std::sync::Mutex<RedbStore>>);
+    struct Shared(Arc<std::sync::Mutex<RedbStore>>);
     impl Store for Shared {
         fn commit(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {
             self.0.lock().expect("not poisoned").commit(records)
@@ -147,7 +147,7 @@ fn the_store_on_disk_conforms_when_it_stays_open() {
             self.0.lock().expect("not poisoned").size_bytes()
         }
     }
-    let store = std::sync::Arc::new(std::sync::Mutex::new(on_disk(&FaultyDisk::default()).expect("a good disk")));
+    let store = Arc::new(std::sync::Mutex::new(on_disk(&FaultyDisk::default()).expect("a good disk")));
     conformance(&mut || Box::new(Shared(store.clone())));
 }
 
@@ -445,7 +445,9 @@ fn an_almost_empty_file_is_compacted_while_idle() {
     let mut store = open(dir.path()).store;
     for seq in 1..=40 {
         let bytes = vec![seq as u8; 500_000];
-        store.commit(&[StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq, bytes }]).expect("room");
+        store
+            .commit(&[StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq, bytes: bytes.into() }])
+            .expect("room");
     }
     let snapshot =
         StoredRecord::Snapshot { shard: 1, generation: 0, bytes: b"whole".to_vec(), covers: vec![([1; 16], 39)] };
@@ -460,7 +462,7 @@ fn an_almost_empty_file_is_compacted_while_idle() {
 }
 
 fn change(shard: u8, actor: u8, seq: u64, bytes: &[u8]) -> StoredRecord {
-    StoredRecord::Change { shard, generation: 0, actor: [actor; 16], seq, bytes: bytes.to_vec() }
+    StoredRecord::Change { shard, generation: 0, actor: [actor; 16], seq, bytes: bytes.into() }
 }
 
 fn open(dir: &Path) -> Opened {

@@ -227,7 +227,8 @@ mod tests {
         let mut rig = rig();
         let full = StoreError::Full { path: "db".into(), reason: "no space".into() };
         let failed = |ticket| Ok(Report::Failed { ticket, error: full.clone() });
-        let change = |seq| vec![StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq, bytes: vec![1] }];
+        let change =
+            |seq| vec![StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq, bytes: [1].into() }];
         rig.thread.submit(1, change(1));
         assert_eq!(rig.began.recv(), Ok(1));
         rig.thread.submit(2, change(2));

@@ -104,7 +104,7 @@ impl Shard {
             return Err(describe("depends on a missing change"));
         }
 
-        self.append(parsed, bytes.to_vec());
+        self.append(parsed, bytes.into());
         let mut replaced = Vec::new();
         for (index, op) in parsed.ops.iter().enumerate() {
             replaced.extend(read.apply(op, parsed.op_id(index), parsed.time));

@@ -77,7 +77,7 @@ fn a_written_change_has_the_same_bytes_as_in_automerge() {
         let time = WallTime(1_700_000_000_000 + u64::from(step) * 500);
         let ours = write(&mut composed, &puts, actor, time, &read);
         let theirs = automerge.write(&puts, actor, time.0 as i64 / 1000);
-        assert_eq!(ours.as_ref().map(|change| &change.bytes), theirs.as_ref(), "step {step}");
+        assert_eq!(ours.as_ref().map(|change| &*change.bytes), theirs.as_deref(), "step {step}");
         // Every other change becomes durable two writes later.
         if let Some(change) = ours
             && step % 2 == 0
@@ -102,7 +102,7 @@ fn a_conflict_is_resolved_as_in_automerge() {
         here.receive(&theirs.bytes, &|_| true, false).expect("vetted");
         let puts = ["custom.w", "custom.x", "custom.y"].map(|attribute| put(attribute, value));
         let ours = write(&mut here, &puts, Actor([1; 16]), WallTime(5_000), &read);
-        assert_eq!(ours.map(|change| change.bytes), automerge.write(&puts, Actor([1; 16]), 5));
+        assert_eq!(ours.map(|change| change.bytes.to_vec()), automerge.write(&puts, Actor([1; 16]), 5));
         assert_eq!(here.ahead(&read).all(&Entity::Settings, "custom.x"), [value]);
     }
 }
@@ -114,7 +114,7 @@ fn a_peer_gets_a_snapshot_for_compacted_changes_and_the_log_for_recent_ones() {
         let change = write(shard, &[put("custom.x", &*value.to_string())], Actor([1; 16]), WallTime(0), &read);
         let id = change.expect("a change").id;
         shard.durable(&id, |written| read.apply(&written.op, written.id, written.time));
-        shard.take_snapshot(&read).history.len()
+        crate::new_snapshot(shard.id(), shard.take_snapshot(&read)).past_changes().len()
     };
     assert_eq!([store(&mut shard, 1), store(&mut shard, 2), store(&mut shard, 3)], [1; 3], "each is kept once");
     let lacks = |seq: u64| shard.missing(&Vector::from([(Actor([1; 16]), seq)]), 1 << 20);

@@ -10,7 +10,7 @@ fn a_backup_is_read_as_of_its_heads_with_the_time_of_each_value() {
     let mut doc = genesis::GENESIS_DOCUMENT.doc.clone();
     let heads = [("first", 1_000), ("second", 2_000)].map(|(value, time)| {
         let written = documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), WallTime(time));
-        let change = Change::from_bytes(written.expect("valid").changes.remove(0).bytes).expect("a change");
+        let change = Change::from_bytes(written.expect("valid").changes.remove(0).bytes.to_vec()).expect("a change");
         doc.apply_changes([change]).expect("it applies");
         doc.get_heads()[0].to_string()
     });

@@ -125,7 +125,7 @@ impl Replica {
         self.unsaved.clear();
         self.drafts.clear();
         self.lives += 1;
-        let changes = self.changes.values().map(|change| (change.id, change.bytes.clone())).collect();
+        let changes = self.changes.values().map(|change| (change.id, change.bytes.to_vec())).collect();
         let (documents, damages) = Documents::load(self.snapshots.values().cloned().collect(), changes);
         assert_eq!(damages, []);
         assert_eq!(dump(&documents), dump(&self.documents), "all that was durable is there");

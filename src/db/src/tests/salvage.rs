@@ -12,7 +12,7 @@ fn set(documents: &mut Documents, author: u8, attribute: &str) -> NewChange {
 
 fn salvage_of(changes: &[&NewChange]) -> Salvage {
     let mut salvage = Salvage::default();
-    changes.iter().for_each(|change| salvage.add_change(SHARD, change.bytes.clone()));
+    changes.iter().for_each(|change| salvage.add_change(SHARD, change.bytes.to_vec()));
     salvage
 }
 
@@ -74,7 +74,7 @@ fn a_readable_snapshot_identifies_the_dependencies_of_the_changes_after_it() {
     let mut salvage = Salvage::default();
     salvage.add_snapshots(&original);
     let last = set(&mut original, 2, "custom.b");
-    salvage.add_change(SHARD, last.bytes);
+    salvage.add_change(SHARD, last.bytes.to_vec());
 
     set(&mut peer, 3, "custom.c");
     assert_eq!(apply(&mut salvage, &mut refilled_from(&peer)), [last.id]);

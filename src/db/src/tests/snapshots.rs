@@ -16,18 +16,23 @@ fn merge(documents: &mut Documents, peer: &Documents) -> NewSnapshot {
 }
 
 fn restart(stored: &NewSnapshot, changes: &[&NewChange]) -> Documents {
-    let changes = changes.iter().map(|change| (change.id, change.bytes.clone())).collect();
+    let changes = changes.iter().map(|change| (change.id, change.bytes.to_vec())).collect();
     let (documents, damages) = Documents::load(vec![stored.snapshot.clone()], changes);
     assert_eq!(damages, []);
     documents
 }
 
-fn moved_to_history(stored: &NewSnapshot) -> Vec<&[u8]> {
-    stored.past_changes().iter().map(|change| change.bytes.as_slice()).collect()
+fn moved_to_history(stored: &NewSnapshot) -> Vec<Vec<u8>> {
+    stored.past_changes().iter().map(|change| change.bytes.to_vec()).collect()
 }
 
-fn replaced_values(stored: &NewSnapshot) -> Vec<&str> {
-    stored.past_changes().iter().flat_map(|change| &change.replaced).map(|replaced| replaced.value.as_str()).collect()
+fn replaced_values(stored: &NewSnapshot) -> Vec<String> {
+    stored
+        .past_changes()
+        .iter()
+        .flat_map(|change| &change.replaced)
+        .map(|replaced| replaced.value.to_string())
+        .collect()
 }
 
 #[test]
@@ -64,7 +69,7 @@ fn forgetting_stored_changes_keeps_only_those_after_the_snapshot() {
     assert_eq!(documents.missing(SHARD, &Vector::new(), usize::MAX), Lacking::Snapshot);
     assert_eq!(documents.history([SHARD]).in_memory().count(), 1);
     let rest = documents.missing(SHARD, &stored.covers, 1).changes();
-    assert_eq!(rest, Missing { changes: vec![second.bytes], more: false }, "one change may exceed the limit");
+    assert_eq!(rest, Missing { changes: vec![second.bytes.to_vec()], more: false }, "one change may exceed the limit");
 }
 
 #[test]
@@ -77,7 +82,7 @@ fn changes_that_a_snapshot_left_in_the_store_reach_the_history_after_a_restart()
     let later = set(&mut documents, 1, "custom.a", "2");
 
     let next = restart(&stored, &[unsaved, &later]).take_snapshot(SHARD);
-    assert_eq!(moved_to_history(&next), [&unsaved.bytes, &later.bytes]);
+    assert_eq!(moved_to_history(&next), [&*unsaved.bytes, &*later.bytes]);
     assert_eq!(replaced_values(&next), ["1"]);
     assert_eq!(documents.take_snapshot(SHARD).past_changes(), next.past_changes(), "as without a restart");
 }
@@ -155,9 +160,9 @@ fn a_merge_moves_each_logged_change_to_the_history_once_and_serves_no_log_with_a
     let own = set(&mut here, 2, "custom.d", "1");
     let before = here.vector(SHARD).clone();
 
-    assert_eq!(moved_to_history(&merge(&mut here, &peer)), [&logged.bytes, &own.bytes]);
+    assert_eq!(moved_to_history(&merge(&mut here, &peer)), [&*logged.bytes, &*own.bytes]);
     assert_eq!(here.missing(SHARD, &before, usize::MAX), Lacking::Snapshot);
-    assert_eq!(here.missing(SHARD, peer.vector(SHARD), usize::MAX).changes().changes, [own.bytes]);
+    assert_eq!(here.missing(SHARD, peer.vector(SHARD), usize::MAX).changes().changes, [&*own.bytes]);
 }
 
 #[test]
@@ -171,7 +176,8 @@ fn the_history_keeps_the_values_that_a_merge_replaced_or_deleted() {
     write(&mut peer, &[delete(&Entity::Settings, "custom.b")], actor(2));
     merge(&mut here, &peer);
     let stored = here.take_snapshot(SHARD);
-    assert_eq!((stored.past_changes().len(), replaced_values(&stored)), (2, vec!["replaced", "deleted"]));
+    assert_eq!(stored.past_changes().len(), 2);
+    assert_eq!(replaced_values(&stored), ["replaced", "deleted"]);
 }
 
 #[test]
@@ -192,7 +198,8 @@ fn a_document_that_fails_to_load_halfway_shows_none_of_its_values() {
         ("a wrong ID", third.id, &second.bytes, None),
         ("another generation", ChangeId { generation: Generation(1), ..second.id }, &second.bytes, None),
     ] {
-        let (loaded, damages) = Documents::load(Vec::new(), vec![(first.id, first.bytes.clone()), (id, bytes.clone())]);
+        let (loaded, damages) =
+            Documents::load(Vec::new(), vec![(first.id, first.bytes.to_vec()), (id, bytes.to_vec())]);
         assert_eq!(loaded.get(&Entity::Settings, "custom.a"), expected, "{case}");
         assert_eq!(damages.is_empty(), expected.is_some(), "{case}");
     }

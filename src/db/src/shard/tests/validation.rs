@@ -23,7 +23,7 @@ fn save(shard: &mut Shard, change: &NewChange, read: &mut Values) {
 }
 
 fn load(snapshot: Option<Opened>, changes: &[&NewChange]) -> Result<Vector, String> {
-    let changes = Vec::from_iter(changes.iter().map(|change| (change.id, change.bytes.clone())));
+    let changes = Vec::from_iter(changes.iter().map(|change| (change.id, change.bytes.to_vec())));
     Shard::load(ShardId::SETTINGS, snapshot.map(Ok), &changes, &mut Values::default()).map(|shard| shard.applied())
 }
 
@@ -85,7 +85,7 @@ fn a_document_with_a_missing_change_is_not_loaded() {
     let bytes = Parsed { seq: 2, ..decode::read(&first.bytes).expect("a change") }.hash_and_bytes().1;
     let mut after_gap = first;
     after_gap.id.seq = 2;
-    after_gap.bytes = bytes;
+    after_gap.bytes = bytes.into();
     for change in [dependent, after_gap] {
         assert!(load(None, &[&change]).expect_err("damaged").ends_with("depends on a missing change"));
     }
