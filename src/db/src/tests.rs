@@ -265,11 +265,11 @@ fn a_damaged_document_is_named_and_left_empty_and_the_others_load() {
     let mut stored = write(&mut documents, &[put(&n1, PRESENT, "1")], actor(1));
     stored.extend(write(&mut documents, &[put(&s, "custom.x", "1")], actor(1)));
     let second = write(&mut documents, &[put(&s, "custom.x", "2")], actor(1));
-    let good: Vec<_> = stored.iter().map(|change| (change.id, change.bytes.clone())).collect();
+    let good: Vec<_> = stored.iter().map(|change| (change.id, change.bytes.to_vec())).collect();
 
     let mut flipped = good.clone();
     *flipped[1].1.last_mut().expect("bytes") ^= 1;
-    let gap = vec![good[0].clone(), (second[0].id, second[0].bytes.clone())];
+    let gap = vec![good[0].clone(), (second[0].id, second[0].bytes.to_vec())];
     let mut snapshot = documents.take_snapshot(s.shard()).snapshot;
     snapshot.bytes.truncate(100);
     let foreign = StoredSnapshot { bytes: Automerge::new().save(), ..snapshot.clone() };

@@ -97,7 +97,8 @@ pub enum ClaimOp {
 }
 
 impl ClaimOp {
-    const fn node(&self) -> &NodeName {
+    /// Returns the node that is claimed or released.
+    pub const fn node(&self) -> &NodeName {
         match self {
             Self::Hold { node, .. } | Self::Release { node, .. } => node,
         }
@@ -142,14 +143,6 @@ pub enum ClaimSet {
         #[cbor(decode_with = "decode_bounded")]
         holds: Vec<(NodeName, u64)>,
     },
-}
-
-impl ClaimOp {
-    /// Returns the node that is claimed or released.
-    pub const fn node(&self) -> &NodeName {
-        let (Self::Hold { node, .. } | Self::Release { node, .. }) = self;
-        node
-    }
 }
 
 impl ClaimSet {

@@ -55,7 +55,7 @@ fn only_the_first_valid_digests_of_the_current_round_count() {
 fn only_the_last_frame_of_the_current_pull_completes_a_document() {
     for (round, more, is_done) in [(0, false, false), (2, false, false), (1, true, false), (1, false, true)] {
         let mut pulling = Pulling::new();
-        let step = pulling.on_change(round, pulling.change.bytes.clone(), more);
+        let step = pulling.on_change(round, pulling.change.bytes.to_vec(), more);
         assert_eq!((step.save.len(), step.send.len()), (1, usize::from(more)));
         pulling.documents.durable(&pulling.change.id);
         assert_eq!(pulling.is_done(), is_done, "round {round}, more: {more}");
@@ -66,8 +66,8 @@ fn only_the_last_frame_of_the_current_pull_completes_a_document() {
 fn a_gap_in_pushes_during_a_pull_causes_another_pull() {
     let mut pulling = Pulling::new();
     let pushed = pulling.peer.set("n1", "custom.x", "2").remove(0);
-    assert_eq!(pulling.on_change(0, pushed.bytes, false), Step::default());
-    let step = pulling.on_change(1, pulling.change.bytes.clone(), false);
+    assert_eq!(pulling.on_change(0, pushed.bytes.to_vec(), false), Step::default());
+    let step = pulling.on_change(1, pulling.change.bytes.to_vec(), false);
     assert_eq!(step.send, [pull(&pulling.documents, pushed.id.shard)]);
 }
 
@@ -75,10 +75,10 @@ fn a_gap_in_pushes_during_a_pull_causes_another_pull() {
 fn a_comparison_does_not_wait_for_later_writes_to_be_saved() {
     let mut pulling = Pulling::new();
     let [pushed, fetched] = ["2", "3"].map(|value| pulling.peer.set("n1", "custom.x", value).remove(0));
-    pulling.on_change(1, pulling.change.bytes.clone(), false);
-    pulling.on_change(0, pushed.bytes, false);
+    pulling.on_change(1, pulling.change.bytes.to_vec(), false);
+    pulling.on_change(0, pushed.bytes.to_vec(), false);
     assert_eq!(pulling.fetch().len(), 1);
-    assert_eq!(pulling.on_change(1, fetched.bytes, false).save.len(), 1);
+    assert_eq!(pulling.on_change(1, fetched.bytes.to_vec(), false).save.len(), 1);
     assert!(!pulling.is_done());
     pulling.documents.durable(&pulling.change.id);
     assert!(pulling.is_done());
