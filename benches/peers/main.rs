@@ -9,9 +9,10 @@
 //!
 //! With `LOCKED=1` only the rates of commands that take a write lock are measured.
 //!
-//! With `BEFORE=DIRECTORY` the baseline is the `collectived` in that directory. The benchmark then fails if a write
-//! takes 25% more CPU time than the baseline.
+//! With `BEFORE=DIRECTORY` the baseline is the `collectived` in that directory. The benchmark then also counts the
+//! allocations of both, and fails if a write takes 25% more CPU time than the baseline.
 
+mod allocations;
 mod etcd;
 #[allow(dead_code, reason = "each benchmark uses a part")]
 #[path = "../support/fleet.rs"]
@@ -69,8 +70,15 @@ async fn compare() -> anyhow::Result<()> {
     }
     let mut ours = Collective::start(fleet::program(), nodes).await?;
     if let Some(directory) = std::env::var_os("BEFORE") {
-        let mut before = Collective::start(Path::new(&directory).join("collectived"), nodes).await?;
-        let (ours, theirs) = in_turn(&mut ours, Some(&mut before), nodes, rounds).await?;
+        let baseline = Path::new(&directory).join("collectived");
+        let mut before = Collective::start(baseline.clone(), nodes).await?;
+        let figures = in_turn(&mut ours, Some(&mut before), nodes, rounds).await?;
+        drop((ours, before));
+        let (mut ours, mut theirs) = figures;
+        for (figures, program) in [(&mut ours, fleet::program()), (&mut theirs, baseline)] {
+            let count = allocations::per_write(&program, nodes).await?;
+            figures.push(("allocations a write, all members", count, |count| format!("{count:.0}")));
+        }
         print(&ours, "before", &theirs);
         let cost = |figures: &[Figure]| figures.iter().find(|figure| figure.0 == rounds::COST).map_or(0.0, |it| it.1);
         let growth = cost(&ours) / cost(&theirs);

@@ -99,7 +99,7 @@ async fn compare_and_sets(side: &impl Side, member: usize, mark: &str) -> anyhow
 }
 
 /// Returns how many writes one member takes from many clients.
-async fn burst(side: &impl Side, member: usize, nodes: usize, mark: &str) -> anyhow::Result<usize> {
+pub(crate) async fn burst(side: &impl Side, member: usize, nodes: usize, mark: &str) -> anyhow::Result<usize> {
     let start = Instant::now();
     let client = async |number: usize| {
         let mut client = side.connect(member).await?;

@@ -94,6 +94,12 @@ impl Collective {
         Ok(remotes)
     }
 
+    /// Stops the members, and returns their logs.
+    pub(crate) async fn stop(mut self) -> anyhow::Result<Vec<String>> {
+        try_join_all(self.fleet.members.iter_mut().map(Daemon::stop)).await?;
+        Ok(self.fleet.members.iter().map(Daemon::log).collect())
+    }
+
     /// Sends a request as an administrator.
     pub(crate) async fn administer(&self, request: &Request) -> anyhow::Result<Response> {
         fleet::ask(&mut fleet::connect(&self.fleet.members[0].socket()).await?, request).await

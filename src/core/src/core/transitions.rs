@@ -10,8 +10,8 @@ use collective_types::invite_token::InviteToken;
 use collective_types::safeguards::RESTORED_STOPS;
 
 use crate::context::AfterSave;
+use crate::context::Dirty;
 use crate::core::Core;
-use crate::core::batch::Dirty;
 use crate::event::RequestId;
 use crate::life_cycle::{Milestone, SeedIntent, Stage};
 use crate::queries::stage::JoinPermit;

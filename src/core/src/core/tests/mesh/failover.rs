@@ -134,7 +134,8 @@ fn a_lease_request_causes_new_elections_only_if_its_sender_has_gained_or_lost_it
     for (seated, is_change) in [(true, false), (false, true), (false, false), (true, true)] {
         request.seq += 1;
         request.seated = seated;
-        assert_eq!(core.on_message(id(2), Message::LeaseRequest(request.clone())), is_change);
+        let dirty = core.on_message(id(2), Message::LeaseRequest(request.clone()));
+        assert_eq!(dirty != crate::context::Dirty::Nothing, is_change);
         assert_eq!(core.cx.changed.members.remove(&id(2)), is_change);
     }
 }

@@ -117,7 +117,9 @@ fn a_call_ends_with_the_link_or_the_relay_that_carries_it() {
         assert_eq!(ends_call(callee, |core| core.on_link_down(key(2), "closed".to_owned())), ends, "m{callee}");
     }
     for (relay, ends) in [(2, true), (3, false)] {
-        let report_loss = |core: &mut Core| assert!(core.on_message(id(relay), Message::Relay(Relay::Lost(id(4)))));
+        let report_loss = |core: &mut Core| {
+            assert_eq!(core.on_message(id(relay), Message::Relay(Relay::Lost(id(4)))), crate::context::Dirty::All)
+        };
         assert_eq!(ends_call(4, report_loss), ends);
     }
 }

@@ -6,6 +6,7 @@ use collective_protocols::lease::Stamp;
 
 use super::*;
 use crate::context::AfterSave;
+use crate::context::Dirty;
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// The logical time that m1 had stored before its restart. It is far ahead of the wall clock.
@@ -190,16 +191,16 @@ fn the_clock_skips_with_the_first_quorum_unless_that_works_without_this_member()
     }
 }
 
-/// Delivers the next request of m2, and returns whether m1 has to recompute its derived state.
-fn renew(core: &mut Core, holder: &mut Holder, seated: bool, site_seated: bool) -> bool {
+/// Delivers the next request of m2, and returns how much of its derived state m1 has to recompute.
+fn renew(core: &mut Core, holder: &mut Holder, seated: bool, site_seated: bool) -> Dirty {
     core.cx.changed = Default::default();
     holder.renew_now();
     let request = holder.tick(&core.cx.roster, core.cx.stamp, seated, core.cx.now.boot).remove(0).1;
-    let needs_update =
+    let dirty =
         core.on_message(id(2), Message::LeaseRequest(LeaseRequest { site_seated: Some(site_seated), ..request }));
     let Some(Message::LeaseAck(ack)) = core.take_messages(2).pop() else { panic!("no answer") };
     holder.on_ack(&core.cx.roster, id(1), &ack, core.cx.now.boot);
-    needs_update
+    dirty
 }
 
 #[test]
@@ -208,12 +209,15 @@ fn a_renewal_causes_an_election_only_if_the_standing_of_its_sender_has_changed()
     let mut holder = Holder::new(id(2), SessionId([2; 8]));
     for (seated, site_seated) in [(true, false), (true, true), (false, true), (false, false)] {
         for is_new in [true, false] {
-            assert_eq!(renew(&mut core, &mut holder, seated, site_seated), is_new);
+            assert_eq!(
+                renew(&mut core, &mut holder, seated, site_seated),
+                if is_new { Dirty::All } else { Dirty::Nothing }
+            );
             assert_eq!(!core.cx.changed.is_empty(), is_new);
         }
     }
     core.pass(LEASE);
-    assert!(renew(&mut core, &mut holder, false, false), "its session had expired");
+    assert_eq!(renew(&mut core, &mut holder, false, false), Dirty::All, "its session had expired");
 }
 
 #[test]
@@ -223,7 +227,7 @@ fn a_node_is_free_and_elected_again_as_soon_as_its_holder_releases_it_or_stops()
         let mut holder = Holder::new(id(2), SessionId([2; 8]));
         let now = core.cx.now.boot;
         holder.claim(node("n1"), 1, now);
-        assert!(renew(&mut core, &mut holder, false, false));
+        assert_eq!(renew(&mut core, &mut holder, false, false), Dirty::All);
         assert!(core.leases.voter.holder(&node("n1"), now).is_some() && core.cx.changed.is_empty());
         if stops {
             core.on_message(id(2), Message::LeaseRelease(LeaseRelease { session: holder.session() }));
@@ -236,8 +240,26 @@ fn a_node_is_free_and_elected_again_as_soon_as_its_holder_releases_it_or_stops()
 }
 
 #[test]
+fn only_the_claim_and_the_release_of_a_write_lock_cause_no_full_update() {
+    for (name, dirty) in [
+        ("collective.write-lock.nodes", Dirty::Values),
+        ("collective.write-lock.job.1", Dirty::All),
+        ("n1", Dirty::All),
+    ] {
+        let mut core = linked(voters(3));
+        let mut holder = Holder::new(id(2), SessionId([2; 8]));
+        renew(&mut core, &mut holder, true, false);
+        holder.claim(node(name), 1, core.cx.now.boot);
+        assert_eq!(renew(&mut core, &mut holder, true, false), dirty, "claim of {name}");
+        holder.release(&node(name), core.cx.now.boot);
+        assert_eq!(renew(&mut core, &mut holder, true, false), dirty, "release of {name}");
+        assert_eq!(core.cx.changed.is_empty(), dirty == Dirty::Values, "{name}");
+    }
+}
+
+#[test]
 fn only_a_plain_grant_to_a_seated_member_leaves_the_derived_state_valid() {
-    for case in ["plain", "rejoining", "new roster", "confirmed claim", "refusal"] {
+    for case in ["plain", "rejoining", "new roster", "confirmed claim", "confirmed lock", "refusal"] {
         let mut core = linked(changed(&voters(2), Change::SetRole { id: id(1), role: Role::Nonvoting }));
         core.granted_by(&[2]);
         core.leases.standing = if case == "rejoining" { Standing::Rejoining } else { Standing::Seated };
@@ -245,10 +267,18 @@ fn only_a_plain_grant_to_a_seated_member_leaves_the_derived_state_valid() {
         if case == "confirmed claim" {
             core.leases.holder.claim(node("n1"), 1, core.cx.now.boot);
         }
+        if case == "confirmed lock" {
+            core.leases.holder.claim(node("collective.write-lock.nodes"), 1, core.cx.now.boot);
+        }
         let granted = Verdict::Granted { applied: Some(u64::MAX), refused: Vec::new() };
         let verdict = if case == "refusal" { Verdict::RolledBack } else { granted };
         let ack = LeaseAck { verdict, ..grant_of(2, &mut core) };
-        assert_eq!(core.on_message(id(2), Message::LeaseAck(ack)), case != "plain", "{case}");
+        let dirty = match case {
+            "plain" => Dirty::Nothing,
+            "confirmed lock" => Dirty::Values,
+            _ => Dirty::All,
+        };
+        assert_eq!(core.on_message(id(2), Message::LeaseAck(ack)), dirty, "{case}");
         assert_eq!(core.take_messages(2), []);
     }
 }
