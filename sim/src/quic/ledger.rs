@@ -82,7 +82,7 @@ mod tests {
         let shard = ShardId::new(3).expect("a shard");
         let change = |seq| ChangeId { shard, generation: Generation(1), actor: Actor([7; 16]), seq };
         let mut durable = Durable::default();
-        durable.note(&StoredRecord::Change { shard: 3, generation: 1, actor: [7; 16], seq: 5, bytes: vec![] });
+        durable.note(&StoredRecord::Change { shard: 3, generation: 1, actor: [7; 16], seq: 5, bytes: [].into() });
         assert!(durable.holds(&change(5)) && !durable.holds(&change(2)));
         let covers = vec![([7; 16], 2)];
         durable.note(&StoredRecord::Snapshot { shard: 3, generation: 1, bytes: vec![], covers });

@@ -367,7 +367,7 @@ mod tests {
         let mut state = open();
         let roster = collective_types::roster::testing::voters(2);
         let broken =
-            StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: b"no change".to_vec() };
+            StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: (*b"no change").into() };
         state
             .store
             .commit(&persist::encode_enrolment(MemberId([1; 16]), &roster, &BTreeMap::new()))

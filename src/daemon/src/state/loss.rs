@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_sole_voter_does_not_start_with_an_unreadable_change_and_no_voter_with_an_unreadable_promise() {
-        let change = StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: vec![0xff] };
+        let change = StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: [0xff].into() };
         for (voters, record, starts) in
             [(1, change.clone(), false), (2, change, true), (2, StoredRecord::Acceptor(vec![0xff]), false)]
         {

@@ -24,7 +24,9 @@ impl Member {
         }
         let mut history = History::in_state_dir(disk.dir.path(), HistoryLimits::default());
         for (shard, change) in documents.history(ShardId::all()).in_memory() {
-            history.append(shard.number(), &collective_db::PastBlock::of(&[change]).0).expect("writable");
+            history
+                .append(shard.number(), &collective_db::PastBlock::of(std::slice::from_ref(change)).0)
+                .expect("writable");
         }
         if !has_changes_in_memory {
             documents = Documents::new();

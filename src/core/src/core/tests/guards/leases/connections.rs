@@ -118,7 +118,7 @@ fn a_call_ends_with_the_link_or_the_relay_that_carries_it() {
     }
     for (relay, ends) in [(2, true), (3, false)] {
         let report_loss = |core: &mut Core| {
-            assert_eq!(core.on_message(id(relay), Message::Relay(Relay::Lost(id(4)))), crate::context::Dirty::All)
+            assert_eq!(core.on_message(id(relay), Message::Relay(Relay::Lost(id(4)))), crate::context::Dirty::All);
         };
         assert_eq!(ends_call(4, report_loss), ends);
     }
