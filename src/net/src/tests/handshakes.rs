@@ -43,9 +43,11 @@ fn member_with_groups(seed: u8, is_post_quantum: bool, used: &Arc<Mutex<Vec<Name
 
 #[tokio::test]
 async fn a_link_uses_the_post_quantum_group_if_both_members_have_it() {
-    for (dialler_has_it, acceptor_has_it, expected) in
-        [(true, true, NamedGroup::X25519MLKEM768), (true, false, NamedGroup::X25519), (false, true, NamedGroup::X25519)]
-    {
+    for (dialler_has_it, acceptor_has_it, expected) in [
+        (true, true, NamedGroup::X25519MLKEM768),
+        (true, false, NamedGroup::secp384r1),
+        (false, true, NamedGroup::secp384r1),
+    ] {
         let used = Arc::default();
         let mut dialler = member_with_groups(1, dialler_has_it, &used);
         let acceptor = member_with_groups(2, acceptor_has_it, &used);
