@@ -23,8 +23,6 @@ use crate::{
 
 /// The built-in action for power control.
 pub const POWER_ACTION: &str = "power";
-/// In the response to `capabilities`: the member runs the checks of deployments, drains and SSH authorities.
-pub const PREFLIGHT_CAPABILITY: &str = "preflight";
 /// How many nodes get firmware at a time by default. The manager of each keeps a copy of the file.
 const UPDATES_AT_ONCE: NonZeroUsize = NonZeroUsize::new(16).expect("not zero");
 /// How many BMCs that keep their addresses get new network settings at a time by default.

@@ -6,7 +6,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::relayed_output;
-use crate::operation::PREFLIGHT_CAPABILITY;
 use crate::responses::schema;
 use crate::{Done, MemberName, Refusal};
 
@@ -70,23 +69,20 @@ const QUESTIONS_CAPABILITY: &str = "questions";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Done", try_from = "Done")]
 pub struct Capabilities {
-    /// Whether it runs the preflight checks of requests that change what nodes boot.
-    pub preflight: bool,
     /// Whether it raises the questions of a change for a client that answers them.
     pub questions: bool,
 }
 
 impl Capabilities {
     /// Those of a member of this release.
-    pub const CURRENT: Self = Self { preflight: true, questions: true };
+    pub const CURRENT: Self = Self { questions: true };
 }
 
 relayed_output!(Capabilities, Done);
 
 impl From<Capabilities> for Done {
     fn from(capabilities: Capabilities) -> Self {
-        let names = [(capabilities.preflight, PREFLIGHT_CAPABILITY), (capabilities.questions, QUESTIONS_CAPABILITY)];
-        let changes = names.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned()).collect();
+        let changes = Vec::from_iter(capabilities.questions.then(|| QUESTIONS_CAPABILITY.to_owned()));
         Self { changes, ..Self::default() }
     }
 }
@@ -95,8 +91,7 @@ impl TryFrom<Done> for Capabilities {
     type Error = Refusal;
 
     fn try_from(done: Done) -> Result<Self, Refusal> {
-        let has = |wanted| done.changes.iter().any(|name| name == wanted);
-        Ok(Self { preflight: has(PREFLIGHT_CAPABILITY), questions: has(QUESTIONS_CAPABILITY) })
+        Ok(Self { questions: done.changes.iter().any(|name| name == QUESTIONS_CAPABILITY) })
     }
 }
 

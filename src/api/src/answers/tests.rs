@@ -73,9 +73,9 @@ fn the_configuration_is_a_list_of_lines() {
 
 #[test]
 fn capabilities_are_a_list_of_names() {
-    assert_pinned(&Capabilities::CURRENT, &done("", "", r#""preflight","questions""#));
-    assert_pinned(&Capabilities { preflight: false, questions: false }, &done("", "", ""));
-    assert_eq!(parsed(&done("", "", r#""later","preflight","questions""#)).try_into(), Ok(Capabilities::CURRENT));
+    assert_pinned(&Capabilities::CURRENT, &done("", "", r#""questions""#));
+    assert_pinned(&Capabilities { questions: false }, &done("", "", ""));
+    assert_eq!(parsed(&done("", "", r#""later","questions""#)).try_into(), Ok(Capabilities::CURRENT));
 }
 
 #[test]

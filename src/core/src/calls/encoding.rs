@@ -2,7 +2,7 @@
 //!
 //! Nearly all are encoded as `RemoteCommand::Run`, the command to run an action. A call that is not an action has a
 //! reserved word in place of the action name, and the member in place of a node. Action names begin with a letter or
-//! digit, so a member of an older release that does not know a reserved word replies that there is no such action.
+//! digit, so a member that does not know a reserved word replies that there is no such action.
 
 use std::time::Duration;
 
@@ -196,12 +196,12 @@ pub(crate) fn may_begin(call: u64, nodes: Vec<NodeName>) -> RemoteCommand {
     command(MAY_BEGIN, vec![call.to_string()], nodes, Duration::ZERO)
 }
 
-/// Returns the hint to claim nodes first. They are its arguments, so an older release has no node to run it on.
+/// Returns the hint to claim nodes first. They are its arguments.
 pub(crate) fn claim_first(nodes: &[NodeName]) -> RemoteCommand {
     command(CLAIM_FIRST, nodes.iter().map(NodeName::to_string).collect(), None, Duration::ZERO)
 }
 
-/// Returns the request to release the nodes with these IDs. For an older member, it is an action that has timed out.
+/// Returns the request to release the nodes with these IDs.
 pub(crate) fn release(ids: &[NodeName]) -> RemoteCommand {
     command(RELEASE, Vec::new(), ids.iter().cloned(), Duration::ZERO)
 }

@@ -29,7 +29,7 @@ impl ScriptedDaemon {
 
     /// Like [`Self::start`], for a member of a release that raises no questions.
     pub fn without_questions(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
-        Self::with(Capabilities { questions: false, ..Capabilities::CURRENT }, respond)
+        Self::with(Capabilities { questions: false }, respond)
     }
 
     fn with(

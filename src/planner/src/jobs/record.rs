@@ -141,8 +141,7 @@ pub struct Target(pub NodeName, pub(crate) Option<Vec<String>>);
 pub struct Order {
     /// Increases with each order.
     pub(crate) term: u64,
-    /// The only field that a driver of release 0.5 reads. If `selected` is set, this is a pause, so that such a driver
-    /// does not retry other nodes.
+    /// The retry of selected nodes is stored as a pause. Read it with [`Self::kind`].
     pub(crate) order: JobOrder,
     pub(crate) user: String,
     /// For a cancellation: whether the nodes in progress end, too.

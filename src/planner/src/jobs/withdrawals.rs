@@ -1,8 +1,7 @@
 //! The newest order wins: a power-off, a deployment or its cancellation withdraws a node from older jobs.
 //!
 //! Only its driver writes the progress of a job, and a paused job has none. So the order leaves a mark on the node,
-//! which the driver reads before each step. The mark has the words `ID ID=CAUSE` for each job; release 0.6 reads the
-//! first.
+//! which the driver reads before each step. The mark has the words `ID ID=CAUSE` for each job.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -19,7 +19,7 @@ use collective_types::safeguards::{HOLDER_KEEPS_NODE, ONLY_SITE_MANAGES};
 use crate::placement::manager_records::{lease_id, record_of};
 use crate::placement::shared_bmc::shared_bmc;
 
-/// The value of the drain setting with which a member terminates its actions. Older releases do so with any value.
+/// The value of the drain setting with which a member terminates its actions.
 pub const DRAIN_NOW: &str = "now";
 
 /// The input of elections apart from the nodes themselves, at one moment.

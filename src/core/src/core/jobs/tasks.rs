@@ -299,7 +299,6 @@ impl Core {
         let had_started = match outcome {
             Outcome::Blocked(_) | Outcome::Lost => None,
             Outcome::Withdrawn => Some(false),
-            // A manager of release 0.5 knows no withdrawal, but it asks before it starts on further nodes.
             Outcome::Succeeded | Outcome::Failed(_) | Outcome::Busy(_) => Some(true),
             // The step may have run on a former manager. If so, its outcome reports that.
             Outcome::Unknown(_) => Some(false),

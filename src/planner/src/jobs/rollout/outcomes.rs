@@ -304,7 +304,7 @@ fn may_go_on(failure: &Failure) -> bool {
 
 /// Returns whether a power action that did not succeed may have reached the BMC.
 fn may_have_acted(failure: &Failure) -> bool {
-    // A custom action, or a manager of release 0.6, also reports an unanswered command as `Unreachable`.
+    // A custom action also reports an unanswered command as `Unreachable`.
     const NOT_SENT: [ExitStatus; 3] = [ExitStatus::Usage, ExitStatus::Updating, ExitStatus::Login];
     was_interrupted(failure) || failure.status.is_some_and(|code| NOT_SENT.iter().all(|status| *status as i32 != code))
 }
