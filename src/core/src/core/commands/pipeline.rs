@@ -160,7 +160,9 @@ impl Core {
     /// Advances the locks and all commands as far as they can go now.
     pub(crate) fn update_pipeline(&mut self) {
         self.data.note_barrier_progress();
-        for id in self.pipeline.unlocked.keys().copied().collect::<Vec<_>>() {
+        // The write path ends the stage `Writing`, and reports its own failures.
+        let waiting = self.pipeline.unlocked.iter().filter(|(_, (_, stage))| !matches!(stage, Stage::Writing(..)));
+        for id in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.advance(id);
         }
         self.update_turns();
@@ -174,7 +176,6 @@ impl Core {
             Stage::Barrier(_, round, _) => self.view().barrier_progress(command, *round),
             Stage::Checking(.., round) => self.view().check_progress(command, *round),
             Stage::Planning => self.view().check_servable(command, planning_timeout).map(|()| false),
-            // The write path reports its own failures.
             Stage::Writing(..) => Ok(false),
         };
         if matches!(progress, Ok(false)) {
