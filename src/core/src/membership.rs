@@ -149,6 +149,12 @@ impl Membership {
         }
     }
 
+    /// Returns whether the roster has a second key or a former timing that this member drops as soon as it may.
+    pub(crate) fn awaits_housekeeping(&self, cx: &Context) -> bool {
+        let has_second_key = cx.roster.member(cx.me).is_some_and(|me| me.fingerprints.len() > 1);
+        has_second_key || (cx.roster.former_timing().is_some() && self.leader == cx.name)
+    }
+
     /// Returns when the next learner may be ready.
     pub(crate) fn housekeeping_due(&self, cx: &Context, leases: &Leases) -> Option<Instant> {
         if leases.standing != Standing::Seated || self.leader != cx.name || self.is_changing() {

@@ -31,6 +31,7 @@ impl Derived {
             && !view.data.is_refilling()
             && view.is_quorate(now)
             && view.leases.has_site_quorum(view.cx, now) == (view.leases.site.standing == Standing::Seated)
+            && view.leases.find_unreached(view.cx, view.peers) == view.peers.unreached
     }
 }
 
@@ -72,6 +73,7 @@ impl Core {
         let has_work_in_progress = self.actions.are_under_way()
             || self.questions.are_open()
             || self.jobs.are_driven()
+            || !self.site_changes.is_empty()
             || self.ownership.is_checking_names();
         let holds_until = match due {
             Some(due) if !has_work_in_progress => holds_until(self.view(), due),
@@ -124,7 +126,7 @@ impl Core {
 fn holds_until(view: CoreView<'_>, due: Instant) -> Instant {
     let has_seat =
         view.leases.standing == Standing::Seated && view.leases.changing_over.is_none() && view.cx.stopping.is_none();
-    if !has_seat || view.membership.is_changing() {
+    if !has_seat || view.membership.is_changing() || view.membership.awaits_housekeeping(view.cx) {
         return Instant::ZERO;
     }
     let checks = [view.ownership.next_lapse_check(), view.data.comparisons.watch_at];
