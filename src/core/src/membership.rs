@@ -19,7 +19,7 @@ use collective_protocols::epoch::{Acceptor, Proposer};
 use collective_protocols::invite::{Invite, Invites};
 use collective_types::identity::{Fingerprint, InviteId, MemberId};
 use collective_types::name::MemberName;
-use collective_types::roster::{Change, Version};
+use collective_types::roster::{Change, SitePhase, Version};
 use collective_types::time::Instant;
 
 use crate::context::{About, Context};
@@ -149,10 +149,11 @@ impl Membership {
         }
     }
 
-    /// Returns whether the roster has a second key or a former timing that this member drops as soon as it may.
+    /// Returns whether the roster is in a transition, which ends as soon as the members and the time allow.
     pub(crate) fn awaits_housekeeping(&self, cx: &Context) -> bool {
         let has_second_key = cx.roster.member(cx.me).is_some_and(|me| me.fingerprints.len() > 1);
-        has_second_key || (cx.roster.former_timing().is_some() && self.leader == cx.name)
+        let has_changing_site = cx.roster.sites().iter().any(|site| site.phase != SitePhase::Active);
+        has_second_key || has_changing_site || (cx.roster.former_timing().is_some() && self.leader == cx.name)
     }
 
     /// Returns when the next learner may be ready.
