@@ -81,11 +81,14 @@ impl CoreView<'_> {
     /// Returns whether each command reads one node and would be a plain write without its conditions, and all of them
     /// fit into a chunk. The time to plan them does not depend on the size of the database.
     pub(crate) fn are_plain_compare_and_sets(&self, commands: &[TurnCommand]) -> bool {
-        let mut values = 0;
+        let (mut values, mut bytes) = (0, 0);
         commands.iter().all(|command| {
-            let Some(write) = self.plain_compare_and_set(command) else { return false };
-            values += write.attributes.len();
-            values <= CHUNK_PUTS
+            let Subject::Request(Request::SetAttributesIf(call)) = &command.subject else { return false };
+            for text in call.assignments.iter().chain(&call.clear).chain(&call.conditions) {
+                values += 1;
+                bytes += text.len();
+            }
+            values <= CHUNK_PUTS && bytes <= CHUNK_BYTES && self.plain_compare_and_set(command).is_some()
         })
     }
 

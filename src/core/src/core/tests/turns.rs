@@ -181,6 +181,7 @@ fn only_a_few_compare_and_sets_of_one_node_each_are_planned_as_quick_work() {
         (vec![swap("n1", "", "x"), swap("n2", "", "x")], true),
         (vec![swap("n1", "", "x"), swap("everything", "", "x")], false),
         (vec![swap("n1", "", "x"); 65], false),
+        (vec![swap("n1", "", &"x".repeat(60_000)); 10], false),
     ] {
         let mut lone = Lone::start_migrated();
         lone.define("n[1-2]");
