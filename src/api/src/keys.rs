@@ -5,15 +5,17 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use collective_nodes::schema::nearest;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_with::{DeserializeAs, Map, Same};
 
-use crate::openapi::describe_requests;
-use crate::{ErrorCode, Note, Notes, Refusal, Request, Subject};
+use crate::openapi::{describe_body, describe_requests};
+use crate::table::PUBLIC;
+use crate::{ErrorCode, Note, Notes, Overrides, Refusal, Request, Subject};
 
 /// The maximum number of different unknown keys in a request.
 const UNKNOWN_KEYS_MAX: usize = 100;
@@ -25,13 +27,25 @@ const OTHER_NAMES: [&str; 10] =
 /// The [`letters`] of the keys that do the most harm if they are ignored. Their typos count for every request.
 const SAFEGUARDS: [&str; 3] = ["dryrun", "conditions", "noderange"];
 
-static KNOWN: LazyLock<KnownKeys> = LazyLock::new(|| KnownKeys::of(&describe_requests()));
+/// The body of each request, by its name. Each is derived on its first use, because a request waits for that.
+static BODIES: LazyLock<BTreeMap<&str, OnceLock<Shape>>> =
+    LazyLock::new(|| PUBLIC.iter().map(|request| (request.name, OnceLock::new())).collect());
 
-struct KnownKeys {
-    /// The body of each request, by its name.
-    bodies: BTreeMap<String, Shape>,
-    /// The [`stem`] of every key and request name in the API.
-    stems: BTreeSet<String>,
+/// The [`stem`] of every key and request name in the API. Only a request with an unknown key needs them.
+static STEMS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+    let names = OTHER_NAMES.into_iter().chain(PUBLIC.iter().map(|request| request.name));
+    let mut stems = names.map(stem).collect();
+    add_stems(&mut stems, &describe_requests()["components"]["schemas"]);
+    stems
+});
+
+/// What the body of a request has besides the fields of that request.
+#[derive(Debug)]
+pub struct ExtraKeys {
+    /// The keys that answer questions.
+    pub overrides: Overrides,
+    /// A warning for each key that was ignored.
+    pub warnings: Notes,
 }
 
 /// The keys that a JSON value may have.
@@ -43,34 +57,29 @@ struct Shape {
     items: Option<Box<Shape>>,
 }
 
-impl KnownKeys {
-    fn of(description: &Value) -> Self {
-        let mut known = Self { bodies: BTreeMap::new(), stems: OTHER_NAMES.map(stem).into() };
-        for (path, operations) in description["paths"].as_object().into_iter().flatten() {
-            let Some(name) = path.strip_prefix("/v1/requests/") else { continue };
-            let body = &operations["post"]["requestBody"]["content"]["application/json"]["schema"];
-            known.bodies.insert(name.to_owned(), Shape::of(body, description));
-            known.stems.insert(stem(name));
-        }
-        known.add_stems(&description["components"]["schemas"]);
-        known
-    }
-
-    fn add_stems(&mut self, schema: &Value) {
-        match schema {
-            Value::Array(items) => items.iter().for_each(|item| self.add_stems(item)),
-            Value::Object(entries) => {
-                if let Some(Value::Object(properties)) = entries.get("properties") {
-                    self.stems.extend(properties.keys().map(|key| stem(key)));
-                }
-                entries.values().for_each(|value| self.add_stems(value));
+fn add_stems(stems: &mut BTreeSet<String>, schema: &Value) {
+    match schema {
+        Value::Array(items) => items.iter().for_each(|item| add_stems(stems, item)),
+        Value::Object(entries) => {
+            if let Some(Value::Object(properties)) = entries.get("properties") {
+                stems.extend(properties.keys().map(|key| stem(key)));
             }
-            _ => {}
+            entries.values().for_each(|value| add_stems(stems, value));
         }
+        _ => {}
     }
 }
 
 impl Shape {
+    /// Returns the keys of a request's body; none for an internal request.
+    fn of_body(request: &Request) -> Option<&'static Self> {
+        let name = request.kind();
+        Some(BODIES.get(name)?.get_or_init(|| {
+            let description = describe_body(name);
+            Self::of(&description["body"], &description)
+        }))
+    }
+
     fn of(schema: &Value, description: &Value) -> Self {
         if let Some(reference) = schema["$ref"].as_str() {
             let target = description.pointer(reference.trim_start_matches('#'));
@@ -108,29 +117,35 @@ fn stem(key: &str) -> String {
 }
 
 /// The key of an object. It is copied only if it has an escape sequence.
-#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Deserialize)]
 #[serde(transparent)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Returns the entries of a JSON object without parsing their values; none for other values.
-fn entries(json: &[u8]) -> BTreeMap<Key<'_>, &RawValue> {
-    serde_json::from_slice(json).unwrap_or_default()
+fn entries(json: &[u8]) -> Vec<(Key<'_>, &RawValue)> {
+    Map::<Same, Same>::deserialize_as(&mut serde_json::Deserializer::from_slice(json)).unwrap_or_default()
 }
 
 /// The search for the unknown keys of one request.
 struct Search<'a> {
     request: &'a Request,
+    overrides: &'a mut Overrides,
     warnings: &'a mut BTreeSet<Note>,
 }
 
 impl Search<'_> {
     fn in_body(&mut self, json: &[u8]) -> Result<(), Refusal> {
-        let Some(shape) = KNOWN.bodies.get(self.request.kind()) else { return Ok(()) };
+        let Some(shape) = Shape::of_body(self.request) else { return Ok(()) };
         for (Key(key), value) in entries(json) {
             let value = value.get().as_bytes();
             match (&*key, self.request.question()) {
                 ("request", _) => {}
-                ("question", Some(request)) => Search { request, warnings: self.warnings }.in_body(value)?,
+                ("question", Some(request)) => {
+                    Search { request, overrides: self.overrides, warnings: self.warnings }.in_body(value)?;
+                }
+                ("yes" | "anyway", _) if shape.keys.contains_key(&*key) => {
+                    self.overrides.read(self.request, &key, value)?;
+                }
                 _ => self.in_entry(shape, &key, value)?,
             }
         }
@@ -147,7 +162,7 @@ impl Search<'_> {
     fn in_value(&mut self, shape: &Shape, json: &[u8]) -> Result<(), Refusal> {
         if let Some(item) = &shape.items {
             let list: Vec<&RawValue> = serde_json::from_slice(json).unwrap_or_default();
-            for value in list.into_iter().chain(entries(json).into_values()) {
+            for value in list.into_iter().chain(entries(json).into_iter().map(|(_, value)| value)) {
                 self.in_value(item, value.get().as_bytes())?;
             }
         } else if shape.has_keys() {
@@ -165,7 +180,7 @@ impl Search<'_> {
         let own: BTreeMap<String, &str> = object.keys.keys().map(|own| (letters(own), own.as_str())).collect();
         let meant = nearest(&letters(key), own.keys().map(String::as_str)).map(|near| own[near]);
         let is_safeguard = nearest(&letters(key), SAFEGUARDS).is_some();
-        if self.request.has_effect() && (meant.is_some() || is_safeguard || KNOWN.stems.contains(&stem(key))) {
+        if self.request.has_effect() && (meant.is_some() || is_safeguard || STEMS.contains(&stem(key))) {
             let hint = match meant {
                 Some(meant) => format!("did you mean the key `{meant}` in the body?"),
                 None if own.is_empty() => "remove it".to_owned(),
@@ -186,20 +201,21 @@ impl Search<'_> {
 }
 
 impl Request {
-    /// Returns a warning for each key that was ignored when this request was parsed from `json`. `parameters` are the
-    /// names of the query parameters in its URL, which no request reads.
+    /// Reads the keys that were left over when this request was parsed from `json`. `parameters` are the names of the
+    /// query parameters in its URL, which no request reads.
     ///
     /// # Errors
     /// A refusal if the request has an effect, and an ignored key means something elsewhere in the API or is a typo.
-    pub fn check_keys(&self, json: &[u8], parameters: &[String]) -> Result<Notes, Refusal> {
-        let mut warnings = BTreeSet::new();
-        let mut search = Search { request: self, warnings: &mut warnings };
+    /// Also if an override is invalid.
+    pub fn extra_keys(&self, json: &[u8], parameters: &[String]) -> Result<ExtraKeys, Refusal> {
+        let (mut overrides, mut warnings) = (Overrides::default(), BTreeSet::new());
+        let mut search = Search { request: self, overrides: &mut overrides, warnings: &mut warnings };
         search.in_body(json)?;
-        if let Some(body) = KNOWN.bodies.get(self.kind()) {
+        if let Some(body) = Shape::of_body(self) {
             for parameter in parameters {
                 search.on_unknown("query parameter", parameter, body)?;
             }
         }
-        Ok(warnings.into_iter().collect())
+        Ok(ExtraKeys { overrides, warnings: warnings.into_iter().collect() })
     }
 }

@@ -78,6 +78,7 @@ pub use discovery::*;
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
 pub use imports::*;
 pub use jobs::*;
+pub use keys::ExtraKeys;
 pub use node_states::*;
 pub use openapi::openapi;
 pub use overrides::Overrides;

@@ -18,7 +18,7 @@ const ABOUT: &str = "Nodes, groups and jobs are resources. Everything else is a 
 
 /// A request with the schemas of its body and its response.
 pub(crate) struct Described {
-    name: &'static str,
+    pub(crate) name: &'static str,
     body: fn(&mut SchemaGenerator) -> Schema,
     response: fn(&mut SchemaGenerator) -> Schema,
 }
@@ -55,14 +55,24 @@ pub fn openapi() -> Value {
 }
 
 /// Returns the description of only `POST /v1/requests/NAME`, whose keys decide which unknown ones a request may have.
-/// It is not simplified, because a daemon's first request waits for it.
+/// It is not simplified, because a request waits for it.
 pub(crate) fn describe_requests() -> Value {
     describe(|_| Map::new())
 }
 
+/// Returns the schema of one request as `body`, beside the `components` to which it refers.
+pub(crate) fn describe_body(name: &str) -> Value {
+    let mut generator = new_generator();
+    let body = PUBLIC.iter().find(|request| request.name == name).map(|request| body_of(request, &mut generator));
+    json!({ "body": body, "components": { "schemas": generator.take_definitions(true) } })
+}
+
+fn new_generator() -> SchemaGenerator {
+    SchemaGenerator::new(SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS.into()))
+}
+
 fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Value {
-    let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS.into());
-    let mut generator = SchemaGenerator::new(settings);
+    let mut generator = new_generator();
     generator.subschema_for::<Request>();
     generator.subschema_for::<Refused>();
 

@@ -2,45 +2,41 @@
 //! fields of each one. They become [`Answers`].
 
 use collective_types::confirmation::Answers;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::{ErrorCode, Refusal, Request, Topic, call};
 
 /// The keys of a body that answer questions in advance.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Default)]
 pub struct Overrides {
-    yes: bool,
-    anyway: bool,
-    /// The request of a preview.
-    question: Option<Box<Self>>,
+    yes: Option<bool>,
+    anyway: Option<bool>,
 }
 
 impl Overrides {
-    /// Reads the keys of the body from which a request was parsed.
-    ///
-    /// # Errors
-    /// A refusal if such a key is not a Boolean.
-    pub fn from_body(request: &Request, json: &[u8]) -> Result<Self, Refusal> {
-        let name = request.previewed().kind();
-        if !Topic::Exclusion.is_raised_by(name) && !is_rename(name) {
-            return Ok(Self::default());
+    /// Reads the key `yes` or `anyway` in the body of a request.
+    pub(crate) fn read(&mut self, request: &Request, key: &str, json: &[u8]) -> Result<(), Refusal> {
+        // Other requests have these keys as fields of their own, which answer no question.
+        if !Topic::Exclusion.is_raised_by(request.kind()) && !is_rename(request.kind()) {
+            return Ok(());
         }
-        let keys: Self = serde_json::from_slice(json).map_err(|error| {
+
+        let invalid = |reason: String| {
             let hint = "the keys `yes` and `anyway` must be true or false";
-            Refusal::new(ErrorCode::Usage, format!("invalid request: {error}"), hint)
-        })?;
-        Ok(match keys.question {
-            Some(question) if request.question().is_some() => *question,
-            _ => keys,
-        })
+            Refusal::new(ErrorCode::Usage, format!("invalid request: {reason}"), hint)
+        };
+        let value = serde_json::from_slice(json).map_err(|error| invalid(error.to_string()))?;
+        let field = if key == "yes" { &mut self.yes } else { &mut self.anyway };
+        match field.replace(value) {
+            Some(_) => Err(invalid(format!("duplicate field `{key}`"))),
+            None => Ok(()),
+        }
     }
 
     /// Adds these keys to other answers.
-    pub const fn add_to(&self, answers: &mut Answers) {
-        answers.yes |= self.yes;
-        answers.anyway |= self.anyway;
+    pub fn add_to(&self, answers: &mut Answers) {
+        answers.yes |= self.yes == Some(true);
+        answers.anyway |= self.anyway == Some(true);
     }
 
     /// Adds the words of the header `collective-override` to other answers. Its `yes` accepts only exclusions.
@@ -92,11 +88,15 @@ mod tests {
     use super::*;
 
     /// Returns `yes` and `anyway`.
-    fn overrides_of(body: &Value) -> Result<(bool, bool), Refusal> {
+    fn overrides_of(body: &(impl ToString + ?Sized)) -> Result<(bool, bool), Refusal> {
         let json = body.to_string();
         let request = Request::from_json(json.as_bytes()).expect("a request");
-        assert!(request.check_keys(json.as_bytes(), &[])?.is_empty());
-        Overrides::from_body(&request, json.as_bytes()).map(|keys| (keys.yes, keys.anyway))
+        let keys = request.extra_keys(json.as_bytes(), &[])?;
+        assert!(keys.warnings.is_empty());
+
+        let mut answers = Answers::default();
+        keys.overrides.add_to(&mut answers);
+        Ok((answers.yes, answers.anyway))
     }
 
     #[test]
@@ -108,5 +108,11 @@ mod tests {
         let run = |yes: Value| overrides_of(&json!({ "request": "run", "nodes": "n1", "action": "a", "yes": yes }));
         assert_eq!(run(true.into()), Ok((true, false)));
         assert_eq!(run("no".into()).map_err(|refusal| refusal.code), Err(ErrorCode::Usage));
+    }
+
+    #[test]
+    fn a_key_that_occurs_twice_is_refused() {
+        let twice = r#"{"request": "define-nodes", "nodes": "n1", "anyway": false, "anyway": true}"#;
+        assert_eq!(overrides_of(twice).map_err(|refusal| refusal.code), Err(ErrorCode::Usage));
     }
 }

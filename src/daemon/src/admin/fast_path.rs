@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
-use collective_api::{Overrides, Request, Response, Target};
+use collective_api::{Request, Response, Target};
 use collective_planner::lookups::streaming::Answer;
 use collective_types::name::NodeName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -141,11 +141,8 @@ impl Unanswered {
         let Some(body) = self.bytes.get(start..end) else { return Some(Next::Part) };
         let request = Request::from_json(body).ok().filter(is_plain)?;
         // The web server refuses unknown keys, or warns about them.
-        if !request.check_keys(body, &[]).is_ok_and(|warnings| warnings.is_empty()) {
-            return None;
-        }
-        let overrides = Overrides::from_body(&request, body).ok()?;
-        let caller = Caller::new(Arc::clone(&self.process), header).with_overrides(&overrides);
+        let keys = request.extra_keys(body, &[]).ok().filter(|keys| keys.warnings.is_empty())?;
+        let caller = Caller::new(Arc::clone(&self.process), header).with_overrides(&keys.overrides);
         Some(Next::Plain(Box::new(request), caller, end))
     }
 }

@@ -14,8 +14,8 @@ use axum::{Extension, Router, middleware};
 use bytes::Bytes;
 use collective_api::answers::{AuditFiles, AuditFilesResponse};
 use collective_api::{
-    ErrorCode, EventKind, LoggedEvent, Note, Notes, Overrides, Refusal, Refused, Request, Response, Right, Standing,
-    Subject, call,
+    ErrorCode, EventKind, ExtraKeys, LoggedEvent, Note, Notes, Overrides, Refusal, Refused, Request, Response, Right,
+    Standing, Subject, call,
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_nodes::schema::nearest;
@@ -396,8 +396,7 @@ fn parse_request(mut bytes: Vec<u8>, uri: &Uri) -> Result<ParsedRequest, Refusal
     if length > limit {
         return Err(too_large(limit));
     }
-    let warnings = request.check_keys(&bytes, &query_parameters(uri))?;
-    let overrides = Overrides::from_body(&request, &bytes)?;
+    let ExtraKeys { overrides, warnings } = request.extra_keys(&bytes, &query_parameters(uri))?;
     Ok(ParsedRequest { request, overrides, warnings })
 }
 

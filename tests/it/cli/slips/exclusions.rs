@@ -143,6 +143,10 @@ fn the_api_refuses_a_likely_slip_without_yes() {
         ("jobs", job),
     ] {
         assert_eq!(post(&member, route, &body)["error"]["code"], "needs_force", "{route}");
+        if ["requests/run", "requests"].contains(&route) {
+            body["anyway"] = true.into();
+            assert_eq!(post(&member, route, &body)["error"]["code"], "needs_force", "{route} with anyway");
+        }
         body["yes"] = true.into();
         assert_eq!(post(&member, route, &body)["error"], Value::Null, "{route}");
     }
