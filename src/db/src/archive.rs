@@ -17,7 +17,7 @@ use self::operations::Operations;
 use super::chunk::{CHANGE, DELETE, DOCUMENT, PUT, STRING, chunk, hash};
 use super::columns::{Columns, Deltas, Runs, put_bytes, put_signed, put_unsigned};
 use super::decode::GENESIS;
-use super::genesis::GENESIS_DOCUMENT;
+use super::genesis::GENESIS_HASH;
 use super::key::BUCKETS;
 
 /// The operation that creates a bucket.
@@ -128,9 +128,8 @@ struct Draft<'a> {
 impl<'a> History<'a> {
     /// Begins with the change that created the buckets.
     fn new(all: &'a Operations, genesis: u32) -> Self {
-        let (seqs, last) = (vec![0; all.authors.len()], GENESIS_DOCUMENT.heads.first().copied());
+        let (seqs, last) = (vec![0; all.authors.len()], GENESIS_HASH);
         let (author, seq, max_op, time, draft) = Default::default();
-        let last = last.unwrap_or(ChangeHash([0; 32]));
         let mut history = Self { all, genesis, seqs, last, count: 0, author, seq, max_op, time, draft };
         history.count(genesis, u64::from(BUCKETS), 0);
         history
@@ -397,7 +396,7 @@ mod tests {
         let empty = Collector::default().finish([].into_iter()).expect("small");
         let Archive { bytes, head } = write(&empty).expect("nothing is wrong");
         assert_eq!(Automerge::load(&bytes).expect("a document").get_heads(), [head]);
-        assert!(GENESIS_DOCUMENT.heads.contains(&head));
-        assert!(GENESIS_DOCUMENT.doc.save() == bytes);
+        assert_eq!(head, GENESIS_HASH);
+        assert!(crate::genesis::GENESIS_DOCUMENT.doc.save() == bytes);
     }
 }

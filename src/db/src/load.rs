@@ -8,7 +8,7 @@ use collective_types::identity::Actor;
 
 use super::StoredSnapshot;
 use super::decode::{Op, OpId};
-use super::genesis::GENESIS_DOCUMENT;
+use super::genesis::{GENESIS_DOCUMENT, GENESIS_HASH};
 use super::key::{Entity, Generation, ShardId};
 use super::logical_time::Timestamp;
 use super::read_map::Values;
@@ -53,7 +53,7 @@ impl StoredSnapshot {
 fn open(bytes: &[u8]) -> Result<Automerge, String> {
     let load = || {
         let doc = Automerge::load(bytes).map_err(|error| format!("cannot load the snapshot: {error}"))?;
-        if GENESIS_DOCUMENT.heads.iter().any(|head| doc.get_change_meta_by_hash(head).is_none()) {
+        if doc.get_change_meta_by_hash(&GENESIS_HASH).is_none() {
             return Err("the snapshot belongs to another document".to_owned());
         }
         Ok(doc)

@@ -12,7 +12,7 @@ use collective_nodes::attributes::PRESENT;
 use collective_types::identity::Actor;
 use collective_types::manager_record::ManagerRecord;
 
-use super::genesis::GENESIS_DOCUMENT;
+use super::genesis::{GENESIS_DOCUMENT, GENESIS_HASH};
 use super::internal_keys::{GONE, LAST_HOLDER};
 use super::{ChangeId, Documents, ShardId, Vector};
 
@@ -75,7 +75,7 @@ impl Oracle {
         let mut decoded: Vec<_> = decoded.collect();
         decoded.sort_by_key(|(_, change)| change.start_op());
 
-        let mut hashes: BTreeSet<_> = GENESIS_DOCUMENT.heads.iter().copied().collect();
+        let mut hashes = BTreeSet::from([GENESIS_HASH]);
         let mut changes = Vec::new();
         for (id, change) in decoded {
             let is_readable = single.contains(id) || whole.iter().any(|documents| documents.is_durable(id));

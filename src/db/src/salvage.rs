@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use automerge::ChangeHash;
 use collective_types::identity::Actor;
 
-use super::genesis::GENESIS_DOCUMENT;
+use super::genesis::GENESIS_HASH;
 use super::{ChangeId, Documents, Generation, NewChange, NewSnapshot, PastChange, Received, Rejected, ShardId, decode};
 
 /// The readable snapshots and changes of damaged databases that have not been merged yet.
@@ -75,7 +75,7 @@ impl Salvage {
     fn unidentified(&self) -> impl Iterator<Item = (ShardId, ChangeHash)> {
         let dependencies =
             self.changes.iter().flat_map(|((_, id), change)| change.dependencies.iter().map(|hash| (id.shard, *hash)));
-        dependencies.filter(|key| !self.ids.contains_key(key) && !GENESIS_DOCUMENT.heads.contains(&key.1))
+        dependencies.filter(|key| !self.ids.contains_key(key) && key.1 != GENESIS_HASH)
     }
 
     /// Applies everything that follows no gap, with the checks for data from a peer. The rest stays for a later call.

@@ -25,7 +25,7 @@ use collective_types::time::WallTime;
 use smallvec::SmallVec;
 
 use super::decode::{self, GENESIS, Malformed, Op, OpId, Parsed, Preds};
-use super::genesis::GENESIS_DOCUMENT;
+use super::genesis::GENESIS_HASH;
 use super::key::{BUCKETS, ChangeId, Entity, ShardId};
 use super::log::{Log, Logged, PastChange, Replaced, ReplacedValues};
 use super::logical_time::{LogicalTime, Timestamp};
@@ -128,7 +128,7 @@ pub(super) struct FinishedSnapshot {
 impl Shard {
     /// Creates the document in its initial state, which is the same on every member.
     pub(super) fn genesis(id: ShardId) -> Self {
-        let tips: Tips = GENESIS_DOCUMENT.heads.iter().map(|head| (*head, GENESIS_TIP)).collect();
+        let tips = Tips::from_iter([(GENESIS_HASH, GENESIS_TIP)]);
         Self {
             id,
             applied: Reached::new(),
@@ -624,7 +624,7 @@ impl Shard {
     /// Returns the counter of the last operation of a change; none if the change is unknown or forgotten.
     fn max_op_of(&self, hash: &ChangeHash) -> Option<u64> {
         let of_tip = self.tips.get(hash).map(|tip| tip.max_op);
-        let of_genesis = || GENESIS_DOCUMENT.heads.contains(hash).then_some(GENESIS_TIP.max_op);
+        let of_genesis = || (*hash == GENESIS_HASH).then_some(GENESIS_TIP.max_op);
         of_tip.or_else(of_genesis).or_else(|| self.log.max_op_of(hash))
     }
 

@@ -18,7 +18,7 @@ use minicbor::{Decode, Encode};
 use super::PUT_BYTES_MAX;
 use super::compression::deflate_snapshot;
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
-use super::genesis::GENESIS_DOCUMENT;
+use super::genesis::GENESIS_HASH;
 use super::key::{Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::logical_time::Timestamp;
 use super::read_map::Values;
@@ -232,7 +232,7 @@ pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
                     seq: SYNTHETIC_SEQ_BASE + start_op,
                     start_op,
                     time,
-                    deps: GENESIS_DOCUMENT.heads.iter().copied().collect(),
+                    deps: vec![GENESIS_HASH],
                     ops: vec![op],
                 });
             }
@@ -244,7 +244,7 @@ pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
 /// Returns a synthetic change without an author, which stands in for a deletion whose original change is unknown.
 pub(super) fn deletion_of(WrittenValue { op, id, time }: WrittenValue) -> Parsed {
     let start_op = u64::from(id.counter) + 1;
-    let deps = GENESIS_DOCUMENT.heads.iter().copied().collect();
+    let deps = vec![GENESIS_HASH];
     let ops = vec![Op { value: None, ..op }];
     Parsed { hash: ChangeHash([0; 32]), actor: GENESIS, seq: SYNTHETIC_SEQ_BASE + start_op, start_op, time, deps, ops }
 }

@@ -93,6 +93,7 @@ fn every_member_starts_from_the_same_change() {
     for shard in ShardId::all() {
         assert_eq!(documents.heads(shard).map(|head| head.to_string()).collect::<Vec<_>>(), [GENESIS]);
     }
+    assert_eq!(genesis::GENESIS_DOCUMENT.doc.get_heads(), [genesis::GENESIS_HASH]);
 }
 
 #[test]

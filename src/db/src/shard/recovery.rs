@@ -4,7 +4,7 @@ use automerge::Automerge;
 
 use super::{GENESIS_TIP, Shard};
 use crate::decode::{self, Parsed};
-use crate::genesis::GENESIS_DOCUMENT;
+use crate::genesis::GENESIS_HASH;
 use crate::key::{ChangeId, ShardId};
 use crate::load::{self, actor_of};
 use crate::log::PastChange;
@@ -68,8 +68,7 @@ impl Shard {
     /// compacted.
     fn load_automerge(&mut self, doc: &Automerge, read: &mut Values) -> Result<(), String> {
         let mut tips: Tips = doc.get_heads().into_iter().map(|head| (head, GENESIS_TIP)).collect();
-        let genesis: Vec<_> = GENESIS_DOCUMENT.heads.iter().copied().collect();
-        for change in doc.get_changes(&genesis) {
+        for change in doc.get_changes(&[GENESIS_HASH]) {
             let actor = actor_of(change.actor_id()).ok_or("a change has an unknown actor")?;
             let seq = change.seq();
             let max_op = change.max_op();

@@ -6,6 +6,7 @@ use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Automerge, Change, ScalarValue};
 
 use super::*;
+use crate::genesis::GENESIS_DOCUMENT;
 use crate::{Put, WriteOptions};
 
 /// A member that keeps its document with Automerge.
