@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use collective_types::name::NodeName;
 
-use super::inheritance::{Lineage, Origin, is_inherited};
+use super::inheritance::{Lineage, Origin, groups_of, is_inherited};
 use super::{GROUPS, NODERANGE, Owner, Scan, Source};
 use crate::expression::{Expression, Failure, WORK_BYTES_MAX, Work, has_braces};
 use crate::schema::{self, Values};
@@ -109,6 +109,13 @@ impl<'a, S: Source> Resolver<'a, S> {
         is_wanted: impl Fn(&str) -> bool,
         is_input: impl Fn(&str) -> bool,
     ) -> bool {
+        // Every plain write asks, and most nodes have no such expression.
+        let groups = groups_of(self.source, node);
+        let inherited = groups.iter().flat_map(|group| self.source.group_attributes(group));
+        if !self.source.node_attributes(node).chain(inherited).any(|(name, text)| has_braces(text) && is_wanted(name)) {
+            return false;
+        }
+
         let is_read = Cell::new(false);
         self.evaluate(node, &is_wanted, &|name| is_read.set(is_read.get() || is_input(name)));
         is_read.get()
