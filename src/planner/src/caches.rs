@@ -31,6 +31,8 @@ pub struct Caches {
     pub(crate) monitors: Mutex<NodeCache<MonitorSettings>>,
     /// The nodes that have a monitor, a service, a state, a reservation, a deployment or a boot.
     pub(crate) with_states: NodeSet,
+    /// The nodes that have a boot.
+    pub(crate) booted: NodeSet,
     pending_passwords: NodeSet,
     pending_networks: NodeSet,
     recorded_consoles: NodeSet,

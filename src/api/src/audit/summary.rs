@@ -107,8 +107,8 @@ impl LogLine {
             && [ChangeLine::OUTAGE, ChangeLine::RECOVERY].contains(&self.command.as_str())
     }
 
-    fn on(self, nodes: &BTreeSet<&NodeName>) -> Self {
-        Self { nodes: fold(nodes.iter().copied()), count: nodes.len(), ..self }
+    fn on<'a>(self, nodes: impl ExactSizeIterator<Item = &'a NodeName>) -> Self {
+        Self { count: nodes.len(), nodes: fold(nodes), ..self }
     }
 }
 

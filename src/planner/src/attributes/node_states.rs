@@ -42,11 +42,12 @@ impl Query for call::Machines {
             if known.is_empty() && (each || !known.is_armed) {
                 continue;
             }
-            let manager = snapshot.polling_manager(node);
             if each {
-                machines.nodes.push(known.into_status(node, manager));
+                machines.nodes.push(known.into_status(node, snapshot.polling_manager(node)));
             } else {
-                summary.add(node, known, manager.is_some());
+                // Only states go stale without a manager.
+                let is_managed = !known.states.is_empty() && snapshot.polling_manager(node).is_some();
+                summary.add(node, known, is_managed);
             }
         }
         let jobs = if nodes.is_none() && !each { snapshot.open_jobs() } else { Vec::new() };
@@ -121,7 +122,7 @@ pub(crate) struct StateReader<'a> {
 impl<'a> StateReader<'a> {
     pub(crate) fn new(snapshot: &'a ReadSnapshot, reads_all_nodes: bool) -> Self {
         let booted = if reads_all_nodes {
-            snapshot.caches.with_states.with_any(&snapshot.values, Self::needs)
+            snapshot.caches.booted.with_any(&snapshot.values, |attribute| attribute == LAST_BOOT)
         } else {
             Vec::new()
         };

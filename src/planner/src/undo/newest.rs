@@ -179,6 +179,8 @@ fn last_writes(past: &ChangeHistory, ids: &BTreeSet<Entity>, chosen: Option<&Cho
     };
     let mut found = Vec::new();
     for document in past.only_for(ids).shard_histories() {
+        // Each operation of the document is looked up here.
+        let ids: BTreeSet<_> = ids.iter().filter(|id| id.shard() == document.id()).collect();
         let mut times = BTreeMap::new();
         let mut histories: BTreeMap<Entity, Vec<Entry>> = BTreeMap::new();
         for (time, writing) in document.timed_writings(&|id, attribute| ids.contains(id) && is_wanted(attribute)) {

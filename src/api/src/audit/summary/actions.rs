@@ -115,7 +115,7 @@ impl Command<'_> {
             details: if details { self.details() } else { Vec::new() },
             ..self.line
         };
-        line.on(&self.nodes.into_keys().collect())
+        line.on(self.nodes.into_keys())
     }
 
     /// Counts the outcomes, and reports the most frequent cause of failure.

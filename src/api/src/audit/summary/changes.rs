@@ -1,6 +1,6 @@
 //! Summarizes each change as one log line, and collapses the repeated changes of a script into a single line.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use collective_nodes::noderange::with_dashes;
 use collective_nodes::schema::{bmc_network, bmc_password};
@@ -28,7 +28,8 @@ const DECIDED_MS: (u64, u64) = (20_000, 2_000);
 /// A change with the nodes of all its lines.
 struct Change<'a> {
     line: &'a ChangeLine,
-    nodes: BTreeSet<&'a NodeName>,
+    /// In natural order, without duplicates.
+    nodes: Vec<&'a NodeName>,
     /// The line about the roster that carried it out.
     roster: Option<&'a ChangeLine>,
 }
@@ -46,7 +47,8 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
 
     let mut runs: Vec<Vec<Change<'_>>> = Vec::new();
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
-    let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
+    // The keys are texts, which compare faster than names.
+    let mut last_of: BTreeMap<&str, usize> = BTreeMap::new();
     for change in with_rosters(joined(stored)) {
         let ChangeLine { user, member, request, command, arguments, outcome, at_ms, .. } = change.line;
         let names: Vec<_> = arguments.iter().filter_map(|argument| Some(argument.split_once('=')?.0)).collect();
@@ -58,9 +60,9 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
         let may_fold = !change.nodes.is_empty() || !change.line.groups.is_empty();
         let goes_on = |run: &[Change<'_>]| run.last().is_some_and(|last| *at_ms <= last.until_ms() + pause);
         // The last line about a node must be that of its last change.
-        let is_last = |place: &usize| change.nodes.iter().all(|node| last_of.get(node) <= Some(place));
+        let is_last = |place: &usize| change.nodes.iter().all(|node| last_of.get(node.as_str()) <= Some(place));
         let place = latest.get(&same).copied().filter(|place| may_fold && goes_on(&runs[*place]) && is_last(place));
-        last_of.extend(change.nodes.iter().map(|node| (*node, place.unwrap_or(runs.len()))));
+        last_of.extend(change.nodes.iter().map(|node| (node.as_str(), place.unwrap_or(runs.len()))));
         match place {
             Some(place) => runs[place].push(change),
             None => {
@@ -87,7 +89,7 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
 fn joined(lines: Vec<&ChangeLine>) -> Vec<Change<'_>> {
     let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
     for line in lines {
-        let change = changes.entry(&line.id).or_insert(Change { line, nodes: BTreeSet::new(), roster: None });
+        let change = changes.entry(&line.id).or_insert(Change { line, nodes: Vec::new(), roster: None });
         // Each member records a new roster when it receives it, so the earliest record counts.
         if (line.outcome.is_none(), line.at_ms) < (change.line.outcome.is_none(), change.line.at_ms) {
             change.line = line;
@@ -95,8 +97,15 @@ fn joined(lines: Vec<&ChangeLine>) -> Vec<Change<'_>> {
         change.nodes.extend(&line.nodes);
     }
     let mut changes: Vec<_> = changes.into_values().collect();
+    changes.iter_mut().for_each(|change| sort_and_dedup(&mut change.nodes));
     changes.sort_by_cached_key(|change| (change.line.at_ms, first_request_of(&change.line.id)));
     changes
+}
+
+/// Sorts names that mostly come in sorted runs, which the stable sort only has to merge.
+fn sort_and_dedup(nodes: &mut Vec<&NodeName>) {
+    nodes.sort();
+    nodes.dedup();
 }
 
 /// Joins each membership request with the roster that carried it out. A member that leaves cannot record the outcome
@@ -177,7 +186,7 @@ impl Change<'_> {
             // The record lists each node under both of its names.
             return LogLine { nodes: line.target.clone(), count: line.total / 2, total: None, ..log_line };
         }
-        log_line.on(&self.nodes)
+        log_line.on(self.nodes.iter().copied())
     }
 }
 
@@ -192,7 +201,8 @@ fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
     let mut all = run[0].line.clone();
     run[1..].iter().for_each(|change| all.generalize(change.line));
     (all.repeats, all.total) = (requests - 1, 0);
-    let nodes = run.iter().flat_map(|change| change.nodes.iter().copied()).collect();
+    let mut nodes = run.iter().flat_map(|change| change.nodes.iter().copied()).collect();
+    sort_and_dedup(&mut nodes);
     let detail = |change: &Change<'_>| {
         let ChangeLine { at_ms, target, arguments, repeats, .. } = change.line;
         let mut words = vec![time_text(WallTime(*at_ms))];

@@ -23,7 +23,7 @@ struct Wave<'a, K, T> {
 impl<K, T> Wave<'_, K, T> {
     fn line(&self, kind: LineKind, command: &str, result: String) -> LogLine {
         let line = LogLine { command: command.to_owned(), result, ..LogLine::new(kind, self.at_ms, self.until_ms) };
-        line.on(&self.nodes.keys().copied().collect())
+        line.on(self.nodes.keys().copied())
     }
 }
 

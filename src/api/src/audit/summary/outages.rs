@@ -37,7 +37,7 @@ pub(super) fn lines(records: &[AuditRecord]) -> Vec<LogLine> {
                 result: record.message.clone(),
                 ..LogLine::new(kind, record.at_ms, record.at_ms)
             };
-            lines.push(line.on(&nodes));
+            lines.push(line.on(nodes.into_iter()));
         }
     }
     lines
