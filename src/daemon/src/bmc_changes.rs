@@ -5,7 +5,6 @@ mod network;
 mod passwords;
 mod resume;
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::path::PathBuf;
@@ -13,13 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::call::{self, Call};
-use collective_api::{EntityAttributes, Refusal, Target};
+use collective_api::{EntityAttributes, ErrorCode, Refusal};
 use collective_client::Client;
-use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange;
-use collective_nodes::schema::CONTROLLER;
 use collective_types::name::NodeName;
-use collective_types::url::UrlParts;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -28,15 +24,15 @@ use tokio::time::Instant;
 
 pub(super) use self::resume::start;
 use crate::actions::Invocation;
+use crate::managed_nodes::CurrentSession;
 
-const PORT: &str = "hardwaremanagement.port";
 /// The command of the requests that only read, and so leave no record.
 const LOOKUP: &str = "";
 /// How long one request to this member may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The names of the nodes at each BMC address.
-type NodesByBmc = BTreeMap<String, Vec<String>>;
+/// The nodes of each BMC that several nodes share.
+type SharedBmcs = Vec<Vec<NodeName>>;
 
 /// What an invocation of `bmc` changes with the help of its caller.
 #[derive(Clone, Copy, Debug)]
@@ -62,13 +58,14 @@ impl BmcChange {
 pub(super) struct BmcStore {
     /// The member's own socket. Changes through it appear in the history and the audit log.
     socket: PathBuf,
-    /// The last scan of all nodes, and when it began. It serves all changes that were waiting then.
-    scan: Mutex<Option<(Instant, Arc<NodesByBmc>)>>,
+    session: CurrentSession,
+    /// The last search for shared BMCs, and when it began. It serves all changes that were waiting then.
+    scan: Mutex<Option<(Instant, Arc<SharedBmcs>)>>,
 }
 
 impl BmcStore {
-    pub(super) fn new(socket: PathBuf) -> Arc<Self> {
-        Arc::new(Self { socket, scan: Mutex::default() })
+    pub(super) fn new(socket: PathBuf, session: CurrentSession) -> Arc<Self> {
+        Arc::new(Self { socket, session, scan: Mutex::default() })
     }
 
     /// Answers the steps of an invocation, and leaves the line to print on success in `summary`. This never completes:
@@ -119,13 +116,21 @@ impl BmcStore {
             Some((began, nodes)) if *began > wanted_at => Arc::clone(nodes),
             _ => {
                 let began = Instant::now();
-                Arc::clone(&scan.insert((began, Arc::new(self.nodes_by_bmc().await?))).1)
+                Arc::clone(&scan.insert((began, Arc::new(self.shared_bmcs().await?))).1)
             }
         };
         drop(scan);
-        let shared = nodes.values().find(|nodes| nodes.iter().any(|name| name == node.as_str()));
-        let Some(shared) = shared else { return Ok(vec![node.to_string()]) };
-        self.on_network_of(node, shared).await
+
+        let Some(shared) = nodes.iter().find(|nodes| nodes.contains(node)) else { return Ok(vec![node.to_string()]) };
+        self.on_network_of(node, &Vec::from_iter(shared.iter().map(NodeName::to_string))).await
+    }
+
+    async fn shared_bmcs(&self) -> Result<SharedBmcs, Refusal> {
+        // The action has passed the read barrier for its network, so the local copy suffices.
+        let found = self.session.read(|managed| managed.caches.addresses.shared_bmcs(&managed.values)).await;
+        found.ok_or_else(|| {
+            Refusal::new(ErrorCode::TryAgain, "this member no longer manages the node", "repeat the command")
+        })
     }
 
     /// Returns a node, and those of the others that may be on its network. The same private address may lead to another
@@ -139,21 +144,6 @@ impl BmcStore {
         placed.retain(|other| own.may_share_network_with(other));
         Ok(placed.iter().map(|status| status.node.to_string()).collect())
     }
-
-    /// Returns the BMCs that several nodes share.
-    async fn nodes_by_bmc(&self) -> Result<NodesByBmc, Refusal> {
-        let target = Target::Nodes(format!("@{EVERYTHING}"));
-        let names = vec![CONTROLLER.to_owned(), PORT.to_owned()];
-        let mut nodes = NodesByBmc::new();
-        // The action has passed the read barrier for its network. A partitioned site has only a copy of the others.
-        for node in self.call(LOOKUP, call::Attributes { target, names, blame: false, stale: true }).await?.nodes {
-            if let Some(host) = value(&node, CONTROLLER) {
-                nodes.entry(bmc_address(host, value(&node, PORT))).or_default().push(node.node);
-            }
-        }
-        nodes.retain(|_, nodes| nodes.len() > 1);
-        Ok(nodes)
-    }
 }
 
 fn fold(nodes: &[String]) -> String {
@@ -163,29 +153,4 @@ fn fold(nodes: &[String]) -> String {
 fn value<'a>(node: &'a EntityAttributes, name: &str) -> Option<&'a str> {
     let (_, found) = node.attributes.iter().find(|(attribute, _)| attribute.as_str() == name)?;
     found.value.as_deref().filter(|value| !value.is_empty())
-}
-
-/// Returns one spelling for each BMC. Its accounts are the same over IPMI and Redfish, so their default ports are left
-/// out.
-fn bmc_address(host: &str, port: Option<&str>) -> String {
-    let url = UrlParts::split(host);
-    let number = |port: Option<&str>| port?.parse::<u16>().ok();
-    let port = number(port).or(number(url.port)).filter(|port| ![443, 623].contains(port));
-    format!("{} {}", url.host.to_ascii_lowercase(), port.unwrap_or(0))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_spellings_of_one_bmc_are_equal_and_its_other_ports_are_not() {
-        for (host, port) in
-            [("redfish://B1/redfish/v1/Systems/2", None), ("b1:443", Some("dedicated")), ("b1", Some("623"))]
-        {
-            assert_eq!(bmc_address(host, port), bmc_address("b1", None), "{host}");
-        }
-        assert_eq!(bmc_address("[fd00::1]:9001", None), bmc_address("fd00::1/64", Some("9001")));
-        assert_ne!(bmc_address("b1:9001", None), bmc_address("b1", Some("9002")));
-    }
 }

@@ -34,6 +34,7 @@ use super::bmc_changes::{BmcChange, BmcStore};
 use super::consoles::{self, Consoles, Session};
 use super::logins::{self, Login, Logins, Purpose};
 use super::machine::{Done, Invoker, TellService};
+use super::managed_nodes::CurrentSession;
 use super::monitoring::Monitors;
 use super::read_only_actions::ReadOnlyAction;
 use crate::actions::{
@@ -91,6 +92,7 @@ impl Commands {
         counts: Arc<Counts>,
         monitors: Arc<Monitors>,
         notes: Arc<AuditBuffer>,
+        session: CurrentSession,
     ) -> Self {
         let runner = match guard {
             Some(program) => Runner::guarded(ACTIONS.0, ACTIONS.1, program),
@@ -103,7 +105,7 @@ impl Commands {
         Self {
             actions_dir: config.actions_dir.clone(),
             hooks_dir: config.hooks_dir.clone(),
-            bmc_store: BmcStore::new(socket.clone()),
+            bmc_store: BmcStore::new(socket.clone(), session),
             socket,
             hook_runner: HookRunner::new(hooks.clone(), &runner),
             services: ServiceRunner::new(hooks.clone(), Stops::in_runtime_dir(&config.runtime_dir), &runner),

@@ -498,6 +498,7 @@ impl Machine for Host {
             self.counts.clone(),
             self.monitors.clone(),
             self.audit(config),
+            self.session.clone(),
         ))
     }
 

@@ -67,6 +67,22 @@ impl AddressCache {
             .collect()
     }
 
+    /// Returns the nodes of each BMC address and port that several nodes have, whatever their systems and networks.
+    pub fn shared_bmcs(&self, values: &Values) -> Vec<Vec<NodeName>> {
+        let mut entries = lock(&self.0);
+        entries.update(values);
+        let sharers: BTreeSet<_> = entries.shared.iter().flat_map(|hash| entries.holders_of(*hash)).cloned().collect();
+        drop(entries);
+
+        let members = BTreeSet::<MemberName>::new();
+        let reader = AddressReader::new(values, &members);
+        let mut nodes_by_bmc: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for bmc in sharers.iter().filter_map(|node| reader.bmc_of(node)) {
+            nodes_by_bmc.entry((bmc.port(), bmc.address)).or_default().push(bmc.node.clone());
+        }
+        nodes_by_bmc.into_values().filter(|nodes| nodes.len() > 1).collect()
+    }
+
     /// Returns all duplicates, ordered by address and port.
     pub fn duplicates(&self, values: &Values, placement: &RosterPlacement) -> Vec<Arc<Duplicate>> {
         let mut entries = lock(&self.0);

@@ -161,6 +161,7 @@ impl Run {
         let found = found.iter().map(|it| (it.description.clone(), it.nodes.clone()));
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected), "{context}");
 
+        assert_eq!(caches.addresses.shared_bmcs(values), Caches::default().addresses.shared_bmcs(values), "{context}");
         assert_eq!(caches.exclusions.wrong_names(values), wrong_names_in_groups(values), "{context}");
         assert_eq!(caches.pending_passwords(values), Caches::default().pending_passwords(values), "{context}");
     }
@@ -256,6 +257,32 @@ fn incremental_results_equal_a_full_recomputation() {
                 run.check_boot_table(&context);
             }
         }
+    }
+}
+
+#[test]
+fn the_spellings_of_one_bmc_are_shared_and_its_other_ports_are_not() {
+    let mut run = Run::new(0);
+    for ([first, second], is_shared) in [
+        ([("b1", ""), ("redfish://B1/redfish/v1/Systems/2", "")], true),
+        ([("b1", ""), ("b1:443", "dedicated")], true),
+        ([("b1", ""), ("b1", "623")], true),
+        ([("[fd00::1]:9001", ""), ("fd00::1/64", "9001")], true),
+        ([("b1:9001", ""), ("b1", "9002")], false),
+        ([("b1", ""), ("b2", "")], false),
+    ] {
+        let mut puts = Vec::new();
+        for (node, (host, port)) in [("n1", first), ("n2", second)] {
+            let node = Entity::Node(node.parse().expect("a name"));
+            puts.push(Put::new(node.clone(), schema::CONTROLLER, Some(host.to_owned())));
+            puts.push(Put::new(node, "hardwaremanagement.port", Some(port.to_owned())));
+        }
+        run.mesh.member(1).core.write_unchecked(puts);
+        run.mesh.pass(TICK * 2);
+
+        let shared = run.mesh.view(1).data.caches.addresses.shared_bmcs(run.values());
+        let shared = Vec::from_iter(shared.iter().flatten().map(|node| node.as_str()));
+        assert_eq!(shared, if is_shared { &["n1", "n2"][..] } else { &[] }, "{first:?} {second:?}");
     }
 }
 
