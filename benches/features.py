@@ -195,6 +195,42 @@ def writes(bench: Bench) -> None:
     bench.commands(Reads.ALL, f"attrib history --group {RACK}", "attrib everything custom.c=1 -y", "undo everything -y", "log")
 
 
+def reservations(bench: Bench) -> None:
+    with bench.timed("reserve all nodes", Reads.ALL):
+        run("collective reserve everything --for 1h acceptance -y")
+    with bench.timed("status with all nodes reserved, 10 times", Reads.ALL):
+        for _ in range(10):
+            run("collective status >/dev/null")
+    run("collective release everything -y")
+
+
+def questions(bench: Bench) -> None:
+    with bench.timed("a question about a mistyped exclusion", Reads.ALL):
+        run(f"collective attrib {RACK},-custom.team=teams custom.e=1", code=107)
+    with bench.timed("a question about all nodes", Reads.ALL):
+        run("collective attrib everything custom.e=1", code=107)
+    run("collective group define doomed custom.e=1")
+    with bench.timed("a question that a script accepts", Reads.ALL):
+        run("collective group remove doomed")
+
+
+def repairs(bench: Bench) -> None:
+    # The addresses are computed from the names, and those of a rename are compared with all nodes.
+    rename = f"collective node rename 'c2u[1-{RACK_NODES}]' 'x{bench.nodes // RACK_NODES + 9}u{{n2}}'"
+    with bench.timed("rename of a rack, refused for its BMC addresses", Reads.ALL):
+        run(rename, code=107)
+    with bench.timed("rename of a rack that keeps its addresses", Reads.ALL):
+        run(f"{rename} --keep-addresses -y")
+    with bench.timed("undo of that rename", Reads.ALL):
+        run(f"collective undo {RACK} -y")
+
+    bench.commands(Reads.ALL, f"node replace {NODE} --no-inventory -y net.eno1.hwaddr={mac_of(0, 2)}", f"undo {NODE} -y")
+    bench.commands(Reads.FEW, f"power {RACK} on --canary 1 --dry-run")
+    for _ in range(RUNS):
+        with bench.timed("bmcnetwork for a rack whose BMCs are unreachable", Reads.FEW):
+            run(f"collective bmcnetwork {RACK} --apply --dry-run", code=1)
+
+
 def imports(bench: Bench) -> None:
     write_workbook("nodes.xlsx", table_of(range(bench.nodes)))
     write_workbook("rack.xlsx", table_of(range(RACK_NODES)))
@@ -202,6 +238,12 @@ def imports(bench: Bench) -> None:
     run("collective node export --format yaml --to nodes.yaml")
     bench.commands(Reads.FEW, "node import rack.xlsx -y")
     bench.commands(Reads.ALL, *(f"node import nodes.{kind} -y" for kind in ("csv", "xlsx", "yaml")), "node import new.csv --dry-run")
+
+    names = (name_of(number) for number in range(bench.nodes))
+    write("hosts", "".join(f"10.11.{number // 200}.{number % 200 + 10} {name}-stor {name}-nfs\n" for number, name in enumerate(names)))
+    merges = "".join(f"  {name_of(number)}: {{<<: *shared}}\n" for number in range(bench.nodes))
+    write("merged.yaml", "collective: 1\nx-shared: &shared {custom.f: shared}\nnodes:\n" + merges)
+    bench.commands(Reads.ALL, "node import nodes.yaml --prune --check", "node import hosts --dry-run", "node import merged.yaml --dry-run")
 
 
 def exports(bench: Bench) -> None:
@@ -240,7 +282,7 @@ def confluent(bench: Bench) -> None:
 
 
 def actions(bench: Bench) -> None:
-    bench.commands(Reads.FEW, f"run {NODE} poke", f"run {RACK} probe", f"run --at-once 8 -y {RACK} poke")
+    bench.commands(Reads.FEW, f"run {NODE} poke", f"run {RACK} probe", f"run --at-once 8 -y {RACK} poke", f"run --at-once 8 {RACK} probe")
     with bench.timed("action on 5% of the nodes", Reads.ALL):
         run(f"collective run {bench.some!r} probe")
 
@@ -334,7 +376,10 @@ def network_boot(bench: Bench) -> None:
 
 FEATURES: dict[str, Callable[[Bench], None]] = {
     feature.__name__: feature
-    for feature in (reads, writes, imports, exports, http_api, confluent, actions, monitors, hooks, consoles, discovery, network_boot)
+    for feature in (
+        *(reads, writes, reservations, questions, repairs, imports, exports, http_api, confluent),
+        *(actions, monitors, hooks, consoles, discovery, network_boot),
+    )
 }
 
 
