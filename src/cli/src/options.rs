@@ -18,7 +18,7 @@ pub(super) struct Global {
     /// Output format [env: COLLECTIVE_OUTPUT] [default: table]
     #[arg(short, long, global = true, value_name = "FORMAT")]
     pub(super) output: Option<Format>,
-    /// Print only data, without hints, notes or messages
+    /// Print only data and warnings, without hints, notes or messages
     #[arg(short, long, global = true)]
     pub(super) quiet: bool,
     /// Print tables without their header line

@@ -122,7 +122,7 @@ const EXIT_CODES: &str = "  0  success, or yes
 124  timed out
 130  interrupted with Ctrl-C
 
-`collective check` uses the exit codes of Nagios plugins instead: 0 OK, 1 warning, 2 critical, 3 unknown.
+`check` and `health` use the exit codes of Nagios plugins instead: 0 OK, 1 warning, 2 critical, 3 unknown.
 ";
 
 pub(crate) const NODERANGE: &str = "\
