@@ -206,7 +206,7 @@ def reservations(bench: Bench) -> None:
 
 def questions(bench: Bench) -> None:
     with bench.timed("a question about a mistyped exclusion", Reads.ALL):
-        run(f"collective attrib {RACK},-custom.team=teams custom.e=1", code=107)
+        run(f"collective attrib {RACK},-custom.team=Team1 custom.e=1", code=107)
     with bench.timed("a question about all nodes", Reads.ALL):
         run("collective attrib everything custom.e=1", code=107)
     run("collective group define doomed custom.e=1")
