@@ -22,7 +22,7 @@ impl Overrides {
         }
 
         let invalid = |reason: String| {
-            let hint = "the keys `yes` and `anyway` must be true or false";
+            let hint = "the keys `yes` and `anyway` must be true or false, and occur once";
             Refusal::new(ErrorCode::Usage, format!("invalid request: {reason}"), hint)
         };
         let value = serde_json::from_slice(json).map_err(|error| invalid(error.to_string()))?;
