@@ -108,7 +108,7 @@ impl Shape {
 
 /// Returns a key in lowercase and without separators.
 fn letters(key: &str) -> String {
-    key.chars().filter(|letter| letter.is_alphanumeric()).take(KEY_CHARS_MAX).collect::<String>().to_lowercase()
+    key.chars().filter(|letter| letter.is_alphanumeric()).collect::<String>().to_lowercase()
 }
 
 /// Returns the [`letters`] of a key without a plural ending, which all its spellings have in common.
@@ -131,18 +131,22 @@ struct Search<'a> {
     request: &'a Request,
     overrides: &'a mut Overrides,
     warnings: &'a mut BTreeSet<Note>,
+    /// The warnings about each kind of object. A body may repeat a key very often, and the search for typos is slow.
+    examined: BTreeSet<(*const Shape, Note)>,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(request: &'a Request, overrides: &'a mut Overrides, warnings: &'a mut BTreeSet<Note>) -> Self {
+        Self { request, overrides, warnings, examined: BTreeSet::new() }
+    }
+
     fn in_body(&mut self, json: &[u8]) -> Result<(), Refusal> {
         let Some(shape) = Shape::of_body(self.request) else { return Ok(()) };
         for (Key(key), value) in entries(json) {
             let value = value.get().as_bytes();
             match (&*key, self.request.question()) {
                 ("request", _) => {}
-                ("question", Some(request)) => {
-                    Search { request, overrides: self.overrides, warnings: self.warnings }.in_body(value)?;
-                }
+                ("question", Some(request)) => Search::new(request, self.overrides, self.warnings).in_body(value)?,
                 ("yes" | "anyway", _) if shape.keys.contains_key(&*key) => {
                     self.overrides.read(self.request, &key, value)?;
                 }
@@ -177,10 +181,16 @@ impl Search<'_> {
     fn on_unknown(&mut self, what: &str, key: &str, object: &Shape) -> Result<(), Refusal> {
         let name = self.request.kind();
         let shown: String = key.chars().take(KEY_CHARS_MAX).collect();
+        let warning =
+            Note::warning(format!("`{name}` ignores the unknown {what} {shown:?}")).about(Subject::IgnoredInput);
+        if !self.examined.insert((object, warning.clone())) {
+            return Ok(());
+        }
+
         let own: BTreeMap<String, &str> = object.keys.keys().map(|own| (letters(own), own.as_str())).collect();
-        let meant = nearest(&letters(key), own.keys().map(String::as_str)).map(|near| own[near]);
-        let is_safeguard = nearest(&letters(key), SAFEGUARDS).is_some();
-        if self.request.has_effect() && (meant.is_some() || is_safeguard || STEMS.contains(&stem(key))) {
+        let meant = nearest(&letters(&shown), own.keys().map(String::as_str)).map(|near| own[near]);
+        let is_safeguard = nearest(&letters(&shown), SAFEGUARDS).is_some();
+        if self.request.has_effect() && (meant.is_some() || is_safeguard || STEMS.contains(&stem(&shown))) {
             let hint = match meant {
                 Some(meant) => format!("did you mean the key `{meant}` in the body?"),
                 None if own.is_empty() => "remove it".to_owned(),
@@ -189,9 +199,8 @@ impl Search<'_> {
             let message = format!("`{name}` does not support the {what} {shown:?}; nothing was done");
             return Err(Refusal::new(ErrorCode::Usage, message, hint));
         }
-        self.warnings.insert(
-            Note::warning(format!("`{name}` ignores the unknown {what} {shown:?}")).about(Subject::IgnoredInput),
-        );
+
+        self.warnings.insert(warning);
         if self.warnings.len() > UNKNOWN_KEYS_MAX {
             let message = format!("the request has more than {UNKNOWN_KEYS_MAX} unknown keys; nothing was done");
             return Err(Refusal::new(ErrorCode::Usage, message, "the valid keys are in /v1/openapi.json"));
@@ -209,7 +218,7 @@ impl Request {
     /// Also if an override is invalid.
     pub fn extra_keys(&self, json: &[u8], parameters: &[String]) -> Result<ExtraKeys, Refusal> {
         let (mut overrides, mut warnings) = (Overrides::default(), BTreeSet::new());
-        let mut search = Search { request: self, overrides: &mut overrides, warnings: &mut warnings };
+        let mut search = Search::new(self, &mut overrides, &mut warnings);
         search.in_body(json)?;
         if let Some(body) = Shape::of_body(self) {
             for parameter in parameters {
@@ -217,5 +226,31 @@ impl Request {
             }
         }
         Ok(ExtraKeys { overrides, warnings: warnings.into_iter().collect() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of warnings about a change that has these further keys.
+    fn count_warnings(keys: impl IntoIterator<Item = String>) -> Result<usize, ErrorCode> {
+        let entries: String = keys.into_iter().map(|key| format!(r#", "{key}": 1"#)).collect();
+        let json = format!(r#"{{"request": "define-nodes", "nodes": "n1"{entries}}}"#);
+        let request = Request::from_json(json.as_bytes()).expect("a request");
+        request.extra_keys(json.as_bytes(), &[]).map(|keys| keys.warnings.len()).map_err(|refusal| refusal.code)
+    }
+
+    #[test]
+    fn only_different_unknown_keys_count_for_the_limit() {
+        let different = |count| (0..count).map(|number| format!("x_custom_{number}"));
+        assert_eq!(count_warnings(different(UNKNOWN_KEYS_MAX)), Ok(UNKNOWN_KEYS_MAX));
+        assert_eq!(count_warnings(different(UNKNOWN_KEYS_MAX + 1)), Err(ErrorCode::Usage));
+        assert_eq!(count_warnings(vec!["x_custom".to_owned(); 1_000]), Ok(1));
+    }
+
+    #[test]
+    fn a_typo_is_refused_after_a_repeated_key() {
+        assert_eq!(count_warnings(["x_custom", "x_custom", "dryrun"].map(String::from)), Err(ErrorCode::Usage));
     }
 }
