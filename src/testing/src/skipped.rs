@@ -48,8 +48,10 @@ pub fn take_skipped() -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// Returns the file beside the test programs, named after the process of cargo that started them.
+/// Returns the file that all test programs share, named after the process of cargo that started them.
 fn list() -> PathBuf {
     let program = std::env::current_exe().expect("a running program has a path");
-    program.with_file_name(format!("skipped-{}", parent_id()))
+    // Each test program has a directory of its own.
+    let shared = program.ancestors().find(|directory| directory.ends_with("build")).expect("cargo built the program");
+    shared.join(format!("skipped-{}", parent_id()))
 }
