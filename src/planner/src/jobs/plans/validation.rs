@@ -127,8 +127,8 @@ pub(super) fn validate(spec: &JobSpec, key: Option<&str>) -> Result<(), Refusal>
     check_form(spec, key).map_err(|why| Refusal::new(ErrorCode::Usage, why, "collective help jobs"))?;
     let calls = spec.run.iter().map(|run| &run.arguments).chain(spec.node_arguments.values());
     let mut commands = calls.filter_map(|arguments| arguments.get(1));
-    let reboots = Operation::from_job(spec) == Operation::Shell && commands.any(|line| is_reboot_command(line));
-    if reboots && waits_for_other_jobs(spec) && !spec.anyway {
+    let is_paced_shell = Operation::from_job(spec) == Operation::Shell && waits_for_other_jobs(spec);
+    if is_paced_shell && !spec.anyway && commands.any(|line| is_reboot_command(line)) {
         let message =
             "nothing was done: `shell` returns before a node has rebooted, so neither the pace nor a check would hold";
         let hint = "for a rolling reboot: collective power NODES reboot; to run the command all the same, add --anyway";
