@@ -50,7 +50,7 @@ fn start_members<const N: usize>(names: [&str; N]) -> [TestMember; N] {
 }
 
 #[test]
-fn heavy_after_the_loss_of_all_members_a_node_boots_its_revision_with_its_secrets() {
+fn after_the_loss_of_all_members_a_node_boots_its_revision_with_its_secrets() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;
     ok(member, "attrib n[1-4] collective.managercandidates=mgt1");
@@ -350,7 +350,7 @@ fn the_images_of_a_member_that_was_reset_are_kept_until_its_backup_file_is_resto
 }
 
 #[test]
-fn heavy_a_damaged_boot_file_is_reported_until_a_backup_or_a_peer_supplies_it() {
+fn a_damaged_boot_file_is_reported_until_a_backup_or_a_peer_supplies_it() {
     test_support::require!("curl");
     let (member, service) = one_member();
     let backup = member.home().join("backup").display().to_string();

@@ -34,7 +34,7 @@ fn write_history(member: &TestMember) {
 }
 
 #[test]
-fn heavy_damage_is_reported_until_a_peer_has_supplied_the_records() {
+fn damage_is_reported_until_a_peer_has_supplied_the_records() {
     let members = ["mgt1", "mgt2"].map(|name| Plan::new(name).lan().start());
     assemble(&members);
     let [peer, mut member] = members;
