@@ -12,7 +12,7 @@ use collective_types::name::MemberName;
 /// The arguments of `collective init`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InitArgs {
-    /// Name of this member [default: the host name]
+    /// Name of this member [default: the short host name]
     #[arg(long)]
     pub name: Option<String>,
     /// Address at which other members reach this one

@@ -14,7 +14,7 @@ pub struct DaemonArgs {
     /// Read this file and the conf.d next to it, instead of /etc/collective/collective.toml
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Name of this member [default: the host name]
+    /// Name of this member [default: the short host name]
     #[arg(long)]
     pub name: Option<MemberName>,
     /// UDP addresses to listen on, separated by commas; port 0 lets the system choose

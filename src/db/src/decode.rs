@@ -1,7 +1,7 @@
 //! Decodes and validates an untrusted change in Automerge's binary format.
 //!
 //! The Automerge library panics or allocates gigabytes on many malformed changes with a valid checksum, and a panic
-//! aborts the process. So this module has its own parser, which accepts only puts and deletes of strings and uses
+//! ends the daemon. So this module has its own parser, which accepts only puts and deletes of strings and uses
 //! memory bounded by the size of the change. The change is then re-encoded, and rejected unless the bytes are
 //! identical. So the database only holds changes that Automerge could have written itself. They are applied by
 //! `shard.rs` and `read_map.rs`.

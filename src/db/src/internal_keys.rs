@@ -17,6 +17,9 @@
 //! | `!assignment`; `!assignment-met` | node, group; node | the label of a command; see `assignment_records.rs` |
 //! | `!secret-routes` | a removed node | a digest of its secret routes; see `secret_routes.rs` in the planner |
 //! | `!bmc-password` | a removed node | JSON: its encrypted BMC password; see `credentials.rs` in the planner |
+//! | `!ssh-authority` | a removed node or group | its encrypted SSH authority; see `credentials.rs` in the planner |
+//! | `!bmc-move`, `!bmc-pending` | a removed node | the moves of its BMC; see `moved_bmcs.rs` in the planner |
+//! | `!deployment-cancelled` | node | the jobs that it was withdrawn from; see `jobs/record.rs` |
 //! | [`ADOPTED`](collective_nodes::identity::ADOPTED) | node | marks that it has adopted a discovered machine |
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |

@@ -57,7 +57,7 @@ Without a terminal, standard input is sent to the node, and the command ends aft
 output, or after --timeout.
 
 The node needs a BMC address and credentials, as for `collective power`. The console uses IPMI
-Serial over LAN (SOL); for another protocol, define a custom action named `console`.")]
+Serial over LAN (SOL) or SSH; for another protocol, define a custom action named `console`.")]
 pub(crate) struct ConsoleArgs {
     /// Connect read-only
     #[arg(short, long, conflicts_with_all = ["take", "log"])]

@@ -91,7 +91,7 @@ An action is a command that a node's manager runs for that node. It is defined i
 Placeholders:
 
   {node}         the node name
-  {address}      the node's net.ipv4_address or net.ipv6_address, or else its name
+  {address}      the node's login address, or else its name
   {0} {1}        the arguments after the action name
   {bmc} {rack}   attributes of the node
 

@@ -26,8 +26,9 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The arguments of `collective jobs`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-`deploy`, `power reboot`, `power cycle`, and commands that change nodes with --at-once, --every or a
-rollout option are stored as jobs. If the member that drives a job fails, another one continues it.
+Deployments, reboots, changes of BIOS settings and firmware, and commands that change nodes with
+--at-once, --every or a rollout option are stored as jobs. If the member that drives a job fails,
+another one continues it.
 Pausing and cancelling withdraw the nodes whose operation has not begun; the others finish.
 
 Without a subcommand, this lists the running actions and the unfinished jobs.")]

@@ -19,7 +19,7 @@ use crate::timeouts::MANY_TIMEOUT;
 /// A command for the operating systems of machines.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each node's manager connects over SSH to net.ipv4_address, or else to the node name, with the keys
+Each node's manager connects over SSH to the login address, or else to the node name, with the keys
 of the daemon's user. The command gets no input. Put options of `collective` before NODERANGE. To
 pass --help, --dry-run or an option of rollouts such as --check to the remote command, put -- first:
 collective shell n1 -- sha256sum --check sums
