@@ -15,8 +15,11 @@ impl Rack {
         let root = self.member.in_clear("root");
         test_support::write_root_file_system(&root);
         fs::create_dir_all(root.join("etc/munge")).expect("our directory");
-        fs::write(root.join("etc/munge/munge.key"), key).expect("our directory");
-        fs::set_permissions(root.join("etc/munge/munge.key"), fs::Permissions::from_mode(0o400)).expect("our file");
+        let file = root.join("etc/munge/munge.key");
+        // Only root could overwrite the read-only key of an earlier import.
+        let _ = fs::remove_file(&file);
+        fs::write(&file, key).expect("our directory");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o400)).expect("our file");
         format!("os import compute {0} --busybox {0}/usr/bin/busybox", root.display())
     }
 
