@@ -1,11 +1,11 @@
 //! Tests that an export has the same values whether the client or the daemon evaluates them.
 
 use crate::support::commands::words;
-use crate::support::test_member::TestMember;
+use crate::support::test_member::Plan;
 
 #[test]
 fn an_export_without_secrets_equals_one_with_them_if_there_are_none() {
-    let member = TestMember::on_loopback("mgt1");
+    let member = Plan::new("mgt1").lan().start();
     for line in [
         "attrib --group everything dns.domain=example.org custom.level=everything",
         "group define a bmc=10.0.{n1/250}.{n1%250+1} custom.level=a custom.copy={custom.own}-{custom.level}",
