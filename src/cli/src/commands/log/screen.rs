@@ -83,7 +83,9 @@ fn shorten(line: &str, columns: usize) -> String {
     }
     let start: String = line.chars().take(columns - "...".len()).collect();
     let end = start.rfind([' ', ',']).map_or(start.len(), |separator| separator + 1);
-    format!("{}...", &start[..end])
+    let kept = &start[..end];
+    // A noderange that was cut already has its dots.
+    format!("{}...", kept.trim_end().strip_suffix("...").unwrap_or(kept))
 }
 
 #[cfg(test)]
@@ -110,5 +112,6 @@ mod tests {
         assert_eq!(shorten(line, 36), line);
         assert_eq!(shorten(line, 32), "  10:00  anna  power off n1,n100");
         assert_eq!(shorten(line, 31), "  10:00  anna  power off n1,...");
+        assert_eq!(shorten("power off n1,... (1000 nodes)", 22), "power off n1,...");
     }
 }
