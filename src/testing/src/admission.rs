@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 /// This many tests run on each core, however busy the processor is.
-const PER_CORE_MIN: usize = 3;
+const PER_CORE_MIN: usize = 2;
 /// This many run at most. In a container with a CPU quota, the host's idle time is of no use.
 const PER_CORE_MAX: usize = 8;
 /// The time for which the processor is observed before each admission.
