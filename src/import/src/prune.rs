@@ -2,6 +2,8 @@
 //! attribute decides whether its value is cleared.
 
 mod identities;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 

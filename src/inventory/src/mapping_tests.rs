@@ -179,3 +179,50 @@ fn the_notes_name_the_format_and_each_guess() {
     assert_eq!(notes.len(), starts.len(), "{notes:?}");
     assert!(notes.iter().zip(starts).all(|(note, start)| note.starts_with(start)), "{notes:?}");
 }
+
+#[test]
+fn a_replaced_address_and_an_invalid_number_are_dropped_data() {
+    for (table, dropped) in [
+        ("node,ip\nn1,10.0.0.1\nn1,10.0.0.2\n", 1),
+        ("node,bmc\nn1,10.1.0.1\nn1,10.1.0.2\n", 1),
+        ("node,ip\nn1,10.0.0.1\nn1,10.0.0.1/24\n", 0),
+        ("node,rack\nn1,r1\nn1,r2\n", 0),
+        ("node,mtu\nn1,9\n", 1),
+        ("node,vlan\nn1,5000\n", 1),
+        ("node,vlan\nn1,storage\n", 0),
+    ] {
+        assert_eq!(read(table, json!({})).dropped.len(), dropped, "{table}");
+    }
+}
+
+#[test]
+fn only_a_null_in_the_section_for_collective_removes_a_value_of_a_dump() {
+    let dump = json!({
+        "nodegroups": {},
+        "nodes": {"n1": {"custom.a": {"value": "1"}, "custom.b": {"value": "2"}, "custom.c": {"value": "3"}}},
+        "collective": {"nodes": {"n1": {"custom.a": null, "custom.b": {"value": "own"}}}},
+    });
+    let inventory = read(&dump.to_string(), json!({}));
+    assert_eq!((values(&inventory).as_str(), inventory.dropped.len()), ("custom.b=own custom.c=3", 0));
+}
+
+#[test]
+fn an_interface_of_xcat_that_cannot_be_kept_is_dropped_data() {
+    for (line, dropped) in [
+        ("otherinterfaces=-ipmi:10.9.0.1", 0),
+        ("otherinterfaces=-ipmi", 1),
+        ("otherinterfaces=-ipmi:10.9.0.1,-bmc:10.9.0.2", 1),
+        ("nicips.ib0=10.1.0.1|10.2.0.1", 1),
+    ] {
+        let inventory = read(&format!("n1:\n objtype=node\n ip=10.0.0.1\n {line}\n"), json!({}));
+        assert_eq!(inventory.dropped.len(), dropped, "{line}");
+    }
+}
+
+#[test]
+fn a_line_above_the_header_that_may_be_a_node_prevents_pruning() {
+    for (above, prevents) in [("Identity,,Network", false), ("n3,r1,10.0.0.3", true), ("login,r1,10.0.0.9", true)] {
+        let inventory = read(&format!("{above}\nnode,rack,ip\nn1,r1,10.0.0.1\nn2,r1,10.0.0.2\n"), json!({}));
+        assert_eq!(inventory.has_dropped_rows, prevents, "{above}");
+    }
+}

@@ -74,4 +74,34 @@ mod tests {
         let old = old_hardware("n5", &values, values.map(|(name, _)| name));
         assert_eq!(old, ["id.serial", "net.hwaddr", "pubkeys.ssh", "pubkeys.tpm", bmc_password::CURRENT]);
     }
+
+    #[test]
+    fn a_mac_address_stays_only_if_its_named_interface_has_the_address_of_the_bmc_to_itself() {
+        for (bmc, stays) in [
+            ("10.0.1.5", true),
+            ("oob5", true),
+            ("10.0.1.5:6230", false),
+            ("10.0.0.5", false),
+            ("10.0.9.9", false),
+            ("", false),
+        ] {
+            let values = [
+                (CONTROLLER, bmc),
+                ("net.hwaddr", "02:00:00:00:00:02"),
+                ("net.ipv4_address", "10.0.0.5"),
+                ("net.oob.hostname", "oob5"),
+                ("net.oob.hwaddr", "02:00:00:00:00:03"),
+                ("net.oob.ipv4_address", "10.0.1.5/24"),
+            ];
+            let expected = if stays { &["net.hwaddr"][..] } else { &["net.hwaddr", "net.oob.hwaddr"] };
+            assert_eq!(old_hardware("n5", &values, values.map(|(name, _)| name)), expected, "{bmc}");
+        }
+    }
+
+    #[test]
+    fn the_unfinished_changes_of_the_old_bmc_go_with_it_and_the_values_of_users_stay() {
+        let old = [BMC_CERTIFICATE, bmc_password::NEXT, bmc_password::PENDING, bmc_network::PENDING];
+        let kept = ["custom.hwaddr", "net.switch", "secret.hardwaremanagementuser", "deployment.lock"];
+        assert_eq!(old_hardware("n5", &[], old.into_iter().chain(kept)), old);
+    }
 }

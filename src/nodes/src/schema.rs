@@ -630,6 +630,30 @@ mod tests {
     }
 
     #[test]
+    fn each_exception_from_the_checks_holds_only_for_its_attribute_and_value() {
+        for (name, value, is_valid) in [
+            (bmc_network::VLAN, "0", true),
+            (bmc_network::VLAN, "5000", false),
+            ("net.a.vlan_id", "0X12", true),
+            ("net.a.vlan_id", "8ab", false),
+            ("net.ib0.mtu", "10", false),
+            ("net.hostname", "a,-b", false),
+            ("net.hostname", "a;b", false),
+            ("dns.search", "a;b", true),
+            ("dns.search", "a;-b", false),
+        ] {
+            assert_eq!(check_value(name, value).is_ok(), is_valid, "{name}={value}");
+        }
+        assert!(check_restored("deployment.secureboot", "perhaps").is_err());
+    }
+
+    #[test]
+    fn every_key_policy_needs_an_approval_unless_it_trusts_the_first_key() {
+        assert_eq!(["", "tofu", "automatic"].map(key_policy::needs_approval), [false; 3]);
+        assert_eq!(["manual", "ca", "ca-only", "unknown"].map(key_policy::needs_approval), [true; 4]);
+    }
+
+    #[test]
     fn a_mistyped_name_gets_a_suggestion() {
         assert_eq!(nearest_attribute("location.rak").as_deref(), Some("location.rack"));
         assert_eq!(nearest_attribute("colective.manager").as_deref(), Some("collective.manager"));

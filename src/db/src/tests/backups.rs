@@ -1,7 +1,7 @@
 //! Tests of how a backup is read, and which of its settings a restore brings back.
 
 use super::*;
-use crate::internal_keys::{DATA_KEY, DEPLOYMENT, GOOD_REVISION, IDEAL_VOTERS, PRIVATE_FILES};
+use crate::internal_keys::{DATA_KEY, DEPLOYMENT, GOOD_REVISION, IDEAL_VOTERS, PIN_EXCEPTION, PRIVATE_FILES};
 use crate::restore::{is_revision_record, kind_of};
 
 #[test]
@@ -46,6 +46,7 @@ fn a_restore_replaces_actions_and_hooks_adds_other_user_settings_and_skips_inter
 #[test]
 fn revisions_and_access_to_secrets_are_revision_records_but_a_deployment_is_not() {
     assert_eq!([GOOD_REVISION, PRIVATE_FILES, DEPLOYMENT].map(is_revision_record), [true, true, false]);
+    assert!(is_revision_record(PIN_EXCEPTION));
 }
 
 #[test]

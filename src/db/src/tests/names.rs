@@ -228,3 +228,20 @@ fn a_node_that_loses_its_new_name_returns_to_the_previous_one_and_not_to_its_id(
     write_at(&mut here, &[put(&node("web"), internal_keys::GONE, "1")], actor(1), 5);
     assert_eq!(here.values().all_by_id(&node("web"), internal_keys::GONE), ["1"], "it belongs to the name");
 }
+
+#[test]
+fn a_name_counts_as_removed_only_if_the_last_node_that_had_it_is_gone() {
+    let mut documents = Documents::new();
+    let steps = [
+        (vec![put(&node("n1"), "custom.a", "1")], [false, false]),
+        (definition("n1", "A").to_vec(), [false, false]),
+        (vec![put(&node("n1"), NAME, "web")], [false, false]),
+        (vec![delete(&node("web"), PRESENT), delete(&node("web"), NAME)], [true, true]),
+        (definition("web", "B").to_vec(), [false, false]),
+    ];
+    for (time, (puts, expected)) in (1..).zip(steps) {
+        write_at(&mut documents, &puts, actor(1), time);
+        let is_removed = |name: &str| documents.values().is_last_holder_removed(&name.parse().expect("a name"));
+        assert_eq!(["n1", "web"].map(is_removed), expected, "step {time}");
+    }
+}

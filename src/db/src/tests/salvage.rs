@@ -91,3 +91,36 @@ fn nothing_is_taken_from_another_collective() {
     let Salvaged { snapshots, changes } = salvage.apply(&mut Documents::new(), &|_| false);
     assert_eq!((snapshots.len(), changes.len()), (0, 0));
 }
+
+#[test]
+fn a_change_waits_for_the_last_of_its_dependencies() {
+    let (mut original, mut other) = (Documents::new(), Documents::new());
+    let shared = set(&mut original, 1, "custom.a");
+    let mut peer = original.clone();
+    let lost = set(&mut other, 2, "custom.b");
+    take(&mut original, &lost);
+    let last = set(&mut original, 3, "custom.c");
+
+    set(&mut peer, 4, "custom.d");
+    let mut documents = refilled_from(&peer);
+    let mut salvage = salvage_of(&[&shared, &last]);
+    assert_eq!(apply(&mut salvage, &mut documents), []);
+    take(&mut documents, &lost);
+    assert_eq!(apply(&mut salvage, &mut documents), [last.id]);
+}
+
+#[test]
+fn the_data_of_an_unknown_author_waits_for_a_roster_that_has_it() {
+    let mut original = Documents::new();
+    let change = set(&mut original, 1, "custom.a");
+    let mut of_snapshot = Salvage::default();
+    of_snapshot.add_snapshots(&original);
+
+    for mut salvage in [salvage_of(&[&change]), of_snapshot] {
+        let mut documents = Documents::new();
+        for (is_known, taken) in [(false, 0), (true, 1), (true, 0)] {
+            let Salvaged { snapshots, changes } = salvage.apply(&mut documents, &|_| is_known);
+            assert_eq!(snapshots.len() + changes.len(), taken);
+        }
+    }
+}

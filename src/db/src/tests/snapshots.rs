@@ -212,3 +212,24 @@ fn a_write_after_loading_a_document_of_an_earlier_release_awaits_its_last_change
     let written = loaded.write(&[put(&Entity::Settings, "custom.a", "1")], actor(2), NOON).expect("valid");
     assert_eq!(written.awaits, [change.id]);
 }
+
+#[test]
+fn each_change_moves_to_the_history_once_and_only_when_it_is_durable() {
+    let shard = ShardId::SETTINGS;
+    let setting = |name| [put(&Entity::Settings, name, "1")];
+    let past = |snapshot: NewSnapshot| Vec::from_iter(snapshot.past_changes().into_iter().map(|change| change.bytes));
+    let mut documents = Documents::new();
+    let first = write(&mut documents, &setting("custom.a"), actor(1)).remove(0);
+    let unsaved = documents.write(&setting("custom.b"), actor(1), NOON).expect("valid puts").changes.remove(0);
+
+    let draft = documents.begin_snapshot(shard);
+    documents.durable(&unsaved.id);
+    assert_eq!(
+        past(documents.finish_snapshot(draft.encode()).expect("the latest draft")),
+        std::slice::from_ref(&first.bytes)
+    );
+
+    let fetched = PastBlock::of(&[PastChange::new(first.bytes.clone())]);
+    assert_eq!(past(documents.backfill_history(shard, Some(fetched), None)), [first.bytes, unsaved.bytes]);
+    assert!(documents.take_snapshot(shard).past.is_empty());
+}

@@ -69,3 +69,42 @@ fn a_name_or_address_that_cannot_be_kept_is_dropped_data() {
         assert_eq!(read(&text).len(), 2 + usize::from(line.contains("n9")));
     }
 }
+
+/// Returns the nodes of a file that has n1, n2 and these lines.
+fn nodes_with(lines: &str) -> String {
+    let plan = plan_of(format!("10.0.0.1 n1\n10.0.0.2 n2\n{lines}\n").as_bytes()).expect("hosts");
+    Vec::from_iter(plan.nodes.keys().map(|node| node.as_str())).join(" ")
+}
+
+#[test]
+fn a_line_that_may_have_named_a_node_prevents_pruning() {
+    for (line, prevents) in [("10.0.0.9 n9 w!w", true), ("10.0.0.9 localhost n9", false), ("10.0.0.300 n9", true)] {
+        let text = format!("10.0.0.1 n1\n10.0.0.2 n2\n10.0.0.3 n3\n{line}\n");
+        assert_eq!(plan_of(text.as_bytes()).expect("hosts").has_dropped_rows, prevents, "{line}");
+    }
+}
+
+#[test]
+fn an_address_that_belongs_to_no_single_machine_makes_no_node() {
+    for address in ["127.0.1.1", "0.0.0.0", "224.0.0.1", "255.255.255.255", "fe00::0"] {
+        assert_eq!(nodes_with(&format!("{address} other")), "n1 n2", "{address}");
+    }
+    assert_eq!(nodes_with("fd00::9 other"), "n1 n2 other");
+}
+
+#[test]
+fn a_longer_name_is_a_part_of_a_node_only_with_evidence() {
+    for (lines, expected) in [
+        ("10.1.0.1 n1-storage", "n1 n1-storage n2"),
+        ("10.1.0.1 n1-storage n1-eth1", "n1 n2"),
+        ("10.1.0.1 n1-storage n2-eth1", "n1 n1-storage n2"),
+        ("# Warewulf\n10.1.0.1 n1-storage", "n1 n2"),
+        ("# Warewulf\n10.1.0.1 n1-2", "n1 n1-2 n2"),
+        ("10.1.0.9 n9-bmc", "n1 n2 n9-bmc"),
+        ("10.1.0.1 n1-ipmi\n10.1.0.2 n1-ilo", "n1 n1-ilo n2"),
+        ("10.1.0.1 n1-ib0\n10.1.0.2 n1-ib0-bmc", "n1 n1-ib0-bmc n2"),
+        ("10.1.0.1 n1-ipmi\n10.1.0.2 other n1-bmc", "n1 n1-ipmi n2 other"),
+    ] {
+        assert_eq!(nodes_with(lines), expected, "{lines}");
+    }
+}

@@ -165,6 +165,14 @@ mod tests {
     }
 
     #[test]
+    fn a_value_with_any_part_outside_the_calendar_may_be_a_secret() {
+        let year_first = ["1969-01-08", "2200-01-08", "2027-13-08", "2027-01-32", "2027-01-08-1"];
+        for value in year_first.into_iter().chain(["13.13.2027", "32.1.2027", "1/32/2027", "8.1.1234", "1.2.3"]) {
+            assert!(is_meaningful(value), "{value}");
+        }
+    }
+
+    #[test]
     fn a_long_value_is_examined_to_its_end_in_linear_time() {
         // With quadratic work, each of these would take hours.
         for piece in ["[:]", "pw: a b ", "pw_", "community_"] {

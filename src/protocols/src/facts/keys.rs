@@ -328,5 +328,15 @@ mod tests {
         let withdrawn = facts.withdrawn(keys.iter().map(|(key, _)| key.as_str()));
         assert_eq!(withdrawn, [suspicion_key(MemberId([3; 16]))]);
         assert_eq!(Facts::default().withdrawn([SETUP, "root"].into_iter()), [SETUP]);
+        assert_eq!(Facts::default().withdrawn([SALVAGE].into_iter()), [SALVAGE]);
+    }
+
+    #[test]
+    fn a_salvage_report_is_read_only_if_all_its_fields_are_valid() {
+        let busy = SalvageReport { rounds: 3, is_busy: true, had_unmerged_changes: false };
+        assert_eq!(read_salvage("3,true,false"), Some(busy));
+        for text in ["", "3", "3,true", "x,true,false", "3,1,false", "3,true,0"] {
+            assert_eq!(read_salvage(text), None, "{text}");
+        }
     }
 }

@@ -6,8 +6,8 @@ use proptest::test_runner::{Config, RngSeed};
 
 use super::*;
 use crate::attributes::testing::{Memory, group, node};
-use crate::attributes::{Owner, parse_assignment, plan_define};
-use crate::noderange::expand;
+use crate::attributes::{Changed, Owner, PRESENT, parse_assignment, plan_define};
+use crate::noderange::{expand, expand_lenient};
 
 /// Valid terms. No single typing mistake turns one into another term that matches.
 const TERMS: [&str; 14] = [
@@ -144,4 +144,61 @@ fn an_exclusion_in_brackets_is_reported_if_it_removes_nothing() {
     for text in ["n[01-03,-02]", "n[01-03,-03-09]", "everything,-n[01-03,-22]"] {
         assert_eq!(unmatched(&memory, text), [], "{text}");
     }
+}
+
+/// Returns n1 to n4, and the dynamic group `batch`.
+fn numbered(batch: &str) -> Memory {
+    let mut memory = Memory::default();
+    for name in ["n1", "n2", "n3", "n4"] {
+        define(&mut memory, node(name), "custom.a=1").expect(name);
+    }
+    define(&mut memory, group("batch"), &format!("noderange={batch}")).expect(batch);
+    memory
+}
+
+fn without<'a>(memory: &'a Memory, names: &[&str]) -> Changed<'a, Memory> {
+    Changed::new(memory, names.iter().map(|name| (node(name), PRESENT, None)))
+}
+
+#[test]
+fn a_removed_node_may_be_named_only_if_a_later_term_excludes_it() {
+    let memory = numbered("n1");
+    let removed = without(&memory, &["n2", "n3"]);
+    for (text, expected) in [
+        ("everything,-n2", Some("n1 n4")),
+        ("everything,-(n1-n3)", Some("n4")),
+        ("n[1-4],-n2,-n3", Some("n1 n4")),
+        ("n1-n2,-n2", Some("n1")),
+        ("n1,n2", None),
+        ("n1-n2", None),
+        ("n[1-4],-n2", None),
+        ("everything,-n2,n2", None),
+        ("everything,-n9", None),
+        ("everything,-(n4-n5)", None),
+    ] {
+        let found = expand(&parse(text).expect(text), &Nodes::new(&removed));
+        assert_eq!(found.ok().map(|names| names.join(" ")).as_deref(), expected, "{text}");
+    }
+    let lenient = expand_lenient(&parse("n[1-2]").expect("valid"), &Nodes::new(&removed)).expect("lenient");
+    assert_eq!(lenient.unknown, ["n2"]);
+}
+
+#[test]
+fn a_group_may_exclude_a_removed_node_but_neither_a_renamed_nor_an_unknown_one() {
+    for (excluded, is_rename, is_slip) in
+        [("n4", false, false), ("n4", true, true), ("n[3-4]", false, false), ("n[4-5]", false, true)]
+    {
+        let memory = numbered(&format!("everything,-{excluded}"));
+        let after = without(&memory, &["n4"]).renaming(is_rename);
+        assert_eq!(!wrong_names_in_groups(&after).is_empty(), is_slip, "{excluded} {is_rename}");
+        assert_eq!(!unmatched(&after, "batch").is_empty(), is_slip, "{excluded} {is_rename}");
+    }
+}
+
+#[test]
+fn a_node_stays_removed_through_later_changes_until_it_is_defined_again() {
+    let memory = numbered("n1");
+    let removed = without(&memory, &["n2", "n3"]);
+    let later = Changed::new(&removed, [(node("n3"), PRESENT, Some("1"))].into_iter());
+    assert_eq!(["n1", "n2", "n3", "n9"].map(|name| Nodes::new(&later).was_removed(name)), [false, true, false, false]);
 }
