@@ -23,6 +23,8 @@ mod overlays;
 pub(crate) mod reports;
 mod running_system;
 pub(crate) mod status;
+#[cfg(test)]
+mod tests;
 mod tls;
 pub(crate) mod wire;
 

@@ -124,6 +124,34 @@ struct Catalog {
 }
 
 impl Service {
+    fn new(options: Options, listen: SocketAddr) -> io::Result<Self> {
+        let store = Store::open(&options.state_dir);
+        let dns = options.dns_zones.clone().map(dns::server::Server::start).transpose()?;
+        Ok(Self {
+            listen,
+            daemon: Daemon::new(options.socket.clone())?,
+            store: store.map_err(|error| about(&options.state_dir.display().to_string(), &error))?,
+            counters: Counters::default(),
+            table: RwLock::default(),
+            catalog: RwLock::default(),
+            last_update: Mutex::default(),
+            is_current: AtomicBool::new(false),
+            incomplete: RwLock::default(),
+            unavailable: RwLock::default(),
+            cd_image: Mutex::default(),
+            inventory: Mutex::default(),
+            hosts: Mutex::default(),
+            sightings: sightings::Pending::default(),
+            peers: peers::Peers::default(),
+            leases: pool::Leases::default(),
+            recent: recent::Recent::default(),
+            deliveries: deliveries::Queue::default(),
+            addresses: RwLock::new(networks::local_addresses(&options.networks)?),
+            dns,
+            options,
+        })
+    }
+
     fn is_current(&self) -> bool {
         self.is_current.load(Ordering::Relaxed)
     }
@@ -140,31 +168,7 @@ impl Service {
 /// A port or the state directory cannot be used.
 pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     let listener = http::listen(options.listen).map_err(|error| about(&format!("TCP {}", options.listen), &error))?;
-    let store = Store::open(&options.state_dir);
-    let dns = options.dns_zones.clone().map(dns::server::Server::start).transpose()?;
-    let service = Arc::new(Service {
-        listen: listener.local_addr()?,
-        daemon: Daemon::new(options.socket.clone())?,
-        store: store.map_err(|error| about(&options.state_dir.display().to_string(), &error))?,
-        counters: Counters::default(),
-        table: RwLock::default(),
-        catalog: RwLock::default(),
-        last_update: Mutex::default(),
-        is_current: AtomicBool::new(false),
-        incomplete: RwLock::default(),
-        unavailable: RwLock::default(),
-        cd_image: Mutex::default(),
-        inventory: Mutex::default(),
-        hosts: Mutex::default(),
-        sightings: sightings::Pending::default(),
-        peers: peers::Peers::default(),
-        leases: pool::Leases::default(),
-        recent: recent::Recent::default(),
-        deliveries: deliveries::Queue::default(),
-        addresses: RwLock::new(networks::local_addresses(&options.networks)?),
-        dns,
-        options,
-    });
+    let service = Arc::new(Service::new(options, listener.local_addr()?)?);
     let mut dhcp = None;
     if service.options.dhcp {
         dhcp = Some(dhcp::server::Listeners::start(&service)?);

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-use collective_api::{BootInterface, BootNode, Profiles};
+use collective_api::{BootBucket, BootInterface, BootNode, Profiles};
 use hickory_proto::op::Query;
 use hickory_proto::rr::{Name, RData, Record};
 use rand_chacha::ChaCha8Rng;
@@ -14,8 +14,10 @@ use rand_core::{Rng, SeedableRng};
 use super::forward::Forwarder;
 use super::resolv_conf::ResolvConf;
 use super::*;
+use crate::Catalog;
 use crate::hosts::tests::{add_member, member, mgt1, node};
-use crate::hosts::{hosts, hosts_file};
+use crate::hosts::{HostsVersion, hosts, hosts_file};
+use crate::table::Table;
 
 const NODE: Client = Client {
     transport: Transport::Udp,
@@ -415,5 +417,37 @@ fn a_forwarded_query_gets_the_first_proper_response() {
         (address, ResponseCode::NoError),
     ] {
         assert_eq!(code(vec![upstream(&[&response])], false), expected, "without nodes: {response}");
+    }
+}
+
+#[test]
+fn the_records_are_rebuilt_after_each_change_that_can_affect_a_host() {
+    type Change = fn(&mut BootNode, &mut Profiles);
+    let changes: [(Change, bool); 14] = [
+        (|node, _| node.running_boot_id = Some("new".to_owned()), false),
+        (|node, _| node.profile = Some("new".to_owned()), false),
+        (|node, _| node.node = "n2".parse().expect("a name"), true),
+        (|node, _| node.served ^= true, true),
+        (|node, _| node.remote ^= true, true),
+        (|node, _| node.named_ms += 1, true),
+        (|node, _| node.domain = "campus.test".to_owned(), true),
+        (|node, _| node.interfaces.clear(), true),
+        (|node, _| node.bmc = Some(BootInterface::default()), true),
+        (|_, profiles| profiles.servers.clear(), true),
+        (|_, profiles| profiles.name_servers.clear(), true),
+        (|_, profiles| profiles.boot_addresses.extend([("mgt2".parse().expect("a name"), Vec::new())]), true),
+        (|_, profiles| profiles.awaited_servers.push(mgt1()), true),
+        (|_, profiles| profiles.sites.extend([(mgt1(), "north".parse().expect("a name"))]), true),
+    ];
+    for (row, (change, is_rebuilt)) in changes.into_iter().enumerate() {
+        let mut table = Table::default();
+        let mut version = |node: &BootNode, profiles: &Profiles| {
+            table.update(vec![BootBucket { index: 0, digest: 0, nodes: vec![node.clone()] }]);
+            HostsVersion::of(&table, &Catalog { member: mgt1(), profiles: profiles.clone() })
+        };
+        let (mut node, mut profiles) = (node("n1", 11, 0), member(&ZONES));
+        let before = version(&node, &profiles);
+        change(&mut node, &mut profiles);
+        assert_eq!(version(&node, &profiles) != before, is_rebuilt, "row {row}");
     }
 }

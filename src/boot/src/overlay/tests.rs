@@ -235,3 +235,32 @@ fn only_a_delivery_with_credentials_marks_the_secrets_as_present() {
         assert_eq!(text.contains("\nwrite_text /var/lib/collective-node/secrets-arrived "), secrets.is_some());
     }
 }
+
+#[test]
+fn munge_awaits_the_secrets_if_the_key_that_applies_is_private() {
+    for (mode_in_overlay, is_private_in_image, awaits) in
+        [(None, false, false), (None, true, true), (Some(0o400), false, true), (Some(0o644), true, false)]
+    {
+        let key = mode_in_overlay.map(|mode| Entry { mode, ..Entry::file(String::new()) });
+        let entries = key.into_iter().map(|key| (collective_image::MUNGE_KEY.to_owned(), key)).collect();
+        let target = Target { awaits_munge_key: is_private_in_image, ..target() };
+        let files = builtin::files(&target, &Overlay { entries, ..Overlay::default() });
+        assert_eq!(files.keys().any(|path| path.contains("munge.service.d")), awaits, "{mode_in_overlay:?}");
+    }
+}
+
+#[test]
+fn only_the_marker_shows_that_a_node_has_the_private_files_of_its_image() {
+    let lacks = |output: &str| script::lacks_image_files(|_| Ok::<_, ()>(output.to_owned()));
+    assert_eq!([lacks(""), lacks("Welcome\n")], [Ok(true); 2]);
+    assert_eq!(lacks("Welcome\n/var/lib/collective-node/image-files-arrived\nBye\n"), Ok(false));
+    assert_eq!(script::lacks_image_files(|_| Err("no login")), Err("no login"));
+}
+
+#[test]
+fn a_dry_run_names_the_private_files_of_an_image_without_their_contents() {
+    let (path, content) = ("/etc/site.key".into(), b"hush-1".to_vec());
+    let file = collective_image::PrivateFile { path, mode: 0o600, uid: 0, gid: 0, modified_secs: 0, content };
+    let text = script::for_dry_run(script::Delivery { image_files: vec![file], ..Default::default() });
+    assert!(text.contains("/etc/site.key") && !text.contains(&BASE64.encode(b"hush-1")));
+}
