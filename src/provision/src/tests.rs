@@ -1,18 +1,23 @@
 //! Tests the checks against a member and a boot service that exist only in memory.
 
 mod deployments;
+mod image_files;
 mod overlays;
+mod pins;
 mod versions;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 
+use collective_api::answers::ProfileVersions;
 use collective_api::operation::DeployMode;
+use collective_api::revision::VersionStatus;
 use collective_api::{
-    AttributeValue, Attributes, BOOT_SCRIPT, BootSettings, BootVersion, Done, EntityAttributes, ErrorCode, IMAGE_FILE,
-    NodeSettings, Nodes, Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, ProfileFile, ProfileKind,
-    ProfileSettings, ProfileVersion, Profiles, Refusal, Request, Response, VersionRole, call, stored_name,
+    AttributeValue, Attributes, BOOT_SCRIPT, BootSettings, BootVersion, Deployment, Deployments, Done,
+    EntityAttributes, ErrorCode, IMAGE_FILE, NodeSettings, Nodes, Note, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile,
+    PinState, ProfileFile, ProfileKind, ProfileSettings, ProfileVersion, Profiles, Refusal, Request, Response, TpmPin,
+    VersionRole, call, stored_name,
 };
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay};
@@ -40,6 +45,13 @@ struct Bench {
     denies_secrets: bool,
     /// The version that a rollback would make of the stored ones.
     combination: Option<String>,
+    /// The stored version that a rollback would return to.
+    target: Option<String>,
+    /// The released version of `compute`, if the newest one is staged.
+    released: Option<String>,
+    /// The node that is known by its TPM.
+    pinned: Option<&'static str>,
+    deployments: Vec<Deployment>,
     notes: Vec<String>,
 }
 
@@ -143,7 +155,8 @@ impl Bench {
                     secrets: Vec::new(),
                     trusted_host_key: None,
                     untrusted_host_key: None,
-                    pin: None,
+                    pin: (self.pinned == Some(node.as_str()))
+                        .then(|| TpmPin { key: "tpm".to_owned(), state: PinState::Enforced }),
                     trust: None,
                     login_refusal: None,
                     log: String::new(),
@@ -157,6 +170,22 @@ impl Bench {
         let current = self.profiles.values().map(|profile| (VersionRole::Current, profile));
         let all = current.chain(self.earlier.values().map(|profile| (VersionRole::Older, profile)));
         all.map(|(role, it)| ProfileVersion { version: it.version(), role, profile: it.clone() }).collect()
+    }
+
+    fn statuses(&self) -> Vec<VersionStatus> {
+        let status = |it: ProfileVersion| {
+            let state = match (it.role, &self.released) {
+                (VersionRole::Current, None) => "released",
+                (_, Some(released)) if *released == it.version => "released",
+                (VersionRole::Current, _) => "staged",
+                _ => "retired",
+            };
+            let status = json!({
+                "name": it.profile.name, "version": it.version, "state": state, "assigned": 0, "running": 0, "failed": 0,
+            });
+            serde_json::from_value(status).expect("a status")
+        };
+        self.versions().into_iter().map(status).collect()
     }
 
     fn profile(&self, name: String) -> Result<OsProfile, Refusal> {
@@ -211,13 +240,20 @@ impl Session for Bench {
                 version: String::new(),
             }),
             Request::Attributes { names, .. } => attributes_response(&self.nodes, &names),
+            Request::Deployments(_) => {
+                Response::Deployments(Deployments { nodes: self.deployments.clone(), ..Deployments::default() })
+            }
+            Request::ProfileVersions(_) => {
+                Response::ProfileVersions(ProfileVersions { versions: self.statuses(), ..ProfileVersions::default() })
+            }
             Request::GroupAttributes { .. } => Response::Attributes(Attributes::default()),
             Request::Reveal { .. } if self.denies_secrets => Refusal::new(ErrorCode::Permission, "denied", "").into(),
             Request::Reveal(call::Reveal { names, .. }) => {
                 attributes_response(&[("everything".into(), [(OVERLAY_KEY.into(), KEY.into())].into())].into(), &names)
             }
             Request::Preview { .. } => {
-                let changes = vec![format!("compute@{}", self.combination.as_deref().unwrap_or("1"))];
+                let version = self.combination.as_deref().or(self.target.as_deref()).unwrap_or("1");
+                let changes = vec![format!("compute@{version}")];
                 Response::Done(Done { changes, ..Done::default() })
             }
             other => panic!("unexpected request: {other:?}"),
