@@ -220,3 +220,33 @@ fn a_single_node_a_job_with_a_check_and_a_plain_reboot_are_not_probed() {
         assert!(!job.rollout.begin_probes(0, job.now));
     }
 }
+
+#[test]
+fn a_node_with_a_boot_id_is_not_pinged() {
+    let mut job = Harness::rollout(2, with_canary(limited("reboot"))).at("identify the present boot");
+    job.rollout.note_boot(0, BootMark::Id("old".to_owned()));
+    assert!(!job.rollout.begin_probes(0, job.now));
+}
+
+#[test]
+fn a_silent_node_is_started_only_if_its_bmc_reports_that_it_is_off() {
+    for (line, is_started) in [("off", true), ("on", false), ("unknown", false), ("", false)] {
+        let mut job = without_boot_id(2, limited("reboot"));
+        job.answer_probe(0, SILENT, "");
+        assert_eq!(job.answer_probe(0, 0, line) != NONE, is_started, "{line}");
+    }
+}
+
+#[test]
+fn a_rollout_of_power_on_continues_only_if_its_node_answers_ping_or_ssh() {
+    for answered in [Some(Probe::Ping), Some(Probe::BootId), None] {
+        let layout = Layout { awaits_boot: true, awaits_power_on: true, ..Layout::default() };
+        let mut job = Harness::with_layout(2, limited("on"), layout).at("wait for the new boot");
+        while job.states()[0] == "running" {
+            assert!(job.rollout.awaits_ping(0));
+            let probe = job.rollout.next_poll(0, job.now);
+            job.answer_probe(0, if probe == answered { ANSWERS } else { SILENT }, "");
+        }
+        assert_eq!(job.states(), if answered.is_some() { ["done", "running"] } else { ["failed", "waiting"] });
+    }
+}
