@@ -1,6 +1,7 @@
 //! Tests of the JSON encoding of requests and responses, and that the request reference in the manual is current.
 
 mod classification;
+mod confirmations;
 
 use collective_import::Replace;
 

@@ -21,6 +21,8 @@ pub mod http;
 mod operation;
 mod reply;
 pub mod socket;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod turns;
 

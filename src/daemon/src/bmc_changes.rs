@@ -4,6 +4,8 @@
 mod network;
 mod passwords;
 mod resume;
+#[cfg(test)]
+mod tests;
 
 use std::future::pending;
 use std::io;

@@ -3,6 +3,8 @@
 
 mod repair;
 pub mod salvage;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -102,7 +102,8 @@ fn each_shipped_action_needs_the_right_for_what_it_does() {
         ("eventlog,power,power status,setboot,virtual-media,virtual-media list", Some(Right::Look)),
         ("bmcreset,eventlog clear,identify on,power off,setboot network,virtual-media eject", Some(Right::Switch)),
         ("os-sync,os-diff", Some(Right::Deploy)),
-        ("bios-apply,firmware-install,shell", None),
+        ("bmcnetwork-show", Some(Right::Look)),
+        ("bios-apply,firmware-install,shell,bmcnetwork apply,bmcnetwork move", None),
     ] {
         for (action, arguments) in calls.split(',').map(split_call) {
             let expected = expected.clone().unwrap_or_else(|| Right::Run(action.to_owned()));
@@ -120,6 +121,8 @@ fn each_operation_is_classified_by_what_it_does_to_a_node() {
         ("power cycle", "boots restart prefers-job"),
         ("power reboot,bios-apply reboot,firmware-install url file bios allow-staged reboot", "boots requires-job"),
         ("firmware-install url file", "requires-job"),
+        ("bmcnetwork apply,bmcnetwork apply anyway,bmcnetwork move,bmcnetwork move anyway", "repeatable requires-job"),
+        ("bmcnetwork check,bmcnetwork check anyway,bmcnetwork finish", ""),
         ("power diag,bios-apply,os-sync,shell true,bmcreset", ""),
     ] {
         for (action, arguments) in calls.split(',').map(split_call) {
@@ -148,5 +151,62 @@ fn each_unhealthy_state_of_a_node_has_a_severity() {
         for state in states.split(' ') {
             assert_eq!(severity_of_state(state), expected, "{state}");
         }
+    }
+}
+
+#[test]
+fn a_change_of_bmc_networks_stops_at_its_first_failure_and_moves_one_bmc_at_a_time() {
+    let job = |line: &str, mut pace: Value| {
+        let (action, arguments) = split_call(line);
+        (pace["nodes"], pace["run"]) = (json!("rack1"), json!({"action": action, "arguments": arguments}));
+        parsed::<JobSpec>(pace)
+    };
+    let cautious = |at_once: usize| json!({"canary": 1, "max_failures": 1, "at_once": at_once});
+    let own_limits = json!({"canary": 2, "max_failures": 3, "at_once": 4});
+    for (line, stated, expected) in [
+        ("bmcnetwork apply", json!({}), cautious(8)),
+        ("bmcnetwork apply anyway", json!({}), cautious(1)),
+        ("bmcnetwork move", json!({}), cautious(1)),
+        ("bmcnetwork move anyway", json!({}), cautious(1)),
+        ("bmcnetwork move", json!({"at_once": 4}), cautious(4)),
+        ("bmcnetwork move", own_limits.clone(), own_limits),
+        ("bmcnetwork check", json!({}), json!({})),
+    ] {
+        assert_eq!(job(line, stated).with_defaults(), job(line, expected), "{line}");
+    }
+}
+
+#[test]
+fn only_a_complete_copy_proves_that_something_does_not_exist() {
+    let copies = [Completeness::Complete, Completeness::Incomplete, Completeness::Retired];
+    let codes = copies.map(|copy| copy.require().err().map(|refusal| refusal.code));
+    assert_eq!(codes, [None, Some(ErrorCode::TryAgain), Some(ErrorCode::TryAgain)]);
+}
+
+#[test]
+fn a_rename_becomes_the_simple_request_only_if_that_loses_nothing() {
+    let plain = json!({"node": "n1", "to": "x1"});
+    for (renames, keep_addresses, kind) in [
+        (json!([plain]), false, "rename-node"),
+        (json!([plain]), true, "rename-nodes"),
+        (json!([plain, {"node": "n2", "to": "x2"}]), false, "rename-nodes"),
+        (json!([{"node": "n1", "to": "x1", "assignments": ["bmc=192.0.2.1"]}]), false, "rename-nodes"),
+        (json!([{"node": "n1", "to": "x1", "clear": ["bmc"]}]), false, "rename-nodes"),
+    ] {
+        let rename = call::RenameNodes { renames: parsed(renames.clone()), keep_addresses };
+        assert_eq!(rename.into_request().kind(), kind, "{renames} {keep_addresses}");
+    }
+}
+
+#[test]
+fn a_node_without_a_pin_admits_only_its_trusted_host_key() {
+    for (trusted, expected) in
+        [(Some("a"), Admission::Granted), (Some("b"), Admission::Denied), (None, Admission::Denied)]
+    {
+        let settings: NodeSettings = parsed(json!({
+            "node": "n1", "settings": BootSettings::default(), "secrets": [], "trusted_host_key": trusted,
+            "untrusted_host_key": "a", "log": "",
+        }));
+        assert_eq!(settings.admission("a", false), expected, "{trusted:?}");
     }
 }

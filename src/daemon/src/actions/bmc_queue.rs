@@ -105,6 +105,8 @@ mod tests {
         for (queue, lines) in [
             (Queue::Surveys, &["inventory", "inventory model", "sensors fans", "health", "firmware", "events "][..]),
             (Queue::Questions, &["power", "power status", "bootdev   "]),
+            (Queue::Questions, &["network", "network check", "network check anyway"]),
+            (Queue::Changes, &["network apply", "network move anyway", "network finish"]),
             (Queue::Shutdowns, &["power shutdown", "power soft", "power softoff"]),
             (Queue::Changes, &["power off", "bootdev hd", "events clear", "identify on", "restart", "new"]),
         ] {

@@ -559,3 +559,25 @@ fn a_service_hook_that_others_can_modify_is_refused() {
         assert_eq!(Hooks::new(dir.path()).of_service(name).is_ok(), is_trusted);
     }
 }
+
+#[test]
+fn only_an_action_that_contacts_the_bmc_learns_of_its_unfinished_move() {
+    use collective_nodes::schema::bmc_network::PENDING;
+    use collective_types::bmc::network::PENDING_CHANGE;
+
+    for (variable, expected) in [("BMC_HOST", Some(PENDING)), ("HOST", None)] {
+        let text = format!("command = [\"sh\"]\nenv = {{ {variable} = \"{{bmc}}\" }}\n");
+        let action = definition::parse("custom", &text).expect("valid");
+        let invocation =
+            action.prepare(&node(), &[], &authority(now()), &|name| Some(name.to_owned())).expect("complete");
+        assert_eq!(invocation.env.get(PENDING_CHANGE).map(String::as_str), expected, "{variable}");
+    }
+}
+
+#[test]
+fn the_desired_settings_of_a_bmc_include_none_of_its_host() {
+    let attributes = [("net.bmc.vlan_id", "7"), ("net.vlan_id", "8"), ("net.bmc2.vlan_id", "9")];
+    let attributes = attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let desired = look_up(&attributes, "net.bmc").expect("a value");
+    assert!(desired.contains('7') && !desired.contains(['8', '9']), "{desired}");
+}

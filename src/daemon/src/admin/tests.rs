@@ -1,5 +1,8 @@
 //! Tests of the API server over real sockets, with well-behaved, slow and malformed clients.
 
+mod callers;
+mod questions;
+
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::fs::PermissionsExt;

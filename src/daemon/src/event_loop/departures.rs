@@ -1,5 +1,7 @@
 //! Tells the core about the clients that have left, so that their requests do not begin (R18).
 
+use std::collections::BTreeMap;
+
 use collective_api::Request;
 use collective_core::event::{Event, RequestId};
 use collective_planner::lookups::streaming::Answer;
@@ -27,15 +29,7 @@ impl EventLoop {
     /// Abandons the changes whose clients have left. Any event may let a waiting change begin, so this precedes each
     /// batch of events.
     pub(super) fn abandon_changes(&mut self) {
-        let mut abandoned = Vec::new();
-        self.watched_changes.retain(|id| match self.replies.get(id) {
-            Some(answer) if answer.is_closed() => {
-                abandoned.push(*id);
-                false
-            }
-            unanswered => unanswered.is_some(),
-        });
-        for id in abandoned {
+        for id in take_abandoned(&mut self.watched_changes, &self.replies) {
             self.handle(Event::Abandoned { id });
         }
     }
@@ -58,5 +52,32 @@ impl EventLoop {
             }
         });
         reply
+    }
+}
+
+/// Returns the watched requests whose clients have left, and keeps watching those whose clients still wait.
+fn take_abandoned(
+    watched: &mut Vec<RequestId>,
+    replies: &BTreeMap<RequestId, oneshot::Sender<Answer>>,
+) -> Vec<RequestId> {
+    watched.retain(|id| replies.contains_key(id));
+    watched.extract_if(.., |id| replies[id].is_closed()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_abandoned_once_and_only_when_its_client_leaves_unanswered() {
+        let [answered, left, waiting] = [1, 2, 3].map(RequestId);
+        let (answer, client) = oneshot::channel();
+        let replies = BTreeMap::from([(left, oneshot::channel().0), (waiting, answer)]);
+        let mut watched = vec![answered, left, waiting];
+        assert_eq!(take_abandoned(&mut watched, &replies), [left]);
+
+        drop(client);
+        assert_eq!(take_abandoned(&mut watched, &replies), [waiting]);
+        assert!(watched.is_empty());
     }
 }

@@ -170,13 +170,14 @@ fn an_outage_that_several_members_record_has_one_line_each_time() {
 }
 
 #[test]
-fn a_bmc_password_change_offers_no_undo() {
-    let mut records = [change(1_000, "attrib", "n1", Some("done")), change(2_000, "bmcpassword", "n1", Some("done"))];
+fn a_change_of_a_bmc_offers_no_undo() {
+    let commands = [(1_000, "attrib"), (2_000, "bmcpassword"), (3_000, "bmcnetwork")];
+    let mut records = commands.map(|(at_ms, command)| change(at_ms, command, "n1", Some("done")));
     for record in &mut records {
         record["undo"] = json!("collective attrib undo");
     }
     let lines = log(&records, 10, LogFilter::default()).lines.unwrap_or_default();
-    assert_eq!(lines.iter().map(|line| line.undo.is_some()).collect::<Vec<_>>(), [true, false]);
+    assert_eq!(lines.iter().map(|line| line.undo.is_some()).collect::<Vec<_>>(), [true, false, false]);
 }
 
 #[test]
@@ -185,4 +186,13 @@ fn repeated_changes_of_one_node_are_folded_unless_they_are_the_reports_of_its_in
         let records = Vec::from_iter((1..=5).map(|at_ms| change(at_ms, request, "n1", Some("done"))));
         assert_eq!(summary_lines(&records).len(), lines, "{request}");
     }
+}
+
+#[test]
+fn a_rename_of_several_nodes_counts_each_once_and_is_no_failover() {
+    let mut rename = change(1_000, "rename-nodes", "n[1:2]", Some("done"));
+    (rename["nodes"], rename["total"]) = (json!(["n1", "n2", "x1", "x2"]), json!(4));
+    let records = [rename, manages(1_500, "x1", "mgt2", "0.1.4")];
+    let lines = log(&records, 10, LogFilter::default()).lines.unwrap_or_default();
+    assert_eq!(Vec::from_iter(lines.iter().map(|line| (line.nodes.as_str(), line.count))), [("n[1:2]", 2)]);
 }

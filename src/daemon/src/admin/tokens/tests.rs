@@ -89,6 +89,7 @@ impl Handler for Member {
                 let events = if after.unwrap_or(0) == 0 { vec![event] } else { Vec::new() };
                 Response::Events(Events { events, ..Events::default() })
             }
+            Request::RunPaced(_) => std::future::pending().await,
             Request::May { .. } => Refusal::new(ErrorCode::Permission, "", "").into(),
             _ => {
                 self.served.lock().expect("no panic").push(by);
@@ -318,4 +319,19 @@ async fn repeated_failures_block_guesses_from_that_address_only() {
     assert_eq!(server.member.checks.load(SeqCst), failures + 1, "a blocked guess is not checked");
     assert_eq!(server.login(TOKEN).await, 200);
     assert_eq!(server.send(2, "Bearer clt.ci.guess", "GET /v1/show").await.status(), 401);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paced_action_ends_when_its_token_expires_but_not_while_that_cannot_be_checked() {
+    for is_administrator in [false, true] {
+        let server = Server::new(Member { is_administrator, expires: true, ..Member::default() });
+        let line = r#"POST /v1/requests/run-paced {"nodes":"n1","action":"sensors"}"#;
+        let mut running = Box::pin(server.status(TOKEN, line));
+        assert!(timeout(Duration::from_millis(1), &mut running).await.is_err());
+
+        server.member.is_partitioned.store(true, SeqCst);
+        assert!(timeout(Duration::from_secs(5), &mut running).await.is_err());
+        server.member.is_partitioned.store(false, SeqCst);
+        assert_eq!(running.await, 401);
+    }
 }

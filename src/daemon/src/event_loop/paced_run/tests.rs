@@ -161,3 +161,47 @@ fn only_its_user_and_administrators_find_a_run() {
     assert!(finds(7, "ann", true) && finds(7, "root", false));
     assert!(!finds(7, "bob", true) && !finds(8, "ann", true));
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_call_has_the_options_of_the_request_and_skips_nodes_that_are_no_machines() {
+    for anyway in [false, true] {
+        let delegate = Delegate::answered_by(move |request| match request {
+            Request::Expand(_) => {
+                Some(Nodes { nodes: names("n1,service"), not_machines: names("service"), ..Nodes::default() }.into())
+            }
+            Request::Run(run) => {
+                assert_eq!((run.nodes.as_str(), run.anyway, run.number), ("n1", anyway, Some(7)));
+                Some(Refusal::new(ErrorCode::Permission, "", "").into())
+            }
+            other => panic!("unexpected {other:?}"),
+        });
+        let run = paced(json!({"nodes": "rack1", "action": "identify", "anyway": anyway, "number": 7}));
+        let results = run.complete(&delegate).await.expect("it is valid").outline();
+        let errors = Vec::from_iter(results.into_iter().map(|result| result.error.map(|error| error.code)));
+        assert_eq!(errors, [Some(ErrorCode::Permission)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_starts_on_nodes_whose_names_cannot_be_checked() {
+    let delegate = Delegate::answered_by(|request| match request {
+        Request::Expand(call::Expand { stale: false, .. }) => {
+            Some(Nodes { nodes: names("n1"), ..Nodes::default() }.into())
+        }
+        Request::Expand(_) => Some(Refusal::new(ErrorCode::NotFound, "", "").into()),
+        other => panic!("unexpected {other:?}"),
+    });
+    let results = paced(json!({"nodes": "n1", "action": "identify"})).complete(&delegate).await.expect("it is valid");
+    assert_eq!(results.outline()[0].error.as_ref().map(|error| error.code), Some(ErrorCode::NotFound));
+}
+
+#[tokio::test(start_paused = true)]
+async fn anyway_lifts_no_refusal_of_a_paced_action() {
+    let reboot = json!({"nodes": "n1", "action": "power", "arguments": ["reboot"], "anyway": true});
+    let hidden = json!({"nodes": "n1", "action": "power", "node_arguments": {"n1": ["off"]}, "anyway": true});
+    for request in [reboot, hidden] {
+        assert_eq!(complete(request).await.map_err(|refusal| refusal.code), Err(ErrorCode::Usage));
+    }
+    let renamed = json!({"nodes": "a", "action": "identify", "named_at": 0, "anyway": true});
+    assert_eq!(complete(renamed).await, Ok((Vec::new(), vec![Some(ErrorCode::ConditionFailed)])));
+}

@@ -92,3 +92,17 @@ async fn a_pass_is_repeated_only_while_expired_changes_are_in_memory() {
         assert_eq!(*member.snapshots.lock().expect("not poisoned"), snapshots);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_block_loses_only_its_expired_changes() {
+    let mut member = Member::new(false);
+    let mut documents = Documents::new();
+    for day in [500, 700, 950] {
+        write(&mut documents, 2, day, WallTime(day * DAY_MS));
+    }
+    let (shards, changes): (Vec<_>, Vec<_>) =
+        documents.history(ShardId::all()).in_memory().map(|(shard, change)| (shard, change.clone())).unzip();
+    let mut history = History::in_state_dir(member.disk.dir.path(), HistoryLimits::default());
+    history.append(shards[0].number(), &collective_db::PastBlock::of(&changes).0).expect("writable");
+    assert_eq!(member.update(&state()).await, (2, 4));
+}
