@@ -5,8 +5,12 @@
 //! input. The change is stored before anything is sent. It is removed only after a login has shown its outcome, so the
 //! next run completes an interrupted one.
 
+#[cfg(test)]
+pub(crate) mod bench;
 mod plan;
 mod probe;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};

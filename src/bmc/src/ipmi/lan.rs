@@ -170,6 +170,16 @@ fn writes(current: &Ipv4Settings, to: &Ipv4Settings) -> Vec<Write> {
     writes
 }
 
+/// Returns whether writing a parameter gives the BMC another address.
+fn is_move(parameter: u8, value: &[u8], current: &Ipv4Settings) -> bool {
+    parameter == ADDRESS && value != current.address.octets()
+}
+
+/// Returns whether a parameter was read, and has this value.
+fn has_value(reply: &Reply, value: &[u8]) -> bool {
+    reply.good().and_then(|data| data.get(1..=value.len())) == Some(value)
+}
+
 /// Sends a change. Only [`CommandError::Refused`] means that the BMC has rejected it.
 pub(crate) fn write(access: &Access, current: &Ipv4Settings, to: &Ipv4Settings) -> Result<(), CommandError> {
     let mut lan = Lan::open(access)?;
@@ -190,11 +200,11 @@ pub(crate) fn write(access: &Access, current: &Ipv4Settings, to: &Ipv4Settings) 
         let status = match lan.set(parameter, &value) {
             Ok(status) => status,
             // The request has probably moved the BMC.
-            Err(error) if parameter == ADDRESS && value != current.address.octets() => return Err(error),
+            Err(error) if is_move(parameter, &value, current) => return Err(error),
             Err(_) => {
                 lan = lan.reopen(access)?;
                 // A request that ends the session has usually taken effect.
-                if lan.ask(parameter)?.good().and_then(|data| data.get(1..=value.len())) == Some(&value[..]) {
+                if has_value(&lan.ask(parameter)?, &value) {
                     continue;
                 }
                 lan.set(parameter, &value)?
@@ -208,4 +218,27 @@ pub(crate) fn write(access: &Access, current: &Ipv4Settings, to: &Ipv4Settings) 
         }
     }
     if has_lock { lan.release(true) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::bench::settings;
+
+    #[test]
+    fn only_another_address_moves_the_bmc() {
+        let current = settings("10.0.0.5/8");
+        assert!(is_move(ADDRESS, &[10, 0, 0, 9], &current));
+        assert!(!is_move(ADDRESS, &[10, 0, 0, 5], &current));
+        assert!(!is_move(GATEWAY, &[10, 0, 0, 9], &current));
+    }
+
+    #[test]
+    fn an_unanswered_write_counts_only_if_its_value_is_read_back() {
+        let is_static = |status, data: &[u8]| has_value(&Reply { status, data: data.to_vec() }, &[STATIC]);
+        assert!(is_static(0, &[0x11, STATIC]));
+        assert!(!is_static(0, &[0x11, DHCP]));
+        assert!(!is_static(0, &[0x11]));
+        assert!(!is_static(0xcc, &[0x11, STATIC]));
+    }
 }

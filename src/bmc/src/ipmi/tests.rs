@@ -1,5 +1,7 @@
 //! Tests of the IPMI client against a fake BMC that can lose, repeat and reject packets.
 
+mod lan;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::UdpSocket;
@@ -52,6 +54,7 @@ struct Fake {
     in_use: bool,
     /// What was typed on the console, and the number of the last packet with it.
     typed: (Vec<u8>, u8),
+    lan: lan::Channel,
 }
 
 impl Default for Fake {
@@ -75,6 +78,7 @@ impl Default for Fake {
             got: Vec::new(),
             in_use: false,
             typed: (Vec::new(), 0),
+            lan: lan::Channel::default(),
         }
     }
 }
@@ -126,6 +130,8 @@ impl Fake {
                 self.in_use = false;
                 (0, Vec::new())
             }
+            (0x06, 0x42) => (0, vec![lan::CHANNEL]),
+            (0x0c, _) => self.lan.answer(command, data),
             _ => (0xc1, Vec::new()),
         }
     }
@@ -162,6 +168,12 @@ fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
     loop {
         let (length, client) = socket.recv_from(&mut buffer).expect("our own socket");
         let packet = &buffer[..length];
+        if packet[4] == 0 {
+            // Only a ping has the header of IPMI 1.5.
+            let pong = [&packet[..13], &[8, 0x81, 0x1c, 0, 0x20, 0, 0x38, 0, 0]].concat();
+            socket.send_to(&pong, client).expect("loopback");
+            continue;
+        }
         let mut fake = fake.lock().expect("no test panics while it holds the lock");
         let password = PASSWORD.as_bytes();
         if packet[5] & 0xc0 != 0 {

@@ -136,11 +136,23 @@ fn has_new_routes(to: &Ipv4Settings, current: &Ipv4Settings) -> bool {
 
 /// Refuses a network that this host cannot reach, or from which the BMC could not respond.
 fn check_route(access: &Access, current: &Ipv4Settings, to: &Ipv4Settings, anyway: bool) -> Result<(), CommandError> {
+    let old_link = Route::to(current.address).and_then(|old| old.link);
+    judge_route(current, to, old_link, Route::to(to.address), anyway, |gateway| probe::responds(gateway, access.port))
+}
+
+/// Decides [`check_route`], given the local interface to the current address and the route to the new one.
+fn judge_route(
+    current: &Ipv4Settings,
+    to: &Ipv4Settings,
+    old_link: Option<String>,
+    route: Option<Route>,
+    anyway: bool,
+    responds: impl Fn(Ipv4Addr) -> bool,
+) -> Result<(), CommandError> {
     let network = format!("{}/{}", to.address & to.netmask(), to.prefix);
-    let Some(route) = Route::to(to.address) else {
+    let Some(route) = route else {
         return refuse(&format!("the manager has no route to {network}"));
     };
-    let old_link = Route::to(current.address).and_then(|old| old.link);
     if let Some((old, new)) = old_link.as_ref().zip(route.link.as_ref())
         && old != new
         && to.vlan == current.vlan
@@ -158,7 +170,7 @@ fn check_route(access: &Access, current: &Ipv4Settings, to: &Ipv4Settings, anywa
     }
     match to.gateway {
         None => refuse(&format!("the manager is not in {network}, so the BMC needs net.bmc.ipv4_gateway")),
-        Some(gateway) if probe::responds(gateway, access.port) => Ok(()),
+        Some(gateway) if responds(gateway) => Ok(()),
         Some(gateway) => refuse(&format!("the manager cannot reach {network}: its gateway {gateway} does not answer")),
     }
 }
@@ -198,49 +210,4 @@ fn refuse(reason: &str) -> Result<(), CommandError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    const LEASE: Ipv4Settings = Ipv4Settings {
-        address: Ipv4Addr::new(10, 0, 1, 5),
-        prefix: 24,
-        gateway: Some(Ipv4Addr::new(10, 0, 1, 1)),
-        vlan: Some(7),
-        dhcp: true,
-    };
-
-    fn desired(attributes: &Value) -> Result<Ipv4Settings, CommandError> {
-        Ok(Inventory::parse(&Desired::parse(&attributes.to_string())?)?.applied_to(&LEASE))
-    }
-
-    #[test]
-    fn what_the_inventory_does_not_set_stays() {
-        for (attributes, settings) in [
-            (json!({}), "10.0.1.5/24, gateway 10.0.1.1, VLAN 7, static"),
-            (json!({ "ipv4_address": "10.0.1.9" }), "10.0.1.9/24, gateway 10.0.1.1, VLAN 7, static"),
-            (json!({ "ipv4_address": "10.0.1.9/255.255.0.0" }), "10.0.1.9/16, gateway 10.0.1.1, VLAN 7, static"),
-            (json!({ "ipv4_gateway": "0.0.0.0", "vlan_id": "0" }), "10.0.1.5/24, static"),
-            (
-                json!({ "ipv4_method": "DHCP", "ipv4_address": "10.0.1.9" }),
-                "10.0.1.5/24, gateway 10.0.1.1, VLAN 7, DHCP",
-            ),
-        ] {
-            assert_eq!(desired(&attributes).map(|it| it.to_string()).as_deref(), Ok(settings));
-        }
-    }
-
-    #[test]
-    fn impossible_settings_are_refused() {
-        for attributes in [
-            json!({ "ipv4_address": "10.0.1.9/33" }),
-            json!({ "ipv4_address": "10.0.1.255" }),
-            json!({ "ipv4_address": "10.0.1.1" }),
-            json!({ "ipv4_address": "10.0.2.9" }),
-            json!({ "vlan_id": "4095" }),
-        ] {
-            assert!(desired(&attributes).and_then(|to| check_values(&to, &LEASE)).is_err(), "{attributes}");
-        }
-    }
-}
+mod tests;

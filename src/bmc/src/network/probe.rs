@@ -34,10 +34,15 @@ impl Route {
             let (own, mask) = (local.address?.as_sockaddr_in()?.ip(), local.netmask?.as_sockaddr_in()?.ip());
             // An alias such as `eth0:1` is the same interface.
             let name = local.interface_name.split(':').next()?.to_owned();
-            (own == source && own & mask == address & mask).then_some(name)
+            is_link(own, mask, source, address).then_some(name)
         });
         Some(Self { source, link })
     }
+}
+
+/// Returns whether a local address with its mask is the source of a route, and reaches its target without a router.
+fn is_link(own: Ipv4Addr, mask: Ipv4Addr, source: Ipv4Addr, target: Ipv4Addr) -> bool {
+    own == source && own & mask == target & mask
 }
 
 /// Returns whether a device other than the one with `own_mac` has an address.
@@ -47,12 +52,20 @@ pub(super) fn is_taken(address: Ipv4Addr, port: u16, own_mac: Option<&str>) -> b
     let until = Instant::now() + NEIGHBOUR_EXPIRES;
     loop {
         let table = std::fs::read_to_string("/proc/net/arp").unwrap_or_default();
-        match neighbour(&table, address) {
-            None => return has_responded,
-            mac if mac == own_mac => return false,
-            Some(_) if has_responded || Instant::now() >= until => return true,
-            Some(_) => std::thread::sleep(Duration::from_millis(250)),
+        match judge_neighbour(neighbour(&table, address), own_mac, has_responded, Instant::now() >= until) {
+            Some(is_taken) => return is_taken,
+            None => std::thread::sleep(Duration::from_millis(250)),
         }
+    }
+}
+
+/// Decides [`is_taken`] by the MAC address in the neighbour table. Returns `None` while that entry may be stale.
+fn judge_neighbour(mac: Option<&str>, own_mac: Option<&str>, has_responded: bool, has_lasted: bool) -> Option<bool> {
+    match mac {
+        None => Some(has_responded),
+        mac if mac == own_mac => Some(false),
+        Some(_) if has_responded || has_lasted => Some(true),
+        Some(_) => None,
     }
 }
 
@@ -84,4 +97,35 @@ fn echoes(address: Ipv4Addr) -> bool {
     let mut ping = Command::new("ping");
     ping.args(["-c", "1", "-W", &ANSWERS_WITHIN.as_secs().to_string(), &address.to_string()]);
     ping.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_has_the_source_address_and_the_target_in_its_subnet() {
+        let (own, mask) = (Ipv4Addr::new(10, 0, 1, 2), Ipv4Addr::new(255, 255, 255, 0));
+        assert!(is_link(own, mask, own, Ipv4Addr::new(10, 0, 1, 9)));
+        assert!(!is_link(own, mask, own, Ipv4Addr::new(10, 0, 2, 9)));
+        assert!(!is_link(own, mask, Ipv4Addr::new(10, 0, 1, 3), Ipv4Addr::new(10, 0, 1, 9)));
+    }
+
+    #[test]
+    fn an_address_is_taken_if_another_device_responds_or_stays_in_the_neighbour_table() {
+        let (own, other) = (Some("02:00:00:00:00:0a"), Some("02:00:00:00:00:0b"));
+        for (mac, own_mac, has_responded, has_lasted, is_taken) in [
+            (None, own, false, true, Some(false)),
+            (None, own, true, false, Some(true)),
+            (None, None, true, false, Some(true)),
+            (own, own, true, true, Some(false)),
+            (other, own, true, false, Some(true)),
+            (other, None, true, false, Some(true)),
+            (other, own, false, true, Some(true)),
+            (other, own, false, false, None),
+        ] {
+            let verdict = judge_neighbour(mac, own_mac, has_responded, has_lasted);
+            assert_eq!(verdict, is_taken, "{mac:?} {own_mac:?} {has_responded} {has_lasted}");
+        }
+    }
 }

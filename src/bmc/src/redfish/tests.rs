@@ -10,6 +10,7 @@ mod keys;
 mod logs;
 mod machines;
 mod media;
+mod network;
 mod optional_reads;
 mod power;
 mod requests;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use super::access;
 use super::fake::{Fake, PASSWORD, Reply, USER};
+use super::{access, ask};
 use crate::password::{Change, change};
 use crate::{Access, CommandError};
 
@@ -18,6 +18,7 @@ enum Quirk {
     None,
     FactoryPassword,
     RejectsTheValue,
+    StaysExpired,
     FailsAfterTheChange,
     IgnoresTheChange,
 }
@@ -34,6 +35,10 @@ fn service(quirk: Quirk) -> (Fake, Arc<Mutex<String>>) {
         if request.header("authorization") != Some(&basic) {
             return Some(Reply(401, vec![("WWW-Authenticate", "Basic".to_owned())], String::new()));
         }
+        let expired = json!({ "MessageId": "Base.1.8.PasswordChangeRequired", "MessageArgs": [ACCOUNT] });
+        if quirk == Quirk::StaysExpired {
+            return error(403, expired);
+        }
         if request.is("PATCH", ACCOUNT) {
             let new = request.body["Password"].as_str().expect("a password");
             match quirk {
@@ -44,7 +49,7 @@ fn service(quirk: Quirk) -> (Fake, Arc<Mutex<String>>) {
             return reply(if quirk == Quirk::FailsAfterTheChange { 500 } else { 200 }, json!({}));
         }
         if quirk == Quirk::FactoryPassword && *password == PASSWORD {
-            return error(403, json!({ "MessageId": "Base.1.8.PasswordChangeRequired", "MessageArgs": [ACCOUNT] }));
+            return error(403, expired);
         }
         match &*request.path {
             "/redfish/v1/AccountService" => reply(200, json!({ "MaxPasswordLength": 12, "Accounts": "/accounts" })),
@@ -118,4 +123,40 @@ fn a_password_that_was_accepted_but_does_not_work_stays_pending() {
     let ((fake, _), mut stored) = (service(Quirk::IgnoresTheChange), Stored::new());
     assert!(stored.run(&access(&fake), usize::MAX).is_err());
     assert!(stored.password == PASSWORD && stored.pending.is_some());
+}
+
+#[test]
+fn a_new_password_is_discarded_if_the_expired_one_does_not_even_allow_its_change() {
+    let ((fake, _), mut stored) = (service(Quirk::StaysExpired), Stored::new());
+    let error = stored.run(&access(&fake), usize::MAX).expect_err("it is rejected").to_string();
+    assert!(error.ends_with("the password is unchanged"), "{error}");
+    assert_eq!(stored, Stored::new());
+}
+
+#[test]
+fn an_expired_password_has_its_own_exit_code_and_leaves_the_health_unknown() {
+    let (fake, _) = service(Quirk::FactoryPassword);
+    assert_eq!(ask(&fake, "power").map_err(|error| error.exit_code()), Err(77));
+    assert_eq!(ask(&fake, "health").map(|(_, code)| code), Ok(3));
+}
+
+#[test]
+fn only_a_change_of_the_own_password_is_stored_and_none_overtakes_a_pending_one() {
+    for (wanted, pending, steps, changed) in [
+        (Change::Requested(USER), None, "load store commit", Some(ACCOUNT)),
+        (Change::Requested("operator"), None, "load", Some("/other")),
+        (Change::Requested(USER), Some("earlier"), "load", None),
+        (Change::Finish, None, "load discard", None),
+    ] {
+        let (fake, _) = service(Quirk::None);
+        let mut taken = Vec::new();
+        let mut storage = |step: Value| {
+            taken.extend(step["step"].as_str().map(str::to_owned));
+            Ok(json!({ "password": PASSWORD, "pending": pending, "requested": "new" }))
+        };
+        let _ = change(&access(&fake), wanted, &mut storage);
+        assert_eq!(taken.join(" "), steps, "{wanted:?}");
+        let got = fake.state().got.concat();
+        assert_eq!(got.split(' ').nth(1), changed, "{wanted:?}");
+    }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
+use rustls::{NamedGroup, ServerConfig};
 
 use super::fake::Fake;
 use super::{ask, success, trouble};
@@ -33,4 +33,11 @@ fn a_server_without_the_private_key_of_the_pinned_certificate_gets_no_request() 
         assert!(what.contains("signature cannot be verified") && what.ends_with("method=ipmi"), "{what}");
         assert_eq!(fake.state().read, Vec::<String>::new());
     }
+}
+
+#[test]
+fn old_firmware_is_not_offered_post_quantum_groups() {
+    let offered: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
+    let classical = [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1];
+    assert!(offered.len() == classical.len() && classical.iter().all(|group| offered.contains(group)), "{offered:?}");
 }
