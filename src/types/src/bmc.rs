@@ -106,3 +106,16 @@ pub struct Comparison {
     #[serde(default)]
     pub baseline: Option<u32>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exit_status_says_whether_a_power_command_may_have_been_sent() {
+        let is_not_sent = |code| ExitStatus::from_code(code).map(ExitStatus::is_not_sent);
+        assert_eq!([64, 69, 75, 77, 104].map(is_not_sent), [Some(true); 5]);
+        assert_eq!([1, 65, 109].map(is_not_sent), [Some(false); 3]);
+        assert_eq!(is_not_sent(0), None);
+    }
+}

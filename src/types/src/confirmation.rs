@@ -79,4 +79,19 @@ mod tests {
     fn an_unreadable_limit_allows_no_node() {
         assert_eq!(Answers::from_header("max-nodes=ten").max_nodes, Some(0));
     }
+
+    #[test]
+    fn each_word_gives_only_its_own_answer() {
+        let script = || Answers { audience: Audience::Script, ..Answers::default() };
+        for (header, answers) in [
+            ("", script()),
+            ("user", Answers { audience: Audience::User, ..script() }),
+            ("yes", Answers { yes: true, ..script() }),
+            ("anyway", Answers { anyway: true, ..script() }),
+            ("max-nodes=3", Answers { max_nodes: Some(3), ..script() }),
+            ("yes-please", Answers { accepted: BTreeSet::from(["yes-please".to_owned()]), ..script() }),
+        ] {
+            assert_eq!(Answers::from_header(header), answers, "{header}");
+        }
+    }
 }

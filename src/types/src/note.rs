@@ -304,4 +304,11 @@ mod tests {
         let note = json!({"level": "warning", "subject": "later", "text": "a"});
         assert_eq!(serde_json::from_value::<Note>(note).expect("valid"), Note::warning("a"));
     }
+
+    #[test]
+    fn cautions_and_warnings_are_essential_but_only_the_latter_count_as_warnings() {
+        let notes = Notes::from([Note::info("a"), Note::notice("b"), Note::caution("c"), Note::warning("d")]);
+        assert_eq!(notes.iter().map(Note::is_essential).collect::<Vec<_>>(), [false, false, true, true]);
+        assert_eq!(notes.warnings().collect::<Vec<_>>(), [&Note::warning("d")]);
+    }
 }

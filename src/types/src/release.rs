@@ -47,4 +47,9 @@ mod tests {
             assert_eq!(incompatibility("mgt2", software), None);
         }
     }
+
+    #[test]
+    fn an_unreadable_release_is_not_the_previous_one() {
+        assert!(!is_previous("next"));
+    }
 }

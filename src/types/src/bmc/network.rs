@@ -147,3 +147,41 @@ pub struct Stored {
     /// The unfinished change.
     pub pending: Option<PendingChange>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIXED: Ipv4Settings =
+        Ipv4Settings { address: Ipv4Addr::new(10, 0, 1, 5), prefix: 24, gateway: None, vlan: None, dhcp: false };
+    const MOVED: Ipv4Settings = Ipv4Settings { address: Ipv4Addr::new(10, 0, 1, 9), ..FIXED };
+    const LEASE: Ipv4Settings = Ipv4Settings { dhcp: true, ..FIXED };
+
+    #[test]
+    fn static_settings_conform_only_if_every_value_is_equal() {
+        assert!(FIXED.conforms_to(&FIXED));
+        for other in [
+            MOVED,
+            LEASE,
+            Ipv4Settings { prefix: 16, ..FIXED },
+            Ipv4Settings { gateway: Some(MOVED.address), ..FIXED },
+            Ipv4Settings { vlan: Some(7), ..FIXED },
+        ] {
+            assert!(!other.conforms_to(&FIXED) && !FIXED.conforms_to(&other), "{other}");
+        }
+        assert!(Ipv4Settings { dhcp: true, ..MOVED }.conforms_to(&LEASE), "any lease conforms");
+    }
+
+    #[test]
+    fn the_same_subnet_has_the_same_network_and_prefix_length() {
+        assert!(FIXED.has_subnet_of(&MOVED));
+        assert!(!FIXED.has_subnet_of(&Ipv4Settings { prefix: 25, ..FIXED }));
+        assert!(!FIXED.has_subnet_of(&Ipv4Settings { address: Ipv4Addr::new(10, 0, 2, 5), ..FIXED }));
+    }
+
+    #[test]
+    fn only_a_change_of_the_address_is_a_move() {
+        let is_move = |to| PendingChange { from: FIXED.address, mac: None, to }.is_move();
+        assert_eq!([MOVED, LEASE, Ipv4Settings { prefix: 16, ..FIXED }].map(is_move), [true, false, false]);
+    }
+}
