@@ -203,3 +203,16 @@ fn removing_a_group_warns_if_a_node_loses_its_dhcp_lease() {
         "{done:?}"
     );
 }
+
+#[test]
+fn an_unfinished_change_of_the_network_of_a_bmc_raises_an_alert() {
+    let mut lone = Lone::start();
+    lone.define("n1");
+    lone.finish_saves();
+    for pending in [Some("{}"), None] {
+        let n1 = Entity::Node("n1".parse().expect("a name"));
+        lone.store_unchecked(vec![Put::new(n1, "hardwaremanagement.networkpending", pending.map(str::to_owned))]);
+        let alerts = lone.core.view().address_scan().run();
+        assert_eq!(alerts.iter().any(|alert| alert.code == "bmc-network-pending"), pending.is_some());
+    }
+}

@@ -268,3 +268,24 @@ fn a_reservation_blocks_only_the_changes_of_other_users() {
         assert_eq!(outcome_of(&mut lone, request).is_ok(), begins, "{user} {command}");
     }
 }
+
+#[test]
+fn no_login_begins_on_a_node_whose_address_belongs_to_another_even_by_force() {
+    let mut lone = with_managed_nodes();
+    for node in ["n1", "n2"] {
+        lone.set(node, "net.ipv4_address=10.0.0.1");
+        lone.pass_seconds(1);
+        assert!(lone.last_outcome().is_ok());
+    }
+    let refused = Err(ErrorCode::BadData);
+    for (node, request, expected) in [
+        ("n2", order("shell"), refused),
+        ("n2", order("os-sync"), refused),
+        ("n2", forced(order("shell")), refused),
+        ("n2", step("shell", 1), refused),
+        ("n2", order("power reset"), Ok(())),
+        ("n1", order("shell"), Ok(())),
+    ] {
+        assert_eq!(outcome_of(&mut lone, on_nodes(&[node], request.clone())), expected, "{node}: {request:?}");
+    }
+}

@@ -1,6 +1,6 @@
 //! What a member publishes about itself, and what it keeps of the gossip of others.
 
-use collective_protocols::facts::{Facts, NAMES_MAX};
+use collective_protocols::facts::{Facts, NAMES_MAX, SalvageReport};
 use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::swim::SwimOut;
@@ -35,6 +35,9 @@ fn each_change_of_the_own_state_is_published_at_once_and_only_once() {
         |_, own| own.standing = Standing::Seated,
         |_, own| own.manages += 1,
         |_, own| own.has_old_disk = true,
+        |_, own| own.is_refilling = true,
+        |_, own| own.salvage = Some(SalvageReport { is_busy: true, ..SalvageReport::default() }),
+        |_, own| own.salvage = Some(SalvageReport::default()),
         |core, _| core.cx.roster = voters(3),
         |core, _| core.cx.stamp.incarnation += 1,
         |core, _| core.cx.addresses.push(address(9)),

@@ -1,8 +1,13 @@
 //! Which writes need no write lock, and when their outcome is in doubt (R18).
 
+use std::sync::Arc;
+
 use collective_api::{Done, Person};
+use collective_db::Requester;
 use collective_db::internal_keys::{NAME, REMOVING};
 use collective_planner::planner::capacity::CHUNK_PUTS;
+use collective_planner::planner::independence::TurnCommand;
+use collective_planner::planning::Subject;
 use serde_json::json;
 
 use super::claims::store;
@@ -109,4 +114,35 @@ fn another_member_may_be_writing_for_two_leases_after_its_last_write_and_while_i
     assert!(core.view().is_only_writer(), "two members without a vote exchange no lease messages");
     core.on_link_down(leases::key(4), "closed".to_owned());
     assert!(!core.view().is_only_writer());
+}
+
+#[test]
+fn a_turn_is_planned_in_the_event_loop_only_if_all_its_commands_are_small_and_need_no_rights() {
+    let swap = |number, nodes: &str, conditions: &[&str]| {
+        let request = json!({
+            "request": "set-attributes-if", "target": {"nodes": nodes}, "conditions": conditions,
+            "assignments": ["custom.a=1"],
+        });
+        let subject = Subject::Request(serde_json::from_value(request).expect("a request"));
+        TurnCommand { id: RequestId(number), subject, requester: None, entropy: [0; 40] }
+    };
+    let mut core = with_nodes();
+    let anna = Person { user: "anna".to_owned(), ..Person::default() };
+    let limited = Requester { limited: Some(Arc::new(anna)), ..Requester::new("anna", "attrib") };
+    core.cx.requesters.insert(RequestId(99), limited);
+    let many = vec!["custom.a="; CHUNK_PUTS];
+    let large = format!("custom.a={}", "x".repeat(CHUNK_BYTES - 20));
+
+    for (index, (second, is_quick)) in [
+        (swap(91, "n2", &many[2..]), true),
+        (swap(91, "n2", &many[1..]), false),
+        (swap(91, "n2", &[&large]), false),
+        (swap(91, "everything", &[]), false),
+        (swap(99, "n2", &[]), false),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(core.view().are_plain_compare_and_sets(&[swap(90, "n1", &[]), second]), is_quick, "case {index}");
+    }
 }

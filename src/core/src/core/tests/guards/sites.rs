@@ -271,3 +271,23 @@ fn a_member_that_keeps_only_its_site_aborts_only_the_writes_to_other_nodes() {
         assert_eq!(core.data.take_ended(&core.cx, &core.leases).len(), aborted, "{name}");
     }
 }
+
+#[test]
+fn a_join_discards_the_waiting_changes_of_a_site_and_in_another_collective_everything_else() {
+    let mut core = seated_in_site(Active);
+    claims::store(&mut core, "n1", collective_nodes::attributes::PRESENT, "1");
+    core.data.on_autonomous(&mut core.cx);
+    let (own, other) = (core.cx.roster.cluster, ClusterId([99; 16]));
+    let waiting = "! discarded 1 change of this member's site that the collective does not have";
+    let rest = [
+        "! discarded what was stored on this server: 1 node",
+        "! gave up the former collective with m2, m3, m4, m5, m6",
+    ];
+
+    for (is_merged, unmerged) in [(false, &[waiting][..]), (true, &[])] {
+        core.data.on_merged(&mut core.cx, is_merged);
+        assert_eq!(core.view().losses_of_join(own).lines(), unmerged);
+        assert_eq!(core.view().losses_of_join(other).lines(), [unmerged, &rest].concat());
+    }
+    assert!(unlinked(voters(1)).view().losses_of_join(other).lines().is_empty());
+}

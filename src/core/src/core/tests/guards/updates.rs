@@ -53,6 +53,7 @@ fn a_member_wakes_when_its_fault_makes_it_unfit() {
 fn the_update_is_skipped_only_while_no_work_is_pending() {
     let work: [fn(&mut Lone); _] = [
         |lone| lone.core.cx.changed.all = true,
+        |lone| lone.core.peers.unreached = [id(2)].into(),
         |lone| lone.core.ownership.stop_all(&mut lone.core.cx, &mut lone.core.services),
         |lone| lone.core.leases.standing = Standing::Rejoining,
         |lone| lone.core.leases.changing_over = Some(lone.now.boot + LEASE),

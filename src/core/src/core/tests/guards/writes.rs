@@ -4,6 +4,7 @@ mod anti_entropy;
 mod barriers;
 mod progress;
 mod replication;
+mod salvage;
 
 use collective_db::{ChangeId, NewChange, ShardId};
 use collective_protocols::facts::Facts;
@@ -73,7 +74,7 @@ fn has_begun_comparison(core: &mut Core, member: u8) -> bool {
 }
 
 /// Ends the comparison with a member that has nothing new, and acknowledges nothing.
-fn finish_comparison(core: &mut Core, member: u8) {
+pub(super) fn finish_comparison(core: &mut Core, member: u8) {
     let round = core.data.comparisons.with[&id(member)].resync.round();
     receive(core, member, SyncMessage::Digests { round, root: [0; 8], digests: Vec::new() });
     core.data.finish_comparisons(&mut core.cx);

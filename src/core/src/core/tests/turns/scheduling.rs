@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use collective_planner::planning::PlanTask;
-use collective_types::roster::testing::site;
+use collective_api::{Request, Standing};
+use collective_planner::planning::{PlanTask, Subject};
+use collective_types::roster::testing::{name, site};
 use collective_types::roster::{Change, Timing};
 use collective_types::time::WallTime;
 
 use super::*;
+use crate::core::Core;
 use crate::core::testing::roster_of_one;
-use crate::event::{Event, RequestId};
+use crate::event::{Effect, Event, RequestId};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -174,7 +176,7 @@ fn a_dry_run_does_not_wait_for_the_lock() {
 #[test]
 fn a_query_of_members_is_planned_without_quorum() {
     let mut lone = Lone::start_in(collective_types::roster::testing::voters(3));
-    lone.request(collective_api::Request::Members(collective_api::call::Members { expression: Some("m[1-2]".into()) }));
+    lone.request(Request::Members(collective_api::call::Members { expression: Some("m[1-2]".into()) }));
     assert!(lone.last_outcome().is_ok());
 }
 
@@ -220,5 +222,58 @@ fn a_command_is_dropped_with_its_client_until_it_is_written() {
         lone.send(&swap("n[1-2]", "", "next"));
         assert!(lone.last_outcome().is_ok());
         assert_eq!(value_of(&lone, "n1"), Some("next"));
+    }
+}
+
+#[test]
+fn a_client_that_leaves_stops_neither_its_plain_write_nor_the_command_of_another() {
+    let mut lone = with_two_nodes(Lone::start_migrated());
+    lone.send(&set("n1", "custom.a=plain"));
+    lone.handle(Event::Abandoned { id: RequestId(lone.requests) });
+    assert!(lone.last_outcome().is_ok());
+
+    lone.send(&swap("n1", "plain", "holds the lock"));
+    lone.send(&swap("n2", "", "stays"));
+    lone.send(&swap("n1", "holds the lock", "leaves"));
+    lone.handle(Event::Abandoned { id: RequestId(lone.requests) });
+    lone.finish_saves();
+    assert_eq!([value_of(&lone, "n1"), value_of(&lone, "n2")], [Some("holds the lock"), Some("stays")]);
+}
+
+#[test]
+fn a_write_that_completes_a_change_of_the_roster_outlives_its_client() {
+    let leeds = || "leeds".parse().expect("a name");
+    // With a site, a command is planned before it queues for its locks.
+    for mut lone in [with_two_nodes(Lone::start()), with_own_site()] {
+        for (subject, is_dropped) in [
+            (Subject::SiteLoss { site: leeds(), request: Request::Leave }, true),
+            (Subject::MemberRename { from: name(8), to: name(9) }, false),
+            (Subject::SiteReturn { site: leeds(), done: Box::default() }, false),
+        ] {
+            lone.requests += 1;
+            let id = RequestId(lone.requests);
+            lone.core.enqueue(id, subject, lone.now.boot + Duration::from_secs(1), Box::new([0; 40]));
+            lone.core.on_abandoned(id);
+            let is_answered = lone.core.cx.out.take().iter().any(|effect| matches!(effect, Effect::Reply { .. }));
+            assert_eq!(is_answered, is_dropped, "{id:?}");
+        }
+    }
+}
+
+#[test]
+fn a_command_that_waits_for_the_lock_fails_with_its_timeout_or_with_the_seat_of_its_member() {
+    let obstacles: [fn(&mut Core); _] = [
+        |core| core.cx.now.boot = core.cx.now.boot + MILLISECOND * 100,
+        |core| core.leases.standing = Standing::Isolated,
+    ];
+    for (index, obstacle) in obstacles.iter().enumerate() {
+        let mut lone = with_two_nodes(Lone::start_migrated());
+        lone.send(&swap("n1", "", "holds the lock"));
+        send_within(&mut lone, &swap("n2", "", "waits"), 100);
+        let waiting = RequestId(lone.requests);
+        obstacle(&mut lone.core);
+        lone.core.update_pipeline();
+        let fails = |it: &Effect| matches!(it, Effect::Reply { id, response: Response::Error(_) } if *id == waiting);
+        assert!(lone.core.cx.out.take().iter().any(fails), "obstacle {index}");
     }
 }

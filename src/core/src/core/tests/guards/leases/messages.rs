@@ -293,3 +293,22 @@ fn a_request_that_is_nearly_due_is_sent_with_the_answer_to_the_same_voter() {
         assert_eq!(is_renewal_due(&core), is_nearly_due);
     }
 }
+
+#[test]
+fn the_claim_of_a_node_causes_a_full_update_even_beside_that_of_a_write_lock() {
+    let mut voter = linked(voters(3));
+    let mut holder = Holder::new(id(2), SessionId([2; 8]));
+    renew(&mut voter, &mut holder, true, false);
+    let mut core = linked(changed(&voters(2), Change::SetRole { id: id(1), role: Role::Nonvoting }));
+    core.granted_by(&[2]);
+    core.leases.standing = Standing::Seated;
+    for name in ["collective.write-lock.nodes", "n1"] {
+        holder.claim(node(name), 1, voter.cx.now.boot);
+        core.leases.holder.claim(node(name), 1, core.cx.now.boot);
+    }
+
+    assert_eq!(renew(&mut voter, &mut holder, true, false), Dirty::All);
+    let verdict = Verdict::Granted { applied: Some(u64::MAX), refused: Vec::new() };
+    let ack = LeaseAck { verdict, ..grant_of(2, &mut core) };
+    assert_eq!(core.on_message(id(2), Message::LeaseAck(ack)), Dirty::All);
+}

@@ -223,9 +223,12 @@ fn an_added_member_gets_five_seconds_to_start() {
 #[test]
 fn a_change_is_dropped_with_its_client_unless_it_has_begun() {
     let remove = |member| Change::Remove { id: id(member) };
-    for (change, is_proposed, is_dropped) in
-        [(remove(3), false, true), (add_m4(), true, false), (remove(1), false, false)]
-    {
+    for (change, is_proposed, is_dropped) in [
+        (remove(3), false, true),
+        (add_m4(), true, false),
+        (remove(1), false, false),
+        (Change::SetRole { id: id(3), role: Role::Witness }, false, false),
+    ] {
         let mut core = requesting(change);
         assert!(!is_proposed || core.proposes());
         core.on_abandoned(RequestId(2));
@@ -235,4 +238,36 @@ fn a_change_is_dropped_with_its_client_unless_it_has_begun() {
         assert_eq!(core.membership.is_changing(), !is_dropped);
         assert_eq!(replied(&mut core), is_dropped.then_some(Err(ErrorCode::TryAgain)));
     }
+}
+
+#[test]
+fn a_change_that_waits_to_be_proposed_again_outlives_its_client() {
+    let mut core = requesting(add_m4());
+    assert!(core.proposes());
+    decide(&mut core, add(member(5, Role::Voter), 5));
+    core.complete_saves();
+    core.on_abandoned(RequestId(1));
+    assert!(core.membership.is_changing());
+    assert_eq!(replied(&mut core), None);
+}
+
+#[test]
+fn a_renaming_is_forgotten_with_its_client() {
+    let to: MemberName = "m9".parse().expect("a name");
+    let mut core = requesting(Change::Rename { id: id(2), name: to.clone() });
+    core.membership.renamings = vec![Renaming { request: RequestId(1), from: core.cx.name_of(id(2)), to }];
+    core.on_abandoned(RequestId(1));
+    assert!(core.membership.renamings.is_empty());
+}
+
+#[test]
+fn only_the_deferred_request_of_a_client_that_has_left_is_dropped() {
+    let mut core = linked(voters(3));
+    core.leases.changing_over = Some(core.cx.now.boot + LEASE);
+    for request in [1, 2] {
+        core.on_request(RequestId(request), Request::Leave, LEASE, Box::new([0; 40]));
+    }
+    core.on_abandoned(RequestId(1));
+    assert_eq!(replied(&mut core), Some(Err(ErrorCode::TryAgain)));
+    assert_eq!(Vec::from_iter(core.deferred.iter().map(|deferred| deferred.id)), [RequestId(2)]);
 }
