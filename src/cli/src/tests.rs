@@ -1,6 +1,10 @@
 //! Tests of the command line with a fake daemon, over real sockets.
 
+mod actions;
+mod bmc_network;
+mod commissioning;
 mod confluent_options;
+mod fake_member;
 mod help;
 mod hints;
 mod imports;
@@ -8,6 +12,7 @@ mod input;
 mod mistakes;
 mod outcomes;
 mod printing;
+mod questions;
 mod rebalance;
 mod refusals;
 mod setup;
