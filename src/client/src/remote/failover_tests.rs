@@ -3,16 +3,18 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use collective_api::{ActionResult, ErrorCode, Ran, Refusal, Request, Response, TokenText};
+use collective_api::answers::Capabilities;
+use collective_api::{ActionResult, Answers, ErrorCode, Ran, Refusal, Request, Response, TokenText};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio_rustls::TlsAcceptor;
 
 use super::{Host, Remote};
 use crate::tls::{Trust, fingerprint};
+use crate::transport::{ADMIN_SOCKET, OVERRIDE_HEADER};
 use crate::{CLOCK_LAG_MAX, Client};
 
 /// How long a client waits for a member that hangs, and for any other.
@@ -24,6 +26,11 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[allow(clippy::large_enum_variant, reason = "a test has a few of these")]
 enum Reaction {
     Respond(Response),
+    /// It reports whether it raises questions, and gives this response to all other requests.
+    Announce {
+        questions: bool,
+        response: Response,
+    },
     Hang,
     Close,
     /// It closes the connection in the middle of the response.
@@ -79,19 +86,28 @@ async fn serve(
     reaction: Reaction,
     received: Arc<Mutex<Vec<String>>>,
 ) -> std::io::Result<()> {
-    let mut stream = acceptor.accept(stream).await?;
+    react(acceptor.accept(stream).await?, &reaction, &received).await
+}
+
+async fn react(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    reaction: &Reaction,
+    received: &Mutex<Vec<String>>,
+) -> std::io::Result<()> {
     loop {
         let mut request = String::new();
         let is_complete = |body: &str| serde_json::from_str::<Request>(body).is_ok();
         while !request.split_once("\r\n\r\n").is_some_and(|(_, body)| is_complete(body)) {
             request.push(stream.read_u8().await?.into());
         }
+        let is_about_capabilities = request.contains(Request::Capabilities.kind());
         received.lock().expect("no panic").push(request);
-        match &reaction {
-            Reaction::Respond(response) => {
-                let body = serde_json::to_string(response)?;
-                let text = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-                stream.write_all(text.as_bytes()).await?;
+        match reaction {
+            &Reaction::Announce { questions, .. } if is_about_capabilities => {
+                stream.write_all(http(&Capabilities { questions }.into()).as_bytes()).await?;
+            }
+            Reaction::Respond(response) | Reaction::Announce { response, .. } => {
+                stream.write_all(http(response).as_bytes()).await?;
             }
             Reaction::ProxyError(status) => {
                 let page = format!("HTTP/1.1 {status} Error\r\nretry-after: 1\r\ncontent-length: 6\r\n\r\n<html>");
@@ -102,6 +118,11 @@ async fn serve(
             Reaction::Truncate => return stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 99\r\n\r\n{").await,
         }
     }
+}
+
+fn http(response: &Response) -> String {
+    let body = serde_json::to_string(response).expect("JSON");
+    format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 fn remote(hosts: &[&Member], trusted: &[&Member]) -> Remote {
@@ -219,5 +240,87 @@ async fn each_member_is_addressed_by_its_own_name() {
     client.request(&write(), LIMIT).await.expect("a response");
     for member in members {
         assert!(member.received.lock().expect("no panic")[0].contains(&format!("host: {}\r\n", member.host)));
+    }
+}
+
+fn release(questions: bool) -> Reaction {
+    Reaction::Announce { questions, response: Response::done("done") }
+}
+
+/// Returns the changes among the requests that a member has received.
+fn writes(received: &Mutex<Vec<String>>) -> Vec<String> {
+    received.lock().expect("no panic").iter().filter(|request| request.contains(write().kind())).cloned().collect()
+}
+
+/// Sends a change with these answers to a list of members, and returns whether it has succeeded.
+async fn write_with(answers: &str, members: &[&Member]) -> bool {
+    let mut client = Client::connect_remote(&remote(members, members)).await.expect("a connection");
+    client.set_answers(&Answers::from_header(answers));
+    matches!(client.request(&write(), LIMIT).await, Ok(Response::Done(_)))
+}
+
+#[tokio::test]
+async fn a_change_without_yes_reaches_only_a_member_that_is_known_to_raise_questions() {
+    for (answers, reaction, is_sent) in [
+        ("script", release(true), true),
+        ("script", release(false), false),
+        ("user", release(false), false),
+        ("script, anyway, max-nodes=9, exclusion", release(false), false),
+        ("script, yes", release(false), true),
+        ("script", refuse(ErrorCode::Failure), false),
+        ("script", Reaction::Close, false),
+    ] {
+        let member = Member::start(reaction.clone()).await;
+        let has_succeeded = write_with(answers, &[&member]).await;
+        let actual = (has_succeeded, writes(&member.received).len());
+        assert_eq!(actual, (is_sent, usize::from(is_sent)), "{answers} {reaction:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_next_member_must_raise_questions_too() {
+    let response = Refusal::new(ErrorCode::NoQuorum, "refused", "").into();
+    let members =
+        [&Member::start(Reaction::Announce { questions: true, response }).await, &Member::start(release(false)).await];
+    assert!(!write_with("script", &members).await);
+    assert_eq!(members.map(|member| writes(&member.received).len()), [1, 0]);
+}
+
+#[tokio::test]
+async fn a_daemon_that_has_restarted_must_still_raise_questions() {
+    let dir = tempfile::tempdir().expect("writable");
+    let path = dir.path().join(ADMIN_SOCKET);
+    let listener = UnixListener::bind(&path).expect("free");
+    let mut client = Client::connect(&path).await.expect("listening");
+    client.set_answers(&Answers::from_header("script"));
+    let change = write();
+    for questions in [true, false] {
+        let (received, reaction) = (Mutex::default(), release(questions));
+        let mut stream = None;
+        let daemon = async { react(stream.insert(listener.accept().await?.0), &reaction, &received).await };
+        tokio::select! {
+            response = client.request(&change, LIMIT) => drop(response.expect("a response")),
+            end = daemon => panic!("{end:?}"),
+        }
+        assert_eq!(writes(&received).len(), usize::from(questions));
+        stream.expect("a connection").shutdown().await.expect("connected");
+    }
+}
+
+#[tokio::test]
+async fn a_member_of_the_previous_release_gets_only_the_overrides_that_were_given() {
+    for (answers, overrides) in [
+        ("script", None),
+        ("user, max-nodes=9, side-effect", None),
+        ("script, yes", Some("yes")),
+        ("script, exclusion", Some("yes")),
+        ("script, anyway", Some("anyway")),
+        ("script, yes, anyway", Some("yes, anyway")),
+    ] {
+        let member = Member::start(release(true)).await;
+        assert!(write_with(answers, &[&member]).await);
+        let sent = writes(&member.received).concat();
+        let header = sent.lines().find_map(|line| line.strip_prefix(OVERRIDE_HEADER)?.strip_prefix(": "));
+        assert_eq!(header, overrides, "{answers}");
     }
 }
