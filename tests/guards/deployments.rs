@@ -1,6 +1,7 @@
 //! Tests of when a node gets an installer, and of what its ticket gives access to.
 
-mod boot_nodes;
+pub(super) mod boot_nodes;
+mod boots;
 
 use collective_db::Received;
 use collective_db::internal_keys::DEPLOYMENT;

@@ -4,14 +4,14 @@ use collective_api::{BootNode, BootNodes};
 
 use super::*;
 
-fn list(bench: &mut Bench, known: &[u64]) -> BootNodes {
+pub(crate) fn list(bench: &mut Bench, known: &[u64]) -> BootNodes {
     match bench.send(ADMIN, request(&format!("boot-nodes {}", json!({"member": "mgt1", "known": known})))) {
         Ok(Response::BootNodes(found)) => found,
         other => panic!("{other:?}"),
     }
 }
 
-fn listed(bench: &mut Bench, name: &str) -> BootNode {
+pub(crate) fn listed(bench: &mut Bench, name: &str) -> BootNode {
     let mut nodes = list(bench, &[]).buckets.into_iter().flat_map(|bucket| bucket.nodes);
     nodes.find(|found| found.node == node(name)).expect("it is listed")
 }
@@ -119,4 +119,73 @@ fn only_a_node_without_resolvers_gets_its_candidates_that_serve_dns() {
 
     bench.prepare(&[PLAIN]);
     assert_eq!(resolvers(&mut bench, "n1"), "[] None");
+}
+
+#[test]
+fn a_nic_without_an_address_boots_only_if_it_is_meant_to_or_no_other_has_one() {
+    for (attributes, is_bootable) in [
+        ("net.mtu=1500", false),
+        ("net.spare.bootable=true", true),
+        ("net.spare.ipv4_method=dhcp", true),
+        ("net.spare.ipv4_address=10.1.0.1", true),
+        ("net.ipv4_method=dhcp", true),
+        ("net.ipv4_address=", true),
+        ("net.bootable=true net.spare.bootable=true", false),
+        ("net.bootable=true net.spare.ipv4_method=dhcp", false),
+        ("net.spare.bootable=false net.spare.ipv4_address=10.1.0.1", false),
+    ] {
+        let mut bench = deployable();
+        bench.prepare(&[&format!("set n1 net.spare.hwaddr=02:00:00:00:00:11 {attributes}")]);
+        let spare = listed(&mut bench, "n1").interfaces.into_iter().find(|it| it.hwaddrs == [[2, 0, 0, 0, 0, 0x11]]);
+        assert_eq!(spare.expect("it is listed").bootable, is_bootable, "{attributes}");
+    }
+}
+
+#[test]
+fn only_a_node_of_another_site_is_remote() {
+    let mut bench = deployable();
+    assert!(!listed(&mut bench, "n3").remote);
+    sites::partition(&mut bench);
+    assert_eq!(["n1", "n3"].map(|name| listed(&mut bench, name).remote), [false, true]);
+}
+
+#[test]
+fn a_host_name_dates_from_the_last_change_that_gave_it_to_the_node() {
+    let mut bench = deployable();
+    bench.prepare(&["define-group named net.hostname={node}-a"]);
+    for (change, renames_interface, renames_node) in [
+        ("set n1 custom.a=1", false, false),
+        ("set n1 net.ipv4_address=10.0.0.9", true, false),
+        ("set n1 dns.domain=hpc.test", true, false),
+        ("set n1 groups,=named", true, false),
+        ("set-group named net.hostname={node}-b", true, false),
+        ("set n1 net.hostname=own", true, false),
+        ("set n1 net.ipv4_address=10.0.0.8", false, false),
+        ("rename n1 c1", true, true),
+    ] {
+        bench.now.wall.0 += 1_000;
+        let now_ms = bench.now.wall.0;
+        bench.prepare(&[change]);
+        let found = listed(&mut bench, if renames_node { "c1" } else { "n1" });
+        let are_new = [found.interfaces[0].named_ms, found.named_ms].map(|ms| ms >= now_ms);
+        assert_eq!(are_new, [renames_interface, renames_node], "{change}");
+    }
+}
+
+#[test]
+fn a_member_has_host_names_only_for_its_addresses_in_boot_networks() {
+    let mut bench = deployable();
+    let dns = json!({"addresses": ["10.0.0.250", "10.1.0.250"], "zones": []});
+    bench.prepare(&[
+        &format!("register-boot-networks {}", json!({"networks": ["10.0.0.0/24", "10.1.0.0/16"], "dns": dns})),
+        r#"register-boot-server {"addresses":["10.0.0.250:7463","192.0.2.1:7463"]}"#,
+    ]);
+    let expected = json!([
+        {"address": "10.0.0.250", "netmask": "255.255.255.0"},
+        {"address": "10.1.0.250", "netmask": "255.255.0.0"},
+    ]);
+    assert_eq!(bench.ask(ADMIN, "profiles")["boot_addresses"]["mgt1"], expected);
+
+    let register = |count| format!("register-boot-server {}", json!({"addresses": vec!["10.0.0.250:7463"; count]}));
+    bench.expect(ADMIN, &[(&register(256), OK), (&register(257), BAD_DATA)]);
 }

@@ -2,6 +2,7 @@
 
 use collective_api::call;
 use collective_db::internal_keys::{DEPLOYMENT, ERASE_CONSENT};
+use collective_planner::planning::{Plan, Subject};
 use collective_types::roster::testing::site;
 
 use super::*;
@@ -148,4 +149,82 @@ fn a_paced_shell_job_recognizes_the_usual_commands_that_reboot() {
         let job = json!({"nodes": "n1", "run": {"action": "shell", "arguments": ["", command]}, "at_once": 1});
         bench.expect(ADMIN, &[(&format!("preview submit-job {}", json!({ "job": job })), outcome)]);
     }
+}
+
+#[test]
+fn power_on_awaits_its_nodes_only_in_a_rollout_of_several_without_a_check_and_after_an_upgrade() {
+    let bench = deployable();
+    let mgt2 = || vec![MemberName::new("mgt2").expect("a valid name")];
+    for (nodes, mut spec, outdated, unknown, waits) in [
+        ("n[1-2]", json!({"canary": 1}), vec![], vec![], true),
+        ("n[1-2]", json!({"max_failures": 1}), vec![], vec![], true),
+        ("n1", json!({"canary": 1}), vec![], vec![], false),
+        ("n[1-2]", json!({"at_once": 1}), vec![], vec![], false),
+        ("n[1-2]", json!({"canary": 1, "check": call("probe")}), vec![], vec![], false),
+        ("n[1-2]", json!({"canary": 1}), mgt2(), vec![], false),
+        ("n[1-2]", json!({"canary": 1}), vec![], mgt2(), false),
+    ] {
+        spec["nodes"] = json!(nodes);
+        spec["run"] = call("power on");
+        let mut planner = snapshots::planner_of(&bench);
+        planner.pending_upgrades.outdated = outdated;
+        planner.pending_upgrades.unknown = unknown;
+        let question = Box::new(described(spec.clone(), &["power on"]));
+        let plan = planner.run(Subject::Request(Request::Preview(call::Preview { question })));
+        let Plan::Reply(Response::Done(preview)) = plan else { panic!("{plan:?}") };
+        assert_eq!(preview.changes.concat().contains("wait for the new boot"), waits, "{spec}");
+    }
+}
+
+#[test]
+fn a_failed_bmc_change_pauses_its_job_only_if_other_nodes_wait() {
+    for (nodes, states, is_paused) in [("n1", "failed", false), ("n[1-2]", "failed waiting", true)] {
+        let mut bench = deployable();
+        bench.prepare(&["set n[1-2] bmc=192.0.2.{n1}"]);
+        let job = bench.submit(json!({"nodes": nodes, "run": call("bmcnetwork apply")}));
+        bench.work_with(&[("n1 bmcnetwork", Ok(1))]);
+        assert_eq!(bench.node_states(&job), states);
+        assert_eq!(bench.ask(ADMIN, &format!(r#"jobs {{"job":"{job}"}}"#))["jobs"][0]["state"] == "paused", is_paused);
+    }
+}
+
+#[test]
+fn only_its_owner_and_administrators_control_a_job_or_read_its_output() {
+    let mut bench = deployable();
+    bench.prepare(&[
+        "grant user:ann switch",
+        "grant user:bob switch",
+        "grant user:eve deploy,edit",
+        "grant user:joe all",
+    ]);
+    let submit = format!("submit-job {}", json!({"job": job("power off", json!({}))}));
+    let job = bench.ask("ann", &submit)["jobs"][0]["id"].as_str().expect("an ID").to_owned();
+    let mut requests = Vec::from(["resume", "retry", "cancel"].map(|order| control(&job, order)));
+    requests.extend(["abort-job", "retry-job-nodes", "job-output"].map(|kind| format!(r#"{kind} {{"job":"{job}"}}"#)));
+    for line in &requests {
+        let may = |user| bench.core.view().check_rights(&person(user), &request(line)).is_ok();
+        assert_eq!(["ann", "bob", "eve", "joe"].map(may), [true, false, false, true], "{line}");
+    }
+}
+
+#[test]
+fn anyway_deploys_no_failed_version_returns_to_no_older_overlay_and_resets_no_shared_bmc() {
+    let deployments = |nodes: &str, profile: &str, anyway: bool| {
+        let job = json!({"nodes": nodes, "deploy": {"profile": profile}, "anyway": anyway});
+        let direct = json!({"nodes": nodes, "profile": profile, "anyway": anyway});
+        [format!("submit-job {}", json!({ "job": job })), format!("deploy {direct}")]
+    };
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 2, 2), "deploy n1 compute", "set n[3-4] bmc=192.0.2.1"]);
+    bench.boot("n1", MUNGE);
+    for anyway in [false, true] {
+        for line in deployments("n2", "compute", anyway) {
+            bench.expect(ADMIN, &[(&line, Some(ErrorCode::ConditionFailed))]);
+        }
+        for line in deployments("n1", "compute@released", anyway) {
+            bench.expect(ADMIN, &[(&line, NEEDS_FORCE)]);
+        }
+        bench.expect(ADMIN, &[(&deployments("n3", "live", anyway)[0], BAD_DATA)]);
+    }
+    bench.expect(ADMIN, &[("deploy n1 compute/wipe@released", OK)]);
 }
