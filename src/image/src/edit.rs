@@ -271,3 +271,6 @@ fn snapshot(root: &Root) -> Result<Snapshot, Error> {
     }
     Ok(states)
 }
+
+#[cfg(test)]
+mod tests;

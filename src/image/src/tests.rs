@@ -1,7 +1,9 @@
 mod disks;
 mod private;
 mod record;
+mod sandbox;
 mod secrets;
+mod survey;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -61,7 +63,7 @@ fn a_source_is_unpacked_only_within_its_limits_of_size_and_time() {
     assert_eq!(files_in(dir.path()), "a tar");
 }
 
-fn output_of(script: &str, argument: &Path) -> String {
+pub(crate) fn output_of(script: &str, argument: &Path) -> String {
     let output = Command::new("sh").args(["-ec", script, "sh"]).arg(argument).output().expect("the program runs");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -71,12 +73,17 @@ fn files_in(dir: &Path) -> String {
     output_of("cd $1; find . -type f | cut -c 3- | sort | xargs", dir).trim().to_owned()
 }
 
+/// Returns whether a directory can be imported, which needs no root.
 fn can_build() -> bool {
-    let can = rustix::process::geteuid().is_root() && Command::new("mksquashfs").arg("-version").output().is_ok();
-    if !can {
-        test_support::skip("an import needs root and the package squashfs-tools");
+    !test_support::lacks("mksquashfs")
+}
+
+fn can_build_as_root() -> bool {
+    if !rustix::process::geteuid().is_root() {
+        test_support::skip("only root can set the owners and capabilities of files");
+        return false;
     }
-    can
+    can_build()
 }
 
 /// Returns a directory with a root file system in `root`, and an empty `tmp`.
@@ -176,7 +183,7 @@ fn no_entry_reaches_a_file_outside_of_the_root() {
 
 #[test]
 fn owners_modes_and_capabilities_are_preserved() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     // The bits of CAP_DAC_OVERRIDE and CAP_FOWNER make a line feed.
@@ -243,7 +250,7 @@ fn an_incomplete_image_is_refused_with_the_missing_package() {
 
 #[test]
 fn a_tar_file_gives_the_same_image_in_any_compression_and_none_if_it_is_truncated() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();
@@ -262,7 +269,7 @@ fn a_tar_file_gives_the_same_image_in_any_compression_and_none_if_it_is_truncate
 
 #[test]
 fn the_layers_of_docker_save_are_verified() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();
@@ -279,7 +286,7 @@ fn the_layers_of_docker_save_are_verified() {
 
 #[test]
 fn an_oci_layout_is_verified_and_its_tag_selects_the_image() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();

@@ -82,7 +82,7 @@ fn add_random_entries(root: &Path, random: &mut ChaCha8Rng) -> BTreeSet<PathBuf>
 
 #[test]
 fn the_public_image_has_no_private_file_and_equals_the_root_together_with_them() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     for seed in 0..8 {
@@ -179,7 +179,7 @@ fn a_private_file_must_not_be_public_under_another_name() {
 
 #[test]
 fn a_program_with_capabilities_must_be_declared_public() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();
@@ -189,4 +189,31 @@ fn a_program_with_capabilities_must_be_declared_public() {
     rustix::fs::setxattr(dir.path().join("root/tool"), "security.capability", &capabilities, flags).expect("our file");
     assert!(error_of(&dir, "@root").ends_with("--public /tool"));
     assert_eq!(private_paths(&dir, &["/tool".into()]), "");
+}
+
+#[test]
+fn an_image_is_unpacked_with_its_private_files_whatever_their_names_and_not_if_it_is_damaged() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    change(
+        &dir,
+        r##"mkdir opt; echo open >opt/a; umask 077
+        for name in '#a' ' a' 'opt/*' 'opt/[a]' 'opt/\a' "$(printf 'a\nb')"; do echo text >"$name"; done"##,
+    );
+    let image = import(&dir, "@root").expect("the import succeeds");
+    let unpack = |rootfs: &Path, archive: Option<&[u8]>| {
+        let place = tempdir().expect("a temporary directory");
+        UnpackedImage::new(rootfs, archive, place.path())
+            .map(|it| output_of("cd $1; find . -type f -printf '%m %p\\0' | sort -z", it.path()))
+    };
+    let archive = image.private_archive.as_deref().expect("some files are private");
+    let public = unpack(&image.rootfs, None).expect("it is intact");
+    assert!(public.contains(" ./opt/a\0") && !public.contains("600 "), "{public}");
+    let whole = unpack(&image.rootfs, Some(archive)).expect("it is intact");
+    assert_eq!(whole.matches("600 ").count(), 6, "{whole}");
+
+    assert!(unpack(&image.rootfs, Some(&archive[..1024])).is_err());
+    assert!(unpack(&image.kernel, None).is_err());
 }

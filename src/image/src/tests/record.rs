@@ -76,7 +76,7 @@ fn selecting_a_kernel_or_architecture_succeeds_or_explains_why_not() {
 
 #[test]
 fn an_index_yields_the_wanted_architecture_or_the_only_one_that_is_stored() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();
@@ -136,7 +136,7 @@ fn unexpected_properties_of_an_image_are_reported() {
 
 #[test]
 fn a_tar_file_loses_nothing_silently() {
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();
@@ -166,4 +166,33 @@ fn the_import_names_its_excludes_and_ignores_comments_and_paths_outside_the_imag
     assert_eq!(note(), None);
     change(&dir, "echo /opt/cache >>etc/warewulf/excludes");
     assert!(note().expect("a note").ends_with(": opt/cache"));
+}
+
+#[test]
+fn an_image_records_the_options_that_an_edit_keeps() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    let plain = import(&dir, "@root").expect("the import succeeds");
+    assert_eq!((plain.record.chosen_kernel(), plain.record.has_tpm_tools), (None, Some(false)));
+
+    change(&dir, "touch usr/bin/tpm2_sign");
+    let (drivers, public) = (&["card".to_owned()], &["/opt".into()]);
+    let choices = Choices { kernel: Some("6.10"), drivers, public, ..Choices::default() };
+    let image = import_with(&dir, "@root", &choices).expect("the import succeeds");
+    assert_eq!((image.record.chosen_kernel(), image.record.has_tpm_tools), (Some("6.10"), Some(true)));
+    assert_eq!(Vec::from_iter(&image.record.public_paths), ["/opt"]);
+    let options = FirstStageOptions::read(&image.first_stage).expect("a first stage");
+    assert_eq!(options.drivers, drivers);
+    assert_eq!(options.busybox, fs::read(dir.path().join("busybox")).expect("a readable file"));
+
+    output_of("truncate -s 1000 $1", &image.first_stage);
+    assert!(FirstStageOptions::read(&image.first_stage).is_err());
+}
+
+#[test]
+fn a_kernel_that_is_not_the_newest_counts_as_chosen_in_an_older_record() {
+    let record = Record { kernel: "6.9".to_owned(), kernels: vec!["6.10".into(), "6.9".into()], ..Record::default() };
+    assert_eq!(record.chosen_kernel(), Some("6.9"));
 }

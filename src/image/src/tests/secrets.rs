@@ -75,7 +75,7 @@ fn the_samples_of_packages_and_the_keys_that_are_left_out_are_no_obstacle() {
 #[test]
 fn a_group_gets_no_rights_that_only_the_mask_of_an_acl_had() {
     test_support::require!("setfacl");
-    if !can_build() {
+    if !can_build_as_root() {
         return;
     }
     let dir = workplace();
