@@ -1,6 +1,7 @@
 //! Tests of backups and restores against documents in memory.
 
 mod directories;
+mod private_files;
 
 use std::io::Read;
 

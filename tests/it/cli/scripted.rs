@@ -2,6 +2,7 @@
 //! members: older releases, partitions and large collectives.
 
 mod deployments;
+mod images;
 mod membership;
 mod simulations;
 

@@ -243,11 +243,21 @@ fn a_whole_restore_brings_back_the_private_overlay_of_a_removed_image_only_on_re
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;
     let dir = member.in_clear("backup").display().to_string();
+    rack.add_overlay("site", &[("key", "hush-key"), (".permissions", "0400 root:root key")]);
+    ok(member, &format!("os import plain {0}/root --busybox {0}/root/usr/bin/busybox", member.home().display()));
     ok(member, &format!("backup --complete --secrets {dir}"));
+    // Neither a named overlay nor an image without private files in its overlay needs that request.
+    ok(member, "os remove site");
+    ok(member, "os remove plain");
+    ok(member, &format!("restore {dir} --profile plain --dry-run"));
     ok(member, &format!("restore {dir} -y"));
 
     ok(member, "os remove compute");
-    assert!(fails(member, &format!("restore {dir} -y"), 107).contains("--overlay"));
+    for options in ["-y", "--dry-run", "--profile compute -y", "--profile compute --dry-run"] {
+        assert!(fails(member, &format!("restore {dir} {options}"), 107).contains("--overlay"), "{options}");
+    }
+    ok(member, &format!("restore {dir} n1 -y"));
+    ok(member, &format!("restore {dir} --profile compute --overlay --dry-run"));
     assert!(!ok(member, "os list").contains("compute"));
     ok(member, &format!("restore {dir} -y --overlay"));
     assert!(ok(member, "os list").contains("compute"));

@@ -138,6 +138,29 @@ fn a_collective_with_another_key_encrypts_the_private_files_of_an_image_again() 
 }
 
 #[test]
+fn a_restored_profile_brings_the_key_of_its_private_files_except_in_a_dry_run() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("site", &[("key", "hush-key"), (".permissions", "0400 root:root key")]);
+    ok(member, &rack.import_with_key("hush-first").replace("compute", "login"));
+    let backup = member.in_clear("backup").display().to_string();
+    ok(member, &format!("backup --complete --secrets {backup}"));
+    let key = || ok(member, "attrib --group everything secret.overlaykey --reveal");
+    let saved = key();
+
+    for name in ["site", "login"] {
+        ok(member, &format!("os remove {name}"));
+        ok(member, "attrib --group everything -c secret.overlaykey --yes");
+        let cleared = key();
+        let notes = stderr_of(member, &format!("restore {backup} --profile {name} --dry-run"));
+        assert_eq!(notes.contains("may return: /etc/munge/munge.key;"), name == "login", "{notes}");
+        assert!(key() == cleared && cleared != saved && !ok(member, "os list").contains(name), "{name}");
+        ok(member, &format!("restore {backup} --profile {name}"));
+        assert_eq!(key(), saved, "{name}");
+    }
+}
+
+#[test]
 fn the_private_files_of_an_image_are_withheld_from_a_tenant_until_they_are_allowed() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("only root can run commands as other users");

@@ -194,3 +194,6 @@ fn rollout_hints(cx: &mut Context<'_, '_>, name: &str) -> Result<Vec<Note>, Fail
     }
     Ok(hints)
 }
+
+#[cfg(test)]
+mod tests;

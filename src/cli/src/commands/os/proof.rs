@@ -96,5 +96,6 @@ mod tests {
             assert_eq!(shown(&words), None, "{words}");
         }
         assert_eq!(challenge.read_answer("Welcome to n1"), None);
+        assert_eq!(challenge.read_answer(&format!("{PREFIX}-")), Some(Proof { boot_id: None, tpm_key: None }));
     }
 }
