@@ -321,3 +321,115 @@ fn an_adopted_nic_goes_to_the_interface_in_a_boot_network() {
         assert_eq!(bench.value("n1", attribute), Some("02:00:00:00:00:01"), "{unnamed}");
     }
 }
+
+const PASSWORD: &str = "secret.hardwaremanagementpassword";
+const TPM: &str = "pubkeys.tpm";
+
+/// Adopts a machine in place of that of n1, after these changes. Returns the attributes that n1 loses.
+fn forgotten(changes: &[&str], machine: &str) -> Vec<&'static str> {
+    let mut bench = Bench::new();
+    bench.prepare(&[&format!(
+        "define n1 net.hwaddr=02:00:00:00:00:01 net.bmc.hwaddr=02:00:00:00:00:11 id.uuid={UUID_1} id.serial=ab12 \
+         bmc=10.1.0.1 bmcpass=old {PIN}={} {TPM}=key",
+        "a".repeat(64)
+    )]);
+    bench.prepare(changes);
+    bench.prepare(&[&adopt_with(true, &[&format!("n1 {machine}")])]);
+    let attributes = [TPM, "net.hwaddr", "id.uuid", "id.serial", PASSWORD, PIN, BMC];
+    attributes.into_iter().filter(|attribute| bench.value("n1", attribute).is_none()).collect()
+}
+
+#[test]
+fn a_new_certificate_means_a_new_board_unless_the_bmc_had_its_mac_address_under_the_old_one() {
+    let board = [TPM, "net.hwaddr", "id.uuid", "id.serial", PASSWORD];
+    let bmc = format!("redfish address=10.1.0.1 certificate={}", "b".repeat(64));
+    assert_eq!(forgotten(&[], &format!("{bmc} mac=11")), [""; 0]);
+    assert_eq!(forgotten(&[], &format!("{bmc} mac=12")), board);
+    assert_eq!(forgotten(&["set n1 net.bmc.hwaddr=02:00:00:00:00:12"], &format!("{bmc} mac=12")), board);
+    assert_eq!(forgotten(&["clear n1 net.bmc.hwaddr"], &bmc), board);
+}
+
+#[test]
+fn a_replacement_keeps_what_the_new_machine_shows_and_forgets_nothing_if_nothing_differs() {
+    let bmc = "ipmi address=10.1.0.1 mac=12";
+    let same_certificate = format!("redfish address=10.1.0.1 mac=12 certificate={}", "a".repeat(64));
+    assert_eq!(forgotten(&[], bmc), [TPM, "net.hwaddr", "id.uuid", "id.serial", PASSWORD, PIN]);
+    assert_eq!(forgotten(&[], &format!("{bmc} serial=ab12")), [TPM, "net.hwaddr", "id.uuid", PASSWORD, PIN]);
+    assert_eq!(forgotten(&[], &same_certificate), [TPM, "net.hwaddr", "id.uuid", "id.serial", PASSWORD]);
+    assert_eq!(forgotten(&["clear n1 net.bmc.hwaddr"], bmc), [""; 0]);
+}
+
+#[test]
+fn only_another_uuid_makes_a_nic_a_new_board_and_its_bmc_stays_reachable() {
+    assert_eq!(forgotten(&[], "pxe mac=2"), [""; 0]);
+    assert_eq!(forgotten(&[], &format!("pxe mac=2 uuid={UUID_1} serial=cd34")), [""; 0]);
+    assert_eq!(forgotten(&["clear n1 id.uuid"], &format!("pxe mac=2 uuid={UUID_2}")), [""; 0]);
+    assert_eq!(forgotten(&[], &format!("pxe mac=2 uuid={UUID_2}")), [TPM, "id.serial"]);
+}
+
+#[test]
+fn a_new_bmc_gets_only_a_password_that_was_set_after_everything_about_the_old_one() {
+    for (later, is_forgotten) in [
+        ("custom.a=1", false),
+        ("hardwaremanagement.passwordchanged=2027-01-01T00:00:00Z", true),
+        (&format!("{PIN}={}", "c".repeat(64)), true),
+        ("bmc=10.1.0.1/24", true),
+        ("id.serial=cd34", true),
+    ] {
+        let lost = forgotten(&["set n1 bmcpass=new", &format!("set n1 {later}")], "ipmi address=10.1.0.1 mac=12");
+        assert_eq!(lost.contains(&PASSWORD), is_forgotten, "{later}");
+    }
+}
+
+#[test]
+fn a_manual_key_policy_lets_no_automatic_adoption_pin_a_certificate() {
+    let certificate = "a".repeat(64);
+    let presented = format!("certificate={certificate}");
+    for (attributes, shown, count) in [
+        ("pubkeys.addpolicy=tofu", &*presented, 1),
+        ("pubkeys.addpolicy=manual", &presented, 0),
+        ("pubkeys.addpolicy=manual", "mac=1", 1),
+        (&format!("pubkeys.addpolicy=manual {PIN}={certificate}"), &presented, 1),
+    ] {
+        let mut bench = Bench::new();
+        bench.prepare(&[&format!("define n1 discovery.policy=open id.serial=ab1 {attributes}")]);
+        let machine = format!("redfish address=10.1.0.1 serial=ab1 {shown}");
+        assert_eq!(bench.adopted_automatically(&[&machine]).len(), count, "{attributes}: {shown}");
+    }
+}
+
+fn lease(last_byte: u8) -> String {
+    format!("lease-address {}", json!({"hwaddr": [2, 0, 0, 0, 0, last_byte], "address": "10.1.0.200"}))
+}
+
+#[test]
+fn a_bmc_gets_its_planned_address_only_if_dhcp_will_move_it_there() {
+    for (own, machine, expected) in [
+        ("custom.a=1", "address=10.1.0.200 mac=1", "10.1.0.5"),
+        ("custom.a=1", "address=10.1.0.200", "10.1.0.200"),
+        ("custom.a=1", "address=10.1.0.77 mac=1", "10.1.0.77"),
+        ("bmc=10.1.0.9", "address=10.1.0.200 mac=1", "10.1.0.9"),
+    ] {
+        let mut bench = Bench::new();
+        bench.prepare(&[&lease(1), &format!("define n1 net.bmc.ipv4_address=10.1.0.5/24 {own}")]);
+        bench.prepare(&[&adopt(&[&format!("n1 ipmi {machine}")])]);
+        assert_eq!(bench.value("n1", BMC), Some(expected), "{own}: {machine}");
+    }
+}
+
+#[test]
+fn a_temporary_address_belongs_to_one_machine_until_its_reservation_ends() {
+    let mut bench = Bench::new();
+    bench.expect(ADMIN, &[(&lease(1), OK), (&lease(2), EXISTS), (&lease(1), OK)]);
+    bench.expect(ADMIN, &[(&lease(2).replace("200", "201"), OK)]);
+    bench.now.wall.0 += HOUR_MS;
+    bench.expect(ADMIN, &[(&lease(2), OK), (&lease(1), EXISTS)]);
+}
+
+#[test]
+fn one_bmc_among_the_adopted_machines_needs_the_right_secrets() {
+    let mut bench = Bench::new();
+    bench.prepare(&["grant user:ann edit"]);
+    let both = ["n1 pxe mac=1", "n2 ipmi address=10.1.0.2"];
+    bench.expect("ann", &[(&adopt(&both), DENIED), (&adopt_with(true, &both), DENIED), (&adopt(&both[..1]), OK)]);
+}

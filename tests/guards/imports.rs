@@ -6,6 +6,7 @@ mod logins;
 mod members;
 mod observed;
 mod pruning;
+mod rights;
 
 use collective_api::{Done, Import, ImportReport, Reading, call, internal};
 use collective_inventory::{Inventory, Replace};

@@ -68,7 +68,7 @@ fn no_import_or_undo_brings_back_the_former_address_of_a_moved_bmc() {
     let done = bench.ask(ADMIN, MOVED);
     bench.notes("import name,bmc\nn1,10.1.0.1");
     assert_eq!(bench.value("n1", BMC), Some("10.1.0.51"));
-    let _ = bench.send(ADMIN, request(&format!("undo {}", json!({ "change": done["change"] }))));
+    assert_eq!(bench.undo_values(&done), OK);
     assert_eq!(bench.value("n1", BMC), Some("10.1.0.51"));
 
     bench.prepare(&["remove n1"]);
@@ -116,6 +116,7 @@ fn only_a_move_needs_secrets() {
         &[
             ("may run n1 bmcnetwork apply", OK),
             ("may run n1 bmcnetwork move", DENIED),
+            ("may run n1 bmcnetwork anyway move", DENIED),
             (&format!("set n1 {PENDING}=forged"), DENIED),
         ],
     );
@@ -142,4 +143,101 @@ fn a_manual_key_policy_stores_no_reported_host_key() {
         bench.prepare(&[&format!("report n1 t1 host-key {key}")]);
         assert_eq!(bench.value("n1", "pubkeys.ssh").is_some(), is_stored, "{policy}");
     }
+}
+
+const FORMER: &str = "hardwaremanagement.formeraddresses";
+
+/// Returns a dump in which n1 has only these values, and rack has its computed BMC address.
+fn dump_of_n1(groups: &[&str], values: &[(&str, &str)]) -> Value {
+    let mut n1 = json!({ "groups": groups });
+    for (attribute, value) in values {
+        n1[*attribute] = json!({ "value": value });
+    }
+    json!({"nodegroups": {"rack": {BMC: {"expression": "10.1.0.{n1}"}}}, "nodes": {"n1": n1}})
+}
+
+#[test]
+fn a_restore_forgets_neither_the_address_of_a_moved_bmc_nor_any_that_it_has_left() {
+    let (left, more) = ("10.1.0.1,10.1.0.11", "10.1.0.1,10.1.0.11,10.1.0.51");
+    for (groups, saved, expected) in [
+        (&["rack"][..], &[][..], ["10.1.0.51", left]),
+        (&[], &[], ["10.1.0.51", left]),
+        (&[], &[(BMC, "https://10.1.0.11"), (FORMER, "10.1.0.1")], ["10.1.0.51", left]),
+        (&[], &[(BMC, "10.1.0.111")], ["10.1.0.111", left]),
+        (&[], &[(BMC, "10.1.0.61"), (FORMER, more)], ["10.1.0.61", more]),
+    ] {
+        let mut bench = rack("10.1.0.{n1}");
+        bench.prepare(&[&format!("set n1 bmc=10.1.0.51 {FORMER}={left}")]);
+        bench.restore(&dump_of_n1(groups, saved));
+        assert_eq!([bench.value("n1", BMC), bench.value("n1", FORMER)], expected.map(Some), "{groups:?} {saved:?}");
+    }
+}
+
+#[test]
+fn a_restore_neither_begins_nor_ends_nor_redirects_a_move() {
+    let mut bench = rack("10.1.0.{n1}");
+    bench.restore(&dump_of_n1(&[], &[(BMC, "10.1.0.31"), (PENDING, "finished")]));
+    assert_eq!([bench.value("n1", BMC), bench.value("n1", PENDING)], [Some("10.1.0.31"), None]);
+
+    bench.prepare(&[&format!("set n1 {PENDING}=unfinished")]);
+    bench.restore(&dump_of_n1(&[], &[(BMC, "10.1.0.61")]));
+    assert_eq!([bench.value("n1", BMC), bench.value("n1", PENDING)], [Some("10.1.0.31"), Some("unfinished")]);
+}
+
+#[test]
+fn a_removed_node_follows_its_moved_bmc_only_for_a_user_with_the_right_secrets() {
+    for (user, address, expected) in [
+        ("keeper", "10.1.0.1", [Some("10.1.0.51"), Some(""), Some("10.1.0.1"), Some("unfinished")]),
+        ("ann", "10.1.0.1", [Some(""), Some(""), Some("10.1.0.1"), None]),
+        ("ann", "10.1.0.51", [Some("10.1.0.51"), Some("10.1.0.51"), None, None]),
+        ("keeper", "10.1.0.61", [Some("10.1.0.61"), Some("10.1.0.61"), None, None]),
+    ] {
+        let mut bench = rack("10.1.0.{n1}");
+        bench.prepare(&["grant user:ann edit", "grant user:keeper edit,secrets"]);
+        bench.prepare(&[&format!("{MOVED} {PENDING}=unfinished"), "remove n1"]);
+        let table = format!("name,bmc,net.bmc.ipv4_address\nn1,{address},{address}");
+        bench.import(user, &table, json!({})).expect("allowed");
+        let values = [BMC, "net.bmc.ipv4_address", FORMER, PENDING].map(|attribute| bench.value("n1", attribute));
+        assert_eq!(values, expected, "{user}: {address}");
+    }
+}
+
+#[test]
+fn an_export_omits_the_records_of_a_bmc_unless_they_are_blank() {
+    let mut bench = rack("10.1.0.{n1}");
+    for attribute in [FORMER, PENDING, "pubkeys.tls_hardwaremanager"] {
+        for (value, is_exported) in [("a".repeat(64), false), (String::new(), true)] {
+            bench.prepare(&[&format!("set n1 {attribute}={value}")]);
+            let export = bench.ask(ADMIN, "declared-inventory").to_string();
+            assert_eq!(export.contains(attribute), is_exported, "{export}");
+        }
+    }
+}
+
+#[test]
+fn a_file_or_backup_sets_a_missing_tpm_pin_but_replaces_none() {
+    let mut bench = rack("10.1.0.{n1}");
+    for key in ["first", "second"] {
+        bench
+            .import(ADMIN, &format!("collective: 1\nnodes: {{n1: {{pubkeys.tpm: {key}}}}}"), json!({}))
+            .expect("valid");
+    }
+    bench.restore(&dump_of_n1(&[], &[("pubkeys.tpm", "third")]));
+    assert_eq!(bench.value("n1", "pubkeys.tpm"), Some("first"));
+    assert!(!bench.ask(ADMIN, "declared-inventory").to_string().contains("pubkeys.tpm"));
+}
+
+#[test]
+fn a_member_finds_the_pending_moves_and_the_nodes_behind_one_bmc() {
+    let mut bench = rack("10.1.0.1");
+    bench.prepare(&[
+        &format!("set n1 {PENDING}=unfinished hardwaremanagement.deviceid=1"),
+        &format!("set n2 {PENDING}= hardwaremanagement.deviceid=2"),
+        "define n3 bmc=10.1.0.1:6230 net.ipv4_address=10.0.0.3",
+        "define n4 bmc=10.1.0.4 net.ipv4_address=10.0.0.3",
+    ]);
+    let caches = collective_planner::caches::Caches::default();
+    let values = bench.core.view().documents().values();
+    assert_eq!(Vec::from_iter(caches.pending_networks(values)), [node("n1")]);
+    assert_eq!(caches.addresses.shared_bmcs(values), [[node("n1"), node("n2")]]);
 }

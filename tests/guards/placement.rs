@@ -1,12 +1,13 @@
 //! What assignments, drains, renames and forecasts make of the state of the other members.
 
-use collective_api::{Standing, Votes, call};
+use collective_api::{Condition, Standing, Votes, call, internal};
 use collective_planner::lookups::snapshot::ReadSnapshot;
 use collective_planner::placement::managers::KnownManagers;
 use collective_planner::placement::reach::RemainingVotes;
 use collective_planner::planner::Planner;
 use collective_planner::planning::{Plan, Subject};
 use collective_planner::sites::UnreachableSite;
+use collective_types::manager_record::ManagerRecord;
 use collective_types::roster::testing::{name, site};
 
 use super::snapshots::{assert_notes, election_in, planned, planner_of};
@@ -74,7 +75,7 @@ fn a_repeated_assignment_reaches_a_partitioned_site_only_through_the_group() {
     let assign = "set-group rack2 collective.manager=m5";
     let mut bench = five_members(&[assign]);
     let record = Some("m4 auto 0.1.2 despite m5".to_owned());
-    let attribute = collective_types::manager_record::ManagerRecord::ATTRIBUTE;
+    let attribute = ManagerRecord::ATTRIBUTE;
     bench.core.write_unchecked(vec![Put::new(Entity::Node(node("n3")), attribute, record)]);
     bench.wake_after(Duration::from_secs(1));
     let mut planner = with_site(&bench, &[4, 5]);
@@ -109,10 +110,9 @@ fn a_drain_names_exactly_the_nodes_that_no_other_member_can_take() {
     }
 }
 
-/// Predicts the loss of members, while m2 manages n1 and m3 manages n3. Others lose the quorum of the collective.
-fn forecast(planner: &Planner, lost: &[u8], without_quorum: &[u8]) -> String {
-    let without_quorum = without_quorum.iter().copied().map(id).collect();
-    let snapshot = ReadSnapshot {
+/// Returns the snapshot of a member that sees all others alive, and knows of no manager.
+fn snapshot_of(planner: &Planner) -> ReadSnapshot {
+    ReadSnapshot {
         time: planner.now,
         values: planner.values.clone(),
         caches: Default::default(),
@@ -122,10 +122,20 @@ fn forecast(planner: &Planner, lost: &[u8], without_quorum: &[u8]) -> String {
         sites: planner.sites.clone(),
         stale_for: None,
         election: election_in(&planner.roster),
-        managers: KnownManagers { claimed: vec![(node("n1"), id(2)), (node("n3"), id(3))], ..Default::default() },
-        votes_then: Some(RemainingVotes { fewest: Votes::default(), most: Votes::default(), without_quorum }),
+        managers: KnownManagers::default(),
+        votes_then: None,
         live: planner.roster.ids().collect(),
         handing_over: Default::default(),
+    }
+}
+
+/// Predicts the loss of members, while m2 manages n1 and m3 manages n3. Others lose the quorum of the collective.
+fn forecast(planner: &Planner, lost: &[u8], without_quorum: &[u8]) -> String {
+    let without_quorum = without_quorum.iter().copied().map(id).collect();
+    let snapshot = ReadSnapshot {
+        managers: KnownManagers { claimed: vec![(node("n1"), id(2)), (node("n3"), id(3))], ..Default::default() },
+        votes_then: Some(RemainingVotes { fewest: Votes::default(), most: Votes::default(), without_quorum }),
+        ..snapshot_of(planner)
     };
     let response = snapshot.answer(&Request::WhatIf(call::WhatIf { lose: lost.iter().copied().map(name).collect() }));
     let Response::Forecast(found) = response else { panic!("{response:?}") };
@@ -190,5 +200,75 @@ fn a_rename_shows_at_most_five_rewritten_lists() {
     for (nodes, last) in [("x[1-5]", "of x5"), ("x[1-7]", "for 2 more")] {
         let (_, notes) = rename_m2(&five_members(&[&format!("define {nodes} {CANDIDATES}=m[2-3]")]));
         assert!(notes.last().is_some_and(|note| note.contains(last)), "{notes:?}");
+    }
+}
+
+#[test]
+fn a_node_of_a_site_moves_only_to_a_member_of_that_site() {
+    let planner = with_site(&five_members(&[]), &[5]);
+    for (nodes, to, expected) in [("n1", "m4", OK), ("n3", "m5", OK), ("n1,n3", "m4", BAD_DATA)] {
+        let line = format!("move {}", json!({"nodes": nodes, "to": to}));
+        let code = match planner.run(Subject::Request(request(&line))) {
+            Plan::Reply(Response::Error(refused)) => Some(refused.error.code),
+            _ => None,
+        };
+        assert_eq!(code, expected, "{line}");
+    }
+}
+
+#[test]
+fn a_site_changes_only_after_its_question_and_never_in_a_dry_run() {
+    let bench = five_members(&[]);
+    let add = r#"add-site {"site":"south","members":"m4","nodes":"n[1-2]"}"#;
+    let change = r#"change-site {"site":"north","nodes":"n3"}"#;
+    let end = r#"end-site {"site":"north"}"#;
+    let abandon = r#"end-site {"site":"north","is_gone":true}"#;
+    let lost = || {
+        let mut planner = with_site(&bench, &[5]);
+        partition_sites(&mut planner);
+        planner
+    };
+
+    let rows = [("user", add, "site"), ("user", change, "site"), ("user, yes", add, ""), ("user", end, "")];
+    confirmations::assert_asked(with_site(&bench, &[5]), &rows);
+    confirmations::assert_asked(lost(), &[("anyway", abandon, "lost-site"), ("yes", abandon, "")]);
+
+    let connected = with_site(&bench, &[5]);
+    for (planner, line) in [(&connected, add), (&connected, change), (&connected, end), (&lost(), abandon)] {
+        let plan = planner.run(Subject::Request(request(&line.replace('}', r#","dry_run":true}"#))));
+        assert!(matches!(plan, Plan::Reply(Response::Done(_))), "{line}: {plan:?}");
+    }
+}
+
+/// Stores that m5 has managed these nodes.
+fn record_m5(bench: &mut Bench, nodes: [&str; 2]) {
+    let put = |name| Put::new(Entity::Node(node(name)), ManagerRecord::ATTRIBUTE, Some("m5 auto 0.1.1".to_owned()));
+    bench.core.write_unchecked(nodes.map(put).into());
+    bench.work();
+}
+
+#[test]
+fn the_record_of_a_manager_does_not_count_at_a_site_without_quorum() {
+    let mut bench = five_members(&[]);
+    record_m5(&mut bench, ["n1", "n3"]);
+    let planner = with_site(&bench, &[5]);
+    for (halted, of_n3) in [("south", Some(id(5))), ("north", None)] {
+        let halted_sites = [halted.parse().expect("a name")].into();
+        let known = KnownManagers { believed: [id(5)].into(), halted_sites, ..Default::default() };
+        let managers = ["n1", "n3"].map(|name| known.manager_of(&planner.roster, &planner.values, &node(name)));
+        assert_eq!(managers, [Some(id(5)), of_n3], "{halted}");
+    }
+}
+
+#[test]
+fn a_node_is_unmanaged_unless_its_last_manager_hands_it_to_a_candidate() {
+    let mut bench = five_members(&["set n1 collective.managercandidates=m4", "set n2 collective.managercandidates=m9"]);
+    record_m5(&mut bench, ["n1", "n2"]);
+    for (handing_over, expected) in [(5, [false, true]), (3, [true, true])] {
+        let snapshot = ReadSnapshot { handing_over: [id(handing_over)].into(), ..snapshot_of(&planner_of(&bench)) };
+        let response = snapshot.answer(&Request::from(internal::Overview));
+        let Response::Overview(found) = response else { panic!("{response:?}") };
+        let unmanaged = Vec::from_iter(found.nodes().take(2).map(|it| it.condition == Condition::Unmanaged));
+        assert_eq!(unmanaged, expected, "m{handing_over}");
     }
 }

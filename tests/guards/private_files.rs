@@ -194,3 +194,12 @@ fn a_new_image_with_private_files_waits_until_all_members_are_upgraded() {
     assert!(!is_refused(&bench, &store_private_image(3), false), "all members have run this release");
     assert!(!is_refused(&bench, &store_private_image(1), true), "it is stored already");
 }
+
+#[test]
+fn an_image_with_private_system_files_reaches_only_the_racks_that_were_given_it() {
+    let mut bench = deployable();
+    bench.prepare(&[&store_private_image(1), "grant user:ann deploy rack1"]);
+    bench.expect("ann", &[("may deploy n1 login", DENIED)]);
+    bench.prepare(&["set n2 deployment.profile=login"]);
+    bench.expect("ann", &[("may deploy n1 login", OK)]);
+}

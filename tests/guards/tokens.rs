@@ -312,3 +312,18 @@ fn a_token_ends_while_any_member_reports_the_loss_of_its_owner() {
     bench.update_owner(&token, TokenOwner { groups: ["night".to_owned()].into(), ..TokenOwner::default() });
     assert_eq!(bench.login(&text), UNAUTHENTICATED);
 }
+
+#[test]
+fn only_the_token_of_an_administrator_by_sudo_follows_no_account() {
+    let mut bench = Bench::new();
+    bench.prepare(&["grant user:ann look"]);
+    for (name, is_only_root, is_limited, owner) in
+        [("a", true, false, "root"), ("b", false, false, "ann"), ("c", true, true, "ann")]
+    {
+        let limited = is_limited.then(|| Arc::new(person("ann")));
+        let requester = Requester { is_only_root, limited, ..Requester::new("ann", "token create") };
+        let created = bench.write_for(requester, &format!("create-token {name} look"));
+        let token = bench.check_token(created["token"].as_str().expect("a token")).expect("it is valid");
+        assert_eq!(token.owner, owner, "{name}");
+    }
+}

@@ -81,3 +81,11 @@ fn a_check_uses_the_local_copy_during_a_partition_and_an_import_lists_what_it_sk
     assert!(skipped.contains("left out because of a partition: n3"), "{skipped}");
     assert!(skipped.contains("not removed because of a partition: n4"), "{skipped}");
 }
+
+#[test]
+fn a_strict_import_accepts_only_a_member_or_nobody_as_manager() {
+    let mut bench = Bench::with_racks();
+    for (value, expected) in [("mgt", BAD_DATA), ("mgt1", OK), ("", OK)] {
+        assert_eq!(outcome(bench.import(ADMIN, &file(MANAGER, value), json!({"strict": true}))), expected, "{value}");
+    }
+}
