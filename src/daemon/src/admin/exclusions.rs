@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use collective_api::operation::{Operation, PowerCommand};
 use collective_api::{
-    Answers, Audience, Done, LIST_ACTIONS, Named, Nodes, Notes, Question, Refusal, Request, Response, Topic, call,
-    only_read, settle,
+    Answers, Audience, Done, ErrorCode, LIST_ACTIONS, Named, Nodes, Notes, Question, Refusal, Request, Response, Topic,
+    call, only_read, settle,
 };
 use collective_nodes::noderange::exclusions::{may_exclude, may_exclude_by_attribute};
 use collective_types::count::count;
@@ -32,7 +32,7 @@ pub(super) async fn check(api: &Api, caller: &Caller, request: &Request) -> Resu
     let is_counted = Topic::ManyNodes.is_raised_by(request.kind()) && limits_actions(&caller.answers);
     if (is_counted || !questions.is_empty()) && is_change(api, caller, request).await {
         if is_counted {
-            questions.extend(question_on_size(api, caller, nodes).await);
+            questions.extend(question_on_size(api, caller, nodes).await?);
         }
         settle(&caller.answers, questions)?;
     }
@@ -45,14 +45,22 @@ fn limits_actions(answers: &Answers) -> bool {
     answers.audience != Audience::Unannounced && topic.is_open(answers)
 }
 
-async fn question_on_size(api: &Api, caller: &Caller, noderange: &str) -> Option<Question> {
+async fn question_on_size(api: &Api, caller: &Caller, noderange: &str) -> Result<Option<Question>, Refusal> {
     let request = Request::Expand(call::Expand { expression: noderange.to_owned(), stale: true });
-    // The action itself reports an invalid noderange.
-    let found = Nodes::try_from(api.ask(request, caller).await.whole()).ok()?;
+    let found = match Nodes::try_from(api.ask(request, caller).await.whole()) {
+        Ok(found) => found,
+        // The action itself reports an invalid noderange.
+        Err(refusal) if matches!(refusal.code, ErrorCode::Usage | ErrorCode::BadData | ErrorCode::NotFound) => {
+            return Ok(None);
+        }
+        Err(refusal) => return Err(refusal),
+    };
+
     let nodes = found.nodes.len() - found.not_machines.len();
     let question =
         Question::over_limit(&caller.answers, nodes, format!("{noderange} selects {}", count(nodes, "node")));
-    Some(question.or_else(|| Question::about_many(nodes, "change"))?.covering(&(found.nodes, found.named_at)))
+    let question = question.or_else(|| Question::about_many(nodes, "change"));
+    Ok(question.map(|question| question.covering(&(found.nodes, found.named_at))))
 }
 
 async fn check_exclusions(api: &Api, caller: &Caller, request: &Request, nodes: &str) -> Result<Done, Refusal> {

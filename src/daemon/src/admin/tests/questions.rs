@@ -27,6 +27,9 @@ impl Handler for Member {
                 let questions = Vec::from_iter(is_mistyped.then(|| Question::new(Topic::Exclusion, "mistyped")));
                 Response::Done(Done { questions, ..Done::default() })
             }
+            Request::Expand(call::Expand { expression, .. }) if expression == "unknown" => {
+                Refusal::new(ErrorCode::NotFound, "", "").into()
+            }
             Request::Expand(call::Expand { expression, .. }) => {
                 let machines = match expression.as_str() {
                     "many" => NODES_UNASKED_MAX + 1,
@@ -159,6 +162,18 @@ async fn the_answer_about_many_nodes_does_not_count_for_other_nodes() {
     let headers = [(ANSWERS_HEADER, refusal.questions[0].id.as_str())];
     assert!(check(Member::default(), &headers, &request).await.is_ok());
     assert!(check(Member { named_at: Some(1), ..Member::default() }, &headers, &request).await.is_err());
+}
+
+#[tokio::test]
+async fn nodes_that_cannot_be_counted_do_not_pass_a_limit() {
+    let headers = [(ANSWERS_HEADER, "max-nodes=2")];
+    for request in ways_to_run("few", "power off") {
+        let outcome = check(Member { failing: "expand", ..Member::default() }, &headers, &request).await;
+        assert_eq!(outcome.err().map(|refusal| refusal.code), Some(ErrorCode::TryAgain), "{request}");
+    }
+    for request in ways_to_run("unknown", "power off") {
+        assert!(check(Member::default(), &headers, &request).await.is_ok(), "the action reports it: {request}");
+    }
 }
 
 #[tokio::test]
