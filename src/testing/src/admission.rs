@@ -87,7 +87,6 @@ fn sample_idle_percent() -> f64 {
 
 /// The times of all cores since the boot.
 struct Ticks {
-    /// Includes the time of processes with a low priority, which give way to the tests.
     idle: u64,
     total: u64,
 }
@@ -99,6 +98,9 @@ impl Ticks {
         let times: Vec<u64> = columns.map_while(|column| column.parse().ok()).collect();
 
         let [user, nice, system, idle, iowait, irq, softirq, steal, ..] = times[..] else { return None };
-        Some(Self { idle: idle + nice, total: user + nice + system + idle + iowait + irq + softirq + steal })
+        // The background steps of `.ci/run` give way to the tests. Others with a low priority may not, because Linux
+        // shares the processor among sessions first.
+        let yielding = if std::env::var_os("CI").is_some() { nice } else { 0 };
+        Some(Self { idle: idle + yielding, total: user + nice + system + idle + iowait + irq + softirq + steal })
     }
 }
