@@ -158,6 +158,13 @@ impl Drop for Daemon {
 struct Manager(UnixDatagram);
 
 impl Manager {
+    /// Empties the queue of the socket, because the daemon drops a notification that does not fit into it.
+    fn discard_notifications(&self) {
+        self.0.set_nonblocking(true).expect("our own socket");
+        while self.0.recv(&mut [0; 4_096]).is_ok() {}
+        self.0.set_nonblocking(false).expect("our own socket");
+    }
+
     /// Waits for a notification with that line.
     #[track_caller]
     fn expect_notification(&self, line: &str) {
@@ -205,6 +212,7 @@ fn the_daemon_reports_its_status_to_the_service_manager() {
     assert!(variables.contains("COLLECTIVE_") && !variables.contains("NOTIFY_SOCKET"), "{variables}");
     assert!(!variables.contains("WATCHDOG_"), "{variables}");
 
+    manager.discard_notifications();
     assert_eq!(daemon.ends(PATIENCE), Some(0));
     manager.expect_notification("STOPPING=1");
 }
