@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::support::nodes::{define_nodes, managers, manages, taken_over};
-use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
+use crate::support::test_member::{PATIENCE, Plan, TestMember, assemble, five_on_lan, settle, three, wait_until};
 
 #[test]
 fn a_member_deleted_while_offline_stops_and_reports_its_removal_on_return() {
@@ -438,8 +438,7 @@ fn a_dead_member_is_replaced_by_inviting_its_name_again() {
 
 #[test]
 fn five_members_keep_quorum_after_two_failures_but_not_after_three() {
-    let mut members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
-    assemble(&members);
+    let mut members = five_on_lan();
     members[0].ok(&["node", "define", "n1"]);
     assert_eq!(members[0].run(&["quorum", "--without", "mgt[1-2]"]).code, 0);
     assert_eq!(members[0].run(&["quorum", "--without", "mgt[1-3]"]).code, 1);
@@ -498,8 +497,7 @@ fn the_voter_count_matches_its_target_and_a_dead_voter_is_replaced() {
 
 #[test]
 fn a_role_that_was_given_to_a_member_on_standby_stays() {
-    let members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
-    assemble(&members);
+    let members = five_on_lan();
     members[0].ok(&["voters", "--ideal", "3"]);
     wait_until("three vote", PATIENCE, || voters(&members[0]) == ["mgt1", "mgt2", "mgt3"]);
 

@@ -4,12 +4,11 @@
 use std::path::Path;
 
 use crate::support::socket_http::get;
-use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, clean, run, three, wait_until};
+use crate::support::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, five_on_lan, run, three, wait_until};
 
 /// Starts two sites with two servers and their own nodes each, and a fifth server.
-fn two_members() -> [TestMember; 5] {
-    let members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
-    assemble(&members);
+fn two_sites() -> [TestMember; 5] {
+    let members = five_on_lan();
     members[0].ok(&["node", "define", "fra[1-2]", "collective.managercandidates=mgt[1-2]"]);
     members[0].ok(&["node", "define", "muc[1-3]", "collective.managercandidates=mgt3,mgt4"]);
     members[0].ok(&["wait", "--managed", "--converged"]);
@@ -18,7 +17,7 @@ fn two_members() -> [TestMember; 5] {
 
 #[test]
 fn failure_tolerance_accounts_for_managers() {
-    let mut members = two_members();
+    let mut members = two_sites();
     let weak = "losing mgt3 and mgt4 leaves 3 nodes without a manager, losing mgt1 and mgt2 leaves 2";
     let all_is_well = format!("COLLECTIVE OK - 5 of 5 votes, 3 needed, can lose 1 more; {weak} | ");
     wait_until("all votes count", PATIENCE, || members[0].run(&["check"]).stdout.starts_with(&all_is_well));
@@ -40,7 +39,7 @@ fn failure_tolerance_accounts_for_managers() {
 
 #[test]
 fn an_even_number_of_votes_causes_a_warning_with_the_fix() {
-    let members = two_members();
+    let members = two_sites();
     let warning = "mgt[1-2] and mgt[3-4] have 2 votes each: if the link between them";
     let warns = |at: usize, words: &[&str]| {
         let output = members[at].run(words);

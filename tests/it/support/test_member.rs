@@ -598,6 +598,15 @@ pub(crate) fn three_on_lan() -> [TestMember; 3] {
     members
 }
 
+/// Creates a collective of five voters with the default timing. On a busy machine, so many daemons would lose the
+/// short leases of the `local` profile.
+#[track_caller]
+pub(crate) fn five_on_lan() -> [TestMember; 5] {
+    let members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
+    members
+}
+
 /// Joins each member to the one before it, and waits until all vote and hold the same documents.
 #[track_caller]
 pub(crate) fn assemble(members: &[TestMember]) {
