@@ -175,6 +175,11 @@ impl Outbox {
         self.effects.push(effect);
     }
 
+    /// Returns whether the jobs have changes, replies or results that they have not handled yet.
+    pub(crate) fn has_job_input(&self) -> bool {
+        !(self.changed_jobs.is_empty() && self.job_replies.is_empty() && self.job_results.is_empty())
+    }
+
     /// Returns the effects so far.
     pub(crate) fn effects(&self) -> &[Effect] {
         &self.effects

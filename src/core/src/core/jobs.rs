@@ -96,9 +96,7 @@ impl Jobs {
     }
 
     pub(crate) fn next_due(&self, cx: &Context) -> Option<Instant> {
-        let has_pending_work =
-            !(cx.out.changed_jobs.is_empty() && cx.out.job_replies.is_empty() && cx.out.job_results.is_empty());
-        if has_pending_work { Some(cx.now.boot) } else { self.due }
+        if cx.out.has_job_input() { Some(cx.now.boot) } else { self.due }
     }
 
     /// Handles the end of a write of the driver with this term.

@@ -27,6 +27,7 @@ impl Derived {
         self.holds_until > now
             && view.peers.swim.next_due() > now
             && view.cx.changed.is_empty()
+            && !view.cx.out.has_job_input()
             && !view.ownership.is_behind()
             && !view.data.is_refilling()
             && view.is_quorate(now)

@@ -72,6 +72,14 @@ fn the_update_is_skipped_only_while_no_work_is_pending() {
 }
 
 #[test]
+fn the_update_is_not_skipped_for_a_job_that_has_changed_since_the_last_one() {
+    let mut lone = with_managed_nodes();
+    assert!(lone.core.derived.is_settled(lone.core.view()));
+    lone.core.cx.out.changed_jobs.insert(node("job"));
+    assert!(!lone.core.derived.is_settled(lone.core.view()));
+}
+
+#[test]
 fn a_stopping_member_releases_everything_and_waits_for_its_disk_for_a_limited_time() {
     let mut core = manager(voters(3));
     core.cx.save(Vec::new(), Vec::new());
