@@ -122,7 +122,7 @@ lab_build_systemd_layer() { # DIRECTORY
     tar -C "$1" -xf "$BASE"
     echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/lab"
     lab_apt_install "$1" systemd-sysv dbus iproute2 iputils-ping procps \
-        busybox-static ipxe openssh-client squashfs-tools xz-utils zstd
+        bubblewrap busybox-static ipxe openssh-client squashfs-tools xz-utils zstd
     rm -f "$1/etc/hostname" "$1/var/lib/dbus/machine-id"
 }
 
