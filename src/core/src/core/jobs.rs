@@ -90,9 +90,9 @@ struct Driver {
 }
 
 impl Jobs {
-    /// Returns whether this member drives a job, or is about to.
-    pub(crate) fn are_driven(&self) -> bool {
-        self.candidacies.values().any(|candidacy| !matches!(candidacy.lease, JobLease::Free { .. }))
+    /// Returns whether any job needs a driver. This member then drives it, or may claim it after any event.
+    pub(crate) fn are_under_way(&self) -> bool {
+        !self.candidacies.is_empty()
     }
 
     pub(crate) fn next_due(&self, cx: &Context) -> Option<Instant> {

@@ -73,7 +73,7 @@ impl Core {
         // Such work can continue after any event, so no update may be skipped meanwhile.
         let has_work_in_progress = self.actions.are_under_way()
             || self.questions.are_open()
-            || self.jobs.are_driven()
+            || self.jobs.are_under_way()
             || !self.site_changes.is_empty()
             || self.ownership.is_checking_names();
         let holds_until = match due {
